@@ -33,7 +33,7 @@ class Replica:
         position = SnapshotMetadata(load_conf_state(self.backend), *load_applied(self.backend))
         storage.apply_snapshot(Snapshot(b"", position))
         identity = Metadata(NodeID=member_id, ClusterID=1)
-        self.member, _ = _OPENING._assemble(self.backend, storage, identity)
+        self.member = _OPENING._assemble(self.backend, storage, identity)
         self.member.applier.step_work = step_work
         self.watchers = V2Watchers(self.member.applier.v2, lambda: None)
         self.recent_events: list[Event] = []  # of all keys, until the suite has checked them

@@ -95,7 +95,7 @@ class State:
             len(self.slots) + 1, self.schedule, self.wires, self.random, info, cluster_id,
             start.initial_members, config, SEGMENT_BYTES, self.invariants,
         )  # fmt: skip
-        slot.hosts = start.hosts
+        slot.hosts = start.existing_members
         self.slots.append(slot)
         self._ports[own_id] = int(info.peer_urls[0].rpartition(":")[2])
         self.partition(self.isolated)

@@ -6,10 +6,10 @@ interceptor treats each method.
 
 import asyncio
 import os
-from collections.abc import Callable
 from functools import partial
 
 from petcd.api.console.audit_page import AuditPage
+from petcd.api.console.doctor import Examinations
 from petcd.api.console.lookups import Lookups
 from petcd.api.console.members import OtherMembers, move_leader
 from petcd.api.console.routes import ConsoleRoutes
@@ -42,17 +42,13 @@ from petcd.api.v3.watch import WatchService
 from petcd.server.audit import AuditLog
 from petcd.server.audit.calls import audited
 from petcd.server.audit.http_requests import audit_http
-from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.hosting.client_limits import transport_limits
-from petcd.server.hosting.doctor import Doctor
 from petcd.server.login.guest_access import GuestAccess
 from petcd.server.metrics.chart_samples import start_sampling
 from petcd.server.metrics.overload_samples import tenant_families
 from petcd.server.metrics.registry import Metrics
-from petcd.server.observability.log import Logger
 from petcd.server.peer_requests import STATUS_PATH
-from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.loop_and_clocks import Loop
 from petcd.server.tracing import Tracing
@@ -77,23 +73,20 @@ class ClientServices:
         self,
         *,
         engine: Engine,
-        config: ServerConfig,
         loop: Loop,
-        wall_ns: Callable[[], int],
         network: PeerNetwork,
-        doctor: Doctor,
-        calls: PeerCalls,
-        log: Logger,
+        doctor: Examinations,
         metrics: Metrics,
         audit: AuditLog | None,
         tracing: Tracing | None,
     ) -> None:
+        config, calls, log = engine.context.config, engine.context.calls, engine.context.log
         self._engine, self._config, self._loop = engine, config, loop
         self._network, self._calls, self._metrics, self._audit = network, calls, metrics, audit
         host, slow_s = engine.runtime, config.warning_unary_request_s
         sampler = self._sampler = Sampler(slow_s) if config.request_accounting else None
         tenants = self._tenants = self._tenant_limits()
-        gate = Gate(host, config.election_ms / 1000)
+        gate = Gate(host, config.election_timeout_s)
         # A call passes the interceptors from top to bottom.
         self._interceptors: list[Interceptor | None] = [
             None if sampler is None else partial(sampled, sampler),
@@ -120,7 +113,7 @@ class ClientServices:
         self.meter_v2: HttpHandler | None = None
         if config.enable_v2:
             guests = GuestAccess(engine.member.applier, config.v2_guest_access, log)
-            v2 = self._v2_endpoints(wall_ns, guests)
+            v2 = self._v2_endpoints(guests)
             self.v2 = v2.handle
             self.meter_v2 = None if sampler is None else V2Meter(sampler).begin
             self.after_cycle += [v2.refresh, guests.log_change]
@@ -149,12 +142,12 @@ class ClientServices:
         router.serve(rpcs.USAGE, Usage=self._storage.handler, Top=self.top.handler)
         return intercepted(router, self._interceptors)
 
-    def _v2_endpoints(self, wall_ns: Callable[[], int], guests: GuestAccess) -> V2Endpoints:
+    def _v2_endpoints(self, guests: GuestAccess) -> V2Endpoints:
         return V2Endpoints(
             host=self._engine.runtime,
             watchers=self._engine.watches.listeners.v2,
             listings=self._engine.watches.listeners.listings,
-            clock_ns=wall_ns,
+            clock_ns=self._engine.context.environment.wall_ns,
             appends=self._network,
             allows_guests=guests.is_allowed,
             tenants=self._tenants,
@@ -171,7 +164,7 @@ class ClientServices:
             has_short_errors=lambda: member.membership.etcd_version >= (3, 6),
         )
 
-    def _console(self, doctor: Doctor) -> Handler:
+    def _console(self, doctor: Examinations) -> Handler:
         """Start taking samples for the charts, and return the console's handler."""
         host, config = self._engine.runtime, self._config
         samples = Samples(
@@ -189,8 +182,8 @@ class ClientServices:
             Samples=samples.show,
             Top=self.top.handler,
             AuditLog=AuditPage(host, None if self._audit is None else self._audit.read).show,
+            Doctor=doctor.handle,
         )
-        doctor.register(router)
         return ConsoleRoutes(
             intercepted(router, self._interceptors),
             asyncio.get_running_loop(),

@@ -153,15 +153,6 @@ class _AuditedResponder:
         entry = AnsweredHttp(time.time(), self._request, status, answer, revision)
         self._log.note(entry, len(self._request.body) + len(entry.answer))
 
-    def write(self, data: bytes) -> None:
-        self._respond.write(data)
-
-    def end(self) -> None:
-        self._respond.end()
-
-    def cut(self) -> None:
-        self._respond.cut()
-
     @property
     def closed(self) -> bool:
         return self._respond.closed
@@ -169,10 +160,6 @@ class _AuditedResponder:
     @closed.setter
     def closed(self, is_closed: bool) -> None:
         self._respond.closed = is_closed
-
-    @property
-    def queued_bytes(self) -> int:
-        return self._respond.queued_bytes
 
     @property
     def on_close(self) -> Callable[[], Any] | None:

@@ -3,15 +3,15 @@
 Every automatic step is an ordinary leadership transfer or a single membership change, so Raft's
 safety rules apply unchanged.
 
-    gate           whether all members understand petcd's own peer requests
-    actions        the log line and the metric of each automatic action
-    joins          serves the MemberAdd requests of members that run with --join
-    cluster_view   what the leader observes about the members; approves promotions
-    reconciler     removes dead and replaced members
-    promotion      promotes this member after it has joined and caught up
-    fast_failover  starts an election early when the leader is known to be down
-    leadership     transfers leadership; `leader_choice` decides, from the `disk_health` and the
-                   `hold_down` periods that the members report in `leadership_messages`
+    gate            whether all members understand petcd's own peer requests
+    actions         the log line and the metric of each automatic action
+    joins           serves the MemberAdd requests of members that run with --join
+    cluster_view    what the leader observes about the members; approves promotions
+    reconciler      removes dead and replaced members
+    self_promotion  requests this member's promotion after it has joined and caught up
+    fast_failover   starts an election early when the leader is known to be down
+    leadership      transfers leadership; `leader_choice` decides, from the `disk_health` and the
+                    `hold_down` periods that the members report in `leadership_messages`
 
 `initial_password` sets the root password of a new cluster.
 """

@@ -17,10 +17,9 @@ from petcd.server.backup.capture import Capture
 from petcd.server.backup.stream import Destination, Item, Stream
 from petcd.server.backup.verifier import Verifier
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.observability.log import LogLines
-from petcd.server.process.loop_and_clocks import Environment, Loop
+from petcd.server.process.loop_and_clocks import Loop
 from petcd.storage.backup.clock import WallClock
 from petcd.storage.backup.directory import BackupDirectory
 from petcd.storage.backup.encryption import Keys, load_keys
@@ -76,11 +75,10 @@ class _LoopLog:
 class BackupService:
     """The continuous backup of one member. Create it before `Engine.start`."""
 
-    def __init__(
-        self, engine: Engine, environment: Environment, config: ServerConfig, log: LogLines
-    ) -> None:
+    def __init__(self, engine: Engine) -> None:
         """Raises ConfigError if the key file is unusable. The directory never fails a start."""
-        backup = config.backup
+        environment, config = engine.context.environment, engine.context.config
+        backup, log = config.backup, engine.context.log
         assert backup is not None
         keys = _keys(backup.key_file)
         self._loop, self._log = environment.loop, log

@@ -26,7 +26,7 @@ from petcd.server.config.security_flags import AUTH, SECURITY
 from petcd.server.config.tuning_flags import LMDB_NOTE, TUNING
 
 USED, NO_EFFECT = Support.USED, Support.NO_EFFECT
-T, B, N, U, D, URLS = (Kind.TEXT, Kind.BOOL, Kind.INT, Kind.UINT, Kind.DURATION, Kind.URLS)
+T, B, N, U, D, URLS = Kind.TEXT, Kind.BOOL, Kind.INT, Kind.UINT, Kind.DURATION, Kind.URLS
 
 MEMBER = (
     Flag("name", T, "default", "Human-readable name for this member.", guard=None),

@@ -428,9 +428,10 @@ def _initial_cluster(settings: Settings) -> str:
 
 
 def _listen_urls(settings: Settings) -> dict[str, Any]:
+    """Return the listen URLs without duplicates, so that each address gets one socket."""
     names = ("listen-peer-urls", "listen-client-urls", "listen-client-http-urls")
     return {
-        name.replace("-", "_"): _deduplicated(settings.value(name))
+        name.replace("-", "_"): tuple(dict.fromkeys(settings.value(name)))
         for name in (*names, "listen-metrics-urls")
     }
 
@@ -440,11 +441,6 @@ def _overload_limits(settings: Settings) -> dict[str, Any]:
         "memory_budget_bytes": settings.value("memory-budget-bytes"),
         **{name.replace("-", "_"): read_limits(settings.value(name)) for name in LIMIT_FLAGS},
     }
-
-
-def _deduplicated(urls: tuple[str, ...]) -> tuple[str, ...]:
-    """Remove duplicate URLs, so that each address gets one socket."""
-    return tuple(dict.fromkeys(urls))
 
 
 def _pages_config(settings: Settings) -> PagesConfig:
@@ -582,8 +578,6 @@ def _tracing_config(settings: Settings) -> TracingConfig | None:
     )
 
 
-def default_config(data_dir: str, **changes: object) -> ServerConfig:
+def default_config(data_dir: str, **changes: Any) -> ServerConfig:
     """Return the default configuration with `changes` applied, for embedding and tests."""
-    config = build(Settings(), [])
-    values = {name: getattr(config, name) for name in ServerConfig.__slots__}
-    return ServerConfig(**{**values, "data_dir": data_dir, **changes})
+    return replace(build(Settings(), []), data_dir=data_dir, **changes)

@@ -8,10 +8,9 @@ from petcd.server.engine import Engine
 from petcd.server.integrity.compaction_check import CompactionCheck
 from petcd.server.integrity.corrupt_alarm import CorruptAlarmHandler
 from petcd.server.integrity.corruption_check import CorruptionCheck, repeat_as_leader
-from petcd.server.observability.log import Logger
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_named_by_alarm
-from petcd.transport.http1.client import HttpClient
 
 
 async def check_before_serving(
@@ -27,15 +26,10 @@ async def check_before_serving(
 
 
 def start_checks(
-    check: CorruptionCheck,
-    *,
-    engine: Engine,
-    peers: HttpClient,
-    config: ServerConfig,
-    log: Logger,
-    cleanup: AsyncExitStack,
+    check: CorruptionCheck, engine: Engine, peers: ClusterMembers, cleanup: AsyncExitStack
 ) -> None:
     """Run the CORRUPT alarm handler and the periodic checks until `cleanup` is closed."""
+    config, log = engine.context.config, engine.context.log
     alarm = CorruptAlarmHandler(
         host=engine.runtime,
         check=check,

@@ -5,11 +5,11 @@ only its version. None of these requests needs a quorum.
 """
 
 import asyncio
-from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
-from petcd.api.console.doctor import MEMBER_TIMEOUT_S, Examinations
+from petcd.api.console.doctor import MEMBER_TIMEOUT_S
 from petcd.api.doctor.checks import Options
 from petcd.api.doctor.examination import examine
 from petcd.api.doctor.pages import versions_of
@@ -18,64 +18,30 @@ from petcd.api.service_host import Host
 from petcd.api.v3.cluster import member_message
 from petcd.api.v3.header import header_message
 from petcd.api.v3.maintenance import status_message
-from petcd.base.scheduler import BACKGROUND
-from petcd.base.task_start import created_later
 from petcd.core.cluster import MemberInfo
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.server.hosting.member_facts import FACTS_PATH, OwnFacts
+from petcd.server.integrity.corruption_check import confirm_read, hash_history
 from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
+from petcd.server.process.tasks import callback_arguments
 from petcd.server.start.repair_donors import HASH_TIMEOUT_S
-from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.response import ExchangeFailed
-from petcd.transport.router import Router
-from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
 from petcd.wire.doctor import DoctorResponse, MemberFacts
 from petcd.wire.maintenance import StatusResponse
 
 
-class Doctor:
-    """Serves the console's Doctor method."""
-
-    def __init__(self, host: Host, own: OwnFacts, client: HttpClient, calls: PeerCalls) -> None:
-        self._host = host
-        self._own = own
-        self._calls = calls
-        self._peers = ClusterMembers(
-            client, host.member.membership.cluster_id, host.member.applier.timeline
-        )
-        self._examinations = Examinations(self._examine)
-
-    def register(self, router: Router) -> None:
-        """Add the method to the console's router."""
-        router.serve(rpcs.CONSOLE, Doctor=self._examinations.handle)
-
-    def stop(self) -> None:
-        """Cancel the running examinations."""
-        self._examinations.stop()
-
-    async def _examine(self, call: Any, options: Options) -> DoctorResponse:
-        host = self._host
-        check_root = host.member.applier.access.check_root
-        is_root = not host.callers.are_checked or host.callers.denial(call, check_root) is None
-        source = _PeerSource(host, self._own, self._calls, self._peers, is_root=is_root)
-        report = await examine(source, options)
-        report.header = header_message(host, host.member.store.revision)
-        return report
-
-
-async def _outcome(start: Callable[[Callable[..., None]], object]) -> tuple[Any, ...]:
-    """Call `start(callback)`, and return the arguments that the callback later receives."""
-    future: asyncio.Future[tuple[Any, ...]] = asyncio.get_running_loop().create_future()
-
-    def settle(*arguments: Any) -> None:
-        if not future.done():
-            future.set_result(arguments)
-
-    start(settle)
-    return await future
+async def examine_cluster(
+    host: Host, own: OwnFacts, calls: PeerCalls, peers: ClusterMembers, call: Any, options: Options
+) -> DoctorResponse:
+    """Return the response to a `call` of the console's Doctor method."""
+    check_root = host.member.applier.access.check_root
+    is_root = not host.callers.are_checked or host.callers.denial(call, check_root) is None
+    report = await examine(_PeerSource(host, own, calls, peers, is_root=is_root), options)
+    report.header = header_message(host, host.member.store.revision)
+    return report
 
 
 class _PeerSource:
@@ -111,8 +77,8 @@ class _PeerSource:
 
     async def _ask(self, member_id: int, path: str) -> tuple[Any, ...]:
         """Return the HTTP status and the body. The status is 0 if the member did not respond."""
-        ask = self._calls.ask
-        return await _outcome(lambda done: ask(member_id, path, b"", MEMBER_TIMEOUT_S, done))
+        ask = partial(self._calls.ask, member_id, path, b"", MEMBER_TIMEOUT_S)
+        return await callback_arguments(ask)
 
     async def _versions(self, info: MemberInfo) -> MemberFacts:
         for url in info.peer_urls:
@@ -134,8 +100,7 @@ class _PeerSource:
             return False
         with suppress(TimeoutError):
             async with asyncio.timeout(MEMBER_TIMEOUT_S):
-                _, failure = await _outcome(lambda done: self._host.read(done, None))
-            return failure is None
+                return await confirm_read(self._host)
         return False
 
     async def has_auth(self) -> bool | None:
@@ -150,10 +115,7 @@ class _PeerSource:
             if (said := hashes[member_id]) is None:
                 return None
             return KeyHash(revision or said.revision, said.compact_revision, said.hash)
-        steps = created_later(host.member.store.hash_kv_steps, revision)
-        _, outcome = await _outcome(
-            lambda done: host.scheduler.run(steps, done, None, name="hash", priority=BACKGROUND)
-        )
+        outcome = await hash_history(host, revision)
         if isinstance(outcome, Compacted | FutureRevision):
             return None
         if isinstance(outcome, Exception):

@@ -6,12 +6,12 @@ Other members request the message on the peer port, and `petcd doctor` reads the
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from petcd.api.v3.maintenance import status_message
 from petcd.base.prometheus import Family, gauge
 from petcd.core.cluster import format_id
-from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.peers.peer_sockets import authenticates_peers
 from petcd.server.peers.rafthttp.network import PeerNetwork
@@ -26,16 +26,15 @@ if TYPE_CHECKING:
 FACTS_PATH = "/petcd/facts"
 
 
+@dataclass(slots=True)
 class _CertificateFile:
     """A certificate file in use. Like a TLS context, it is read again only after it changes, and
     the previous contents count while the file is unusable."""
 
-    def __init__(self, *, use: str, path: str, is_trusted: bool) -> None:
-        self._use = use
-        self._path = path
-        self._is_trusted = is_trusted
-        self._stamp: tuple[int, int, int] | None = None
-        self._expiry: CertificateExpiry | None = None
+    use: str
+    path: str
+    _stamp: tuple[int, int, int] | None = None
+    _expiry: CertificateExpiry | None = None
 
     def expiry(self) -> CertificateExpiry | None:
         """Return the earliest expiry in a certificate chain, or the latest in a CA file, where an
@@ -43,12 +42,12 @@ class _CertificateFile:
         from petcd.transport.tls.pem_files import read_certificates  # slow to import
 
         with suppress(OSError, TlsError):
-            found = os.stat(self._path)
+            found = os.stat(self.path)
             if (stamp := (found.st_mtime_ns, found.st_size, found.st_ino)) != self._stamp:
                 self._stamp = stamp
-                dates = [each.not_after for each in read_certificates(self._path)]
-                date = max(dates) if self._is_trusted else min(dates)
-                self._expiry = CertificateExpiry(use=self._use, unix_s=int(date.timestamp()))
+                dates = [each.not_after for each in read_certificates(self.path)]
+                date = max(dates) if "trusted" in self.use else min(dates)
+                self._expiry = CertificateExpiry(use=self.use, unix_s=int(date.timestamp()))
         return self._expiry
 
 
@@ -63,11 +62,7 @@ def _certificate_files(client: ServerTls | None, peer: PeerTls) -> list[_Certifi
     }
     if peer.port is not None and peer.dialing.settings.cert_file != listening.cert_file:
         paths["peer-client-cert-file"] = peer.dialing.settings.cert_file
-    return [
-        _CertificateFile(use=use, path=path, is_trusted="trusted" in use)
-        for use, path in paths.items()
-        if path
-    ]
+    return [_CertificateFile(use, path) for use, path in paths.items() if path]
 
 
 class OwnFacts:
@@ -77,14 +72,13 @@ class OwnFacts:
         self,
         engine: Engine,
         network: PeerNetwork,
-        config: ServerConfig,
         *,
         tls: tuple[ServerTls | None, PeerTls],
         backup: Callable[[], "BackupService | None"],
     ) -> None:
         self._engine = engine
         self._network = network
-        self._config = config
+        self._config = config = engine.context.config
         self._files = _certificate_files(*tls)
         self._backup = backup
         self._invalid_settings = sorted({error.setting for error in config.errors})
@@ -143,12 +137,12 @@ class OwnFacts:
             gauge(
                 "petcd_heartbeat_interval_seconds",
                 "The value of --heartbeat-interval.",
-                config.heartbeat_ms / 1000,
+                config.heartbeat_s,
             ),
             gauge(
                 "petcd_election_timeout_seconds",
                 "The value of --election-timeout.",
-                config.election_ms / 1000,
+                config.election_timeout_s,
             ),
             gauge(
                 "petcd_wal_sync_recent_seconds",

@@ -10,12 +10,10 @@ from functools import partial
 from petcd.api import http
 from petcd.api.usage.top import TOP_PATH
 from petcd.core.cluster import format_id
-from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.hosting.member_facts import FACTS_PATH, OwnFacts
 from petcd.server.integrity.peer_hashes import hash_kv_handler
 from petcd.server.integrity.state_for_repair import StateForRepair
-from petcd.server.observability.log import LogLines
 from petcd.server.peer_requests import PATHS, Respond
 from petcd.server.peers.callbacks import UNCONFIRMED, confirm_caller
 from petcd.server.peers.log_position import LOG_POSITION_PATH, serve_log_position
@@ -39,13 +37,12 @@ class PeerRoutes:
         self,
         *,
         engine: Engine,
-        config: ServerConfig,
         calls: PeerCalls,
         facts: OwnFacts,
         serve_state: HttpHandler,
         serve_top: Callable[[bytes, Respond], None],
-        log: LogLines,
     ) -> None:
+        config, log = engine.context.config, engine.context.log
         self._engine, self._config, self._calls = engine, config, calls
         self._own_facts, self._serve_top = facts, serve_top
         member, membership = engine.member, engine.member.membership

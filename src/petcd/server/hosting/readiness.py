@@ -4,9 +4,7 @@ import asyncio
 from functools import partial
 
 from petcd.core.cluster import format_id
-from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
-from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.start.identity import MemberRemoved
 from petcd.server.start.join_link import join_link
@@ -15,17 +13,16 @@ from petcd.transport.http1.client import HttpClient
 
 
 async def wait_for_quorum(
-    config: ServerConfig,
     engine: Engine,
     published: asyncio.Future[None],
     removed: asyncio.Future[None],
     state: MemberState,
-    log: LogLines,
 ) -> None:
     """Wait until the entry with this member's name and client URLs is applied (`published`).
 
     Logs a warning once per request timeout. Raises MemberRemoved if `removed` is done first.
     """
+    config, log = engine.context.config, engine.context.log
     state.enter(Phase.WAITING, "catching up with the leader")
     member_id = format_id(engine.member.id)
     either = (published, removed)
@@ -51,12 +48,7 @@ async def wait_for_quorum(
 
 
 async def become_voter(
-    config: ServerConfig,
-    engine: Engine,
-    peers: HttpClient,
-    removed: asyncio.Future[None],
-    state: MemberState,
-    log: LogLines,
+    engine: Engine, peers: HttpClient, removed: asyncio.Future[None], state: MemberState
 ) -> None:
     """Return when the member has been promoted, or `removed` is done. Raises ConfigError.
 
@@ -65,11 +57,11 @@ async def become_voter(
     local = engine.member.membership.local
     if not engine.opened.wants_vote or local is None or not local.is_learner:
         return
+    config, log = engine.context.config, engine.context.log
     async with join_link(config, peers) as link:
         joining = Joining(config, link, log, partial(state.enter, Phase.JOINING))
-        task = asyncio.ensure_future(
-            engine.autopilot.promotion.run(joining, partial(_catch_up, engine))
-        )
+        promotion = engine.autopilot.self_promotion.run(joining, partial(_catch_up, engine))
+        task = asyncio.ensure_future(promotion)
         try:
             await asyncio.wait((task, removed), return_when=asyncio.FIRST_COMPLETED)
             if task.done():

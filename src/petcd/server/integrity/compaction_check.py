@@ -15,28 +15,24 @@ alarm names member 0.
 Source: etcd's corrupt.go (3.5.33).
 """
 
+from petcd.api.service_host import Host
 from petcd.core.cluster import format_id
 from petcd.core.mvcc.hashing import HashKV
-from petcd.server.integrity.corruption_check import (
-    Host,
-    Verdict,
-    majority_verdict,
-    raise_corrupt_alarm,
-)
+from petcd.server.integrity.corruption_check import Verdict, majority_verdict, propose_corrupt_alarm
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
-from petcd.transport.http1.client import HttpClient
+from petcd.wire.maintenance import AlarmAction
 
 
 class CompactionCheck:
     """Compares the leader's compaction hashes with its peers'. Needs a running event loop."""
 
-    def __init__(self, host: Host, client: HttpClient, log: LogLines, timeout_s: float) -> None:
+    def __init__(
+        self, host: Host, members: ClusterMembers, log: LogLines, timeout_s: float
+    ) -> None:
         """`timeout_s` is the timeout of one hash request to one peer URL."""
         self._host = host
-        self._members = ClusterMembers(
-            client, host.member.membership.cluster_id, host.member.applier.timeline
-        )
+        self._members = members
         self._log = log
         self._timeout_s = timeout_s
         self._agreed_revision = 0  # the last compaction whose hash matched on all members
@@ -73,4 +69,4 @@ class CompactionCheck:
                 revision=own.revision,
                 compact_revision=own.compact_revision,
             )
-            raise_corrupt_alarm(self._host, member_id)
+            propose_corrupt_alarm(self._host, AlarmAction.ACTIVATE, member_id)

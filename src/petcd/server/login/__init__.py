@@ -9,5 +9,6 @@ failures          backoff after failed logins
 tokens            the token providers (--auth-token)
 jwt_tokens        the JWT provider
 jwt_keys          loading of the JWT keys
+guest_access      anonymous clients of the v2 API
 empty_passwords   the startup warning about users with an empty password
 """

@@ -19,6 +19,7 @@ from petcd before feature level 5. Their own `--max-learners` could make them re
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 
 from petcd.core.cluster import Membership
@@ -88,15 +89,14 @@ def _has_raised_limit(entry: Entry) -> bool:
     return change is not None and (annotation(change.context, LEARNERS_MAX) or 0) > 1
 
 
+def _newest_first(log: MemoryStorage, applied_index: int) -> Iterator[Entry]:
+    first = log.first_index()
+    return reversed(log.entries(first, applied_index + 1) if first <= applied_index else [])
+
+
 def last_v2_entry(log: MemoryStorage, applied_index: int) -> int:
     """Return the index of the last v2 entry up to `applied_index`, or 0 if the log has none."""
-    first = log.first_index()
-    if applied_index < first:
-        return 0
-    for entry in reversed(log.entries(first, applied_index + 1)):
-        if is_v2(entry):
-            return entry.index
-    return 0
+    return next((entry.index for entry in _newest_first(log, applied_index) if is_v2(entry)), 0)
 
 
 def last_unlimited_learner_entry(log: MemoryStorage, applied_index: int) -> int:
@@ -104,8 +104,7 @@ def last_unlimited_learner_entry(log: MemoryStorage, applied_index: int) -> int:
 
     Such entries date from older members. A member applies its own `--max-learners` to them.
     """
-    first = log.first_index()
-    for entry in reversed(log.entries(first, applied_index + 1) if first <= applied_index else []):
+    for entry in _newest_first(log, applied_index):
         change = None if entry.type == EntryType.NORMAL else decode_conf_change(entry)
         if (
             isinstance(change, ConfChange)
@@ -121,8 +120,7 @@ def last_higher_version_entry(log: MemoryStorage, applied_index: int, version: M
 
     After a downgrade, a new etcd member of the lower version would exit when applying that entry.
     """
-    first = log.first_index()
-    for entry in reversed(log.entries(first, applied_index + 1) if first <= applied_index else []):
+    for entry in _newest_first(log, applied_index):
         # The size and the substring only spare this loop from parsing most entries.
         if entry.type == EntryType.NORMAL and len(entry.data) < 64 and b".0" in entry.data:
             with suppress(DecodeError):

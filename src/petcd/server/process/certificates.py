@@ -42,18 +42,19 @@ def proxy_tls_for(config: ServerConfig, log: LogLines) -> ProxyTls:
     verify = bool(files.trusted_ca_file) or not config.auto_tls
     with _as_config_errors():
         return ProxyTls(
-            calls=GrpcTls(
-                "h2",
-                ca_file=files.trusted_ca_file,
-                cert_file=files.cert_file,
-                key_file=files.key_file,
-                verify=verify,
-                on_fault=report,
-            ),
+            calls=grpc_tls(files, verify=verify, on_fault=report),
             http=ClientTls(files, report, verify=verify),
             peers=ClientTls(config.peer_client_tls, report, verify=not config.peer_auto_tls),
             clients=_served_tls(config, log, config.listen_client_urls, "proxy/clientCerts"),
         )
+
+
+def grpc_tls(
+    files: TlsSettings, *, verify: bool, on_fault: Callable[[str], None] = lambda why: None
+) -> GrpcTls:
+    """Return the TLS context of a gRPC client. Raises TlsError."""
+    ca, cert, key = files.trusted_ca_file, files.cert_file, files.key_file
+    return GrpcTls("h2", ca_file=ca, cert_file=cert, key_file=key, verify=verify, on_fault=on_fault)
 
 
 def _served_tls(

@@ -15,6 +15,7 @@ safety check and the step that it permits.
 its backend worker has stopped, and before it closes its files.
 """
 
+import asyncio
 from collections.abc import Callable, Coroutine, Generator
 from functools import partial
 from typing import Any, Generic, TypeVar
@@ -151,3 +152,15 @@ class Tasks:
                 end(outcome)
             return
         operation.close()
+
+
+async def callback_arguments(start: Callable[[Callable[..., None]], object]) -> tuple[Any, ...]:
+    """In an asyncio task, call `start(callback)`, and return what the callback later receives."""
+    future: asyncio.Future[tuple[Any, ...]] = asyncio.get_running_loop().create_future()
+
+    def settle(*arguments: Any) -> None:
+        if not future.done():  # A stopping member cancels the task.
+            future.set_result(arguments)
+
+    start(settle)
+    return await future

@@ -3,7 +3,7 @@
 Start reading at `data_on_disk`, which chooses between a restart and a first start. It works with:
 
     restarting         loads existing data, and runs the repair and the identity check
-    bootstrap          creates or opens the member's files
+    bootstrap          creates or opens the member's files, also those of a joining member
     first_start        the identity of a new member that has --initial-cluster (initial_cluster)
     joining            the steps of --join, with their I/O in join_link
     bootstrap_expect   agrees on the initial members with the members at the --join URLs
@@ -14,15 +14,18 @@ Start reading at `data_on_disk`, which chooses between a restart and a first sta
     force_check        rejects --force-new-cluster while the cluster needs no recovery
     force_new_cluster  rewrites the Raft log for --force-new-cluster
     lost_wal           lets a member with a corrupt WAL rejoin with a new ID
-    repair             replaces a corrupt database with a copy of a peer's
+    repair             replaces a corrupt database with a peer's (repair_donors, repair_copy)
+    host_lookup        resolves peer URLs in order to compare them
+    versions           the etcd versions that this member is compatible with
+    config_problems    logs the configuration's warnings
 
 Offline commands:
 
-    restore, backup    create data directories for new clusters (member_directory)
+    restore, backup    create data directories for new clusters (member_directory, revision_bump)
     bootstrap_only     creates the data directory of an initial member (--bootstrap-only)
     take_over          converts an etcd data directory to petcd's format (etcd_directory)
     etcd_v2_keys       reads etcd's v2 keys for `etcdctl import` (etcd_v2_tree)
     offline_snapshot   saves a stopped member's data as a snapshot file that etcd can restore
-    salvage            exports the intact data of a corrupt database
+    salvage            exports the intact data of a corrupt database (intact_rows)
     offline_checks     verifies a stopped member's files and hashes snapshots
 """

@@ -211,6 +211,6 @@ def describe(opened: Opened, config: ServerConfig) -> dict[str, object]:
         "keys": len(opened.member.store),
         "heartbeat_interval_ms": config.heartbeat_ms,
         "election_timeout_ms": config.election_ms,
-        "quota_bytes": opened.quota.bytes_max,
+        "quota_bytes": opened.member.applier.quota.bytes_max,
         "auto_compaction": f"{config.auto_compaction_mode} {retention}",
     }

@@ -69,7 +69,7 @@ class DataOnDisk:
         config, log, data_dir = self._config, self._log, self._open_directory(lock)
         peers = HttpClient(config.peer_dial_timeout_s, tls.dialing)
         opened: Opened | None = None
-        hosts: Sequence[MemberInfo] = ()
+        existing: Sequence[MemberInfo] = ()
         with ExitStack() as files:
             try:
                 if has_run(data_dir):
@@ -80,13 +80,13 @@ class DataOnDisk:
                     check_unused(data_dir)
                     first = await self._first_start(peers, state)
                     opened = closed_by(files, create_member(config, data_dir, first, progress))
-                    state.initial, hosts = confirm_members(config), first.hosts
+                    state.initial, existing = confirm_members(config), first.existing_members
             finally:
                 await peers.close()
             files.pop_all()  # The caller closes the files from here on.
         record = read_record(config) if config.join.urls else None
         wants_vote = record is not None and record.wants_vote
-        return config, replace(opened, directory=data_dir, wants_vote=wants_vote), hosts
+        return config, replace(opened, directory=data_dir, wants_vote=wants_vote), existing
 
     async def _restart_or_set_aside(self, restart: Restart) -> Opened | None:
         """Return the existing data, or None if the member needs a new ID and an empty directory."""

@@ -63,12 +63,12 @@ class FirstStart:
     Attributes:
         initial_members: All initial members of a new cluster. Empty when joining an existing
             cluster.
-        hosts: The members of the existing cluster that this member joins.
+        existing_members: The members of the existing cluster that this member joins.
     """
 
     identity: Metadata
     initial_members: tuple[MemberInfo, ...]
-    hosts: tuple[MemberInfo, ...]
+    existing_members: tuple[MemberInfo, ...]
 
 
 async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -> FirstStart:

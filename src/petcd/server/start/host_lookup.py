@@ -6,9 +6,9 @@ therefore retried until it succeeds or times out. Source: etcd's netutil.
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Protocol
 from urllib.parse import urlsplit
 
+from petcd.server.observability.log import LogLines
 from petcd.transport.name_lookups import NameLookups
 
 # The time allowed for resolving all hostnames together. Same as etcd.
@@ -17,13 +17,9 @@ RESOLVE_TIMEOUT_S = 30.0
 RETRY_S = 1.0
 
 
-class Log(Protocol):
-    """The server log, which reports the lookups that are delaying startup."""
-
-    def warn(self, message: str, **fields: object) -> None: ...
-
-
-async def look_up_hosts(hosts: Iterable[str], lookups: NameLookups, log: Log) -> dict[str, str]:
+async def look_up_hosts(
+    hosts: Iterable[str], lookups: NameLookups, log: LogLines
+) -> dict[str, str]:
     """Resolve each hostname, and return a map from hostname to IP address.
 
     If a name has several addresses, the one that sorts first is used. Names that do not resolve in
@@ -50,7 +46,9 @@ async def look_up_hosts(hosts: Iterable[str], lookups: NameLookups, log: Log) ->
     return found
 
 
-async def look_up_urls(urls: Collection[str], lookups: NameLookups, log: Log) -> dict[str, str]:
+async def look_up_urls(
+    urls: Collection[str], lookups: NameLookups, log: LogLines
+) -> dict[str, str]:
     """Map each URL to a copy whose host is an IP address. Unresolved URLs are omitted."""
     hosts = {url: host for url in urls if (host := _host_to_resolve(url)) is not None}
     addresses = await look_up_hosts(hosts.values(), lookups, log)

@@ -17,7 +17,7 @@ from petcd.client.aio.io import Io
 from petcd.client.dialing import STAGGER_S
 from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import ClientError, Unavailable
-from petcd.client.tls import ClientTls, TlsError
+from petcd.client.tls import TlsError
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.password_sources import read_password_file
@@ -27,6 +27,7 @@ from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.links import LINKS_PATH
 from petcd.server.peers.rafthttp.errors import PeerError
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
+from petcd.server.process.certificates import grpc_tls
 from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions
 from petcd.server.start.joining import Joining, JoinRecord
 from petcd.storage.files import replace_file
@@ -48,7 +49,7 @@ class JoinLink:
         self._channel = open_channel(config.join)
         self._peers = peers
         self._timeout_s = config.request_timeout_s
-        self._list_timeout_s = LIST_TIMEOUT_S + config.election_ms / 1000
+        self._list_timeout_s = LIST_TIMEOUT_S + config.election_timeout_s
         self._list_timeout_s += STAGGER_S * len(config.join.urls)  # to dial past starting members
         self._checked_cluster_id = 0
 
@@ -109,7 +110,8 @@ def open_channel(join: JoinConfig) -> Channel:
     """Return a channel to the --join URLs. Raises ConfigError."""
     try:
         endpoints = [parse_endpoint(url) for url in join.urls]
-        tls = _tls(join) if any(endpoint.tls for endpoint in endpoints) else None
+        has_tls = any(endpoint.tls for endpoint in endpoints)
+        tls = grpc_tls(join.tls, verify=join.verify) if has_tls else None
     except (AddressError, TlsError) as error:
         raise ConfigError(f"--join: {error}") from None
     io = Io(tls=tls)
@@ -171,17 +173,6 @@ def read_record(config: ServerConfig) -> JoinRecord | None:
 
 def _record_path(config: ServerConfig) -> str:
     return os.path.join(config.data_dir, "member", "join")
-
-
-def _tls(join: JoinConfig) -> ClientTls:
-    files = join.tls
-    return ClientTls(
-        "h2",
-        ca_file=files.trusted_ca_file,
-        cert_file=files.cert_file,
-        key_file=files.key_file,
-        verify=join.verify,
-    )
 
 
 def _password(join: JoinConfig) -> str:

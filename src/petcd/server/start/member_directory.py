@@ -15,10 +15,10 @@ Reading the source data is left to `restore` and `backup`.
 """
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 
-from petcd.base.buckets import Row
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.meta import save_applied, save_conf_state, save_wal_start
 from petcd.core.raft.types import ConfState, Entry, HardState
@@ -28,6 +28,7 @@ from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirUnusable
 from petcd.storage.files import make_directory
 from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.snapshots.file import Bucket
 from petcd.storage.wal.log import Wal
 from petcd.wire.internal import Metadata
 
@@ -54,7 +55,7 @@ NO_TAIL = Tail()
 
 def write_member_dir(
     lock: DirectoryLock,
-    buckets: Iterable[tuple[bytes, Iterator[list[Row]]]],
+    buckets: Iterable[Bucket],
     identity: Metadata,
     records: MemberRecords,
     position: Position,
@@ -84,7 +85,7 @@ def write_member_dir(
 
 def write_state(
     path: str,
-    buckets: Iterable[tuple[bytes, Iterator[list[Row]]]],
+    buckets: Iterable[Bucket],
     records: MemberRecords,
     position: Position,
     wal_start: tuple[int, int] | None = None,
@@ -95,25 +96,19 @@ def write_state(
     `position`.
     """
     write_database(path, buckets)
-    backend = LmdbBackend(path, is_fresh=True)
-    try:
+    with closing(LmdbBackend(path, is_fresh=True)) as backend:
         records.write(backend)
         save_applied(backend, position.index, position.term)
         save_conf_state(backend, position.conf_state)
         save_wal_start(backend, *(wal_start or (position.index, position.term)))
         backend.commit()
-    finally:
-        backend.close()
 
 
 def _write_wal(wal_dir: str, identity: Metadata, position: Position, tail: Tail) -> None:
-    wal = Wal.create(wal_dir, identity.encode(), background=False)
-    try:
+    with closing(Wal.create(wal_dir, identity.encode(), background=False)) as wal:
         if position.index:
             wal.save_snapshot(position.index, position.term, position.conf_state)
         term = tail.entries[-1].term if tail.entries else position.term
         commit = max(position.index, tail.commit)
         wal.save(HardState(term, 0, commit), list(tail.entries))
         wal.sync()
-    finally:
-        wal.close()

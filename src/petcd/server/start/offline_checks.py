@@ -59,11 +59,8 @@ def hash_snapshot(path: str, revision: int) -> HashKV:
         database = os.path.join(directory, "db")
         with BoltFile(path) as file:
             write_database(database, read_buckets(file))
-        backend = LmdbBackend(database)
-        try:
+        with closing(LmdbBackend(database)) as backend:
             return _load(backend).hash_kv(revision)[0]
-        finally:
-            backend.close()
 
 
 def _load(backend: LmdbBackend) -> Store:
@@ -114,11 +111,8 @@ def find_v2_content(data_dir: str, wal_dir: str) -> tuple[bool, bool]:
     member, wal_path = places(data_dir, wal_dir)
     snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(wal_path))
     replay = read_wal(wal_path, (snapshot.index, snapshot.term))
-    in_wal = False
-    for entry in replay.entries:
-        number, body = request_in(entry)
-        if number < 0:
-            request = Request.decode(body)
-            if request.Method != "PUT" or not _MEMBERSHIP_PATHS.fullmatch(request.Path):
-                in_wal = True
+    requests = [
+        Request.decode(body) for number, body in map(request_in, replay.entries) if number < 0
+    ]
+    in_wal = any(r.Method != "PUT" or not _MEMBERSHIP_PATHS.fullmatch(r.Path) for r in requests)
     return bool(read_v2_keys(data_dir, wal_dir).keys), in_wal

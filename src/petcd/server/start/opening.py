@@ -95,7 +95,6 @@ class Opened:
     member: Member
     wal: WriteAheadLog
     backend: Backend
-    quota: Quota
     snapshot_index: int
     is_new: bool
     is_repaired: bool = False
@@ -134,14 +133,14 @@ class Opening:
 
         All initial members must be started with the same `members`.
         """
-        member, quota = self._assemble(backend, MemoryStorage(), identity)
+        member = self._assemble(backend, MemoryStorage(), identity)
         bootstrap(member, members)
-        return Opened(member, wal, backend, quota, 0, True)
+        return Opened(member, wal, backend, 0, True)
 
     def join(self, wal: WriteAheadLog, backend: Backend, identity: Metadata) -> Opened:
         """Build a member that has been added to a running cluster."""
-        member, quota = self._assemble(backend, MemoryStorage(), identity)
-        return Opened(member, wal, backend, quota, 0, True)
+        member = self._assemble(backend, MemoryStorage(), identity)
+        return Opened(member, wal, backend, 0, True)
 
     def reopen(
         self,
@@ -197,7 +196,7 @@ class Opening:
         storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(conf_state, *start)))
         storage.append(entries)
         storage.set_hard_state(hard_state)
-        member, quota = self._assemble(backend, storage, identity)
+        member = self._assemble(backend, storage, identity)
         # Write to the WAL only after the database has been loaded, so that the WAL (including a
         # torn tail) stays untouched if the database turns out to be unreadable.
         if self._config.force_new_cluster or hard_state.term > held.term:
@@ -207,12 +206,10 @@ class Opening:
             wal.sync()
         is_new, checksum = is_new and not replay.entries, identity.restored_checksum
         return Opened(
-            member, wal, backend, quota, start[0], is_new, forced=forced, restored_checksum=checksum
+            member, wal, backend, start[0], is_new, forced=forced, restored_checksum=checksum
         )
 
-    def _assemble(
-        self, backend: Backend, storage: MemoryStorage, identity: Metadata
-    ) -> tuple[Member, Quota]:
+    def _assemble(self, backend: Backend, storage: MemoryStorage, identity: Metadata) -> Member:
         """Load the state machines and create the Raft node."""
         config = self._config
         election_ticks = config.election_ms // config.heartbeat_ms
@@ -230,7 +227,6 @@ class Opening:
         membership.load()
         alarms = AlarmStore(backend)
         alarms.load()
-        quota = Quota(config.quota_backend_bytes)
         users = AuthStore(backend, hash_password)
         users.skips_last_users = lambda: membership.has_older_petcd
         applier = Applier(
@@ -238,7 +234,7 @@ class Opening:
             lessor=lessor,
             membership=membership,
             alarms=alarms,
-            quota=quota,
+            quota=Quota(config.quota_backend_bytes),
             backend=backend,
             users=users,
         )
@@ -259,15 +255,14 @@ class Opening:
                 pre_vote=config.pre_vote,
             )
         )
-        member = Member(
+        return Member(
             node=node,
             raft_storage=storage,
             applier=applier,
             backend=backend,
             applied=applied,
-            election_timeout_s=config.election_ms / 1000,
+            election_timeout_s=config.election_timeout_s,
         )
-        return member, quota
 
 
 def _check_bootstrapped_with_auth(committed: Sequence[Entry]) -> None:

@@ -61,9 +61,8 @@ class Restart:
         try:
             opened = await self._load_or_repair(with_members(config, state.initial))
         except (WalCorrupt, BackendCorrupt) as error:
-            is_id_lost = isinstance(error, WalCorrupt) or isinstance(
-                error.__cause__, MustBeReplaced
-            )
+            must_be_replaced = isinstance(error.__cause__, MustBeReplaced)
+            is_id_lost = must_be_replaced or isinstance(error, WalCorrupt)
             if is_id_lost and await may_rejoin(config, self.data_dir, peers):
                 raise MustRejoin(str(error)) from error
             raise

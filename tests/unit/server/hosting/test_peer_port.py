@@ -52,7 +52,7 @@ def test_only_the_leader_of_this_cluster_can_report_a_lease_as_missing(
         )
         client = FakeClient()
         client.answer = lambda *_: response(404, b"lease not found\n", *headers)
-        port._members = ClusterMembers(client, 9)
+        port.members = ClusterMembers(client, 9)
         port.network.is_streaming_from = lambda member_id, url: hears
         port.ask(2, "/leases", b"x", 5.0, lambda *answer: told.append(answer[0]))
         await asyncio.gather(*port._tasks)

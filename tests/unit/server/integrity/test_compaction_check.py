@@ -12,7 +12,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.core.mvcc.hashing import HashKV
 from petcd.server.integrity.compaction_check import CompactionCheck
 from petcd.server.integrity.corruption_check import WHOLE_CLUSTER, majority_verdict
-from petcd.server.peers.rafthttp.remote_requests import PeerHash
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.maintenance import AlarmRequest, AlarmType
 
@@ -67,7 +67,9 @@ class Leader:
             return response(200, body, (b"x-etcd-cluster-id", b"9"))
 
         client.answer = answer
-        self.check = CompactionCheck(cast(Any, self), cast(Any, client), Lines(), 1.0)
+        self.check = CompactionCheck(
+            cast(Any, self), ClusterMembers(cast(Any, client), 9), Lines(), 1.0
+        )
 
     def next_request_id(self) -> int:
         return 5

@@ -19,7 +19,7 @@ from petcd.server.integrity.corruption_check import (
     corrupt_members,
     repeat_as_leader,
 )
-from petcd.server.peers.rafthttp.remote_requests import PeerHash
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import BackendCorrupt
 from petcd.transport.http1.client import Unreachable
@@ -129,7 +129,7 @@ def check_with(
         if url in answers
         else Unreachable("down")
     )
-    return CorruptionCheck(cast(Any, host), cast(Any, fake), Lines(), 1.0)
+    return CorruptionCheck(cast(Any, host), ClusterMembers(cast(Any, fake), 9), Lines(), 1.0)
 
 
 GOOD = b'{"header":{"revision":9},"hash":77,"compact_revision":4}'

@@ -4,40 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
 
 from petcd.core.cluster import format_id
 from petcd.core.raft.types import Message
+from petcd.server.observability.log import LogLines
 from petcd.server.peers.rafthttp.counters import NetworkCounters, PeerCounters
 from petcd.server.peers.rafthttp.events import PeerEvents
 from petcd.server.peers.rafthttp.identity import Identity
+from petcd.server.process.loop_and_clocks import Loop
 from petcd.transport.http1.client import HttpClient
-
-
-class Timer(Protocol):
-    """A scheduled callback that can be cancelled."""
-
-    def cancel(self) -> None: ...
-
-
-class Clock(Protocol):
-    """The clock and scheduling methods of an event loop."""
-
-    def time(self) -> float: ...
-
-    def call_soon(self, callback: Callable[..., Any], *args: Any) -> Timer: ...
-
-    def call_later(self, delay: float, callback: Callable[..., Any], *args: Any) -> Timer: ...
-
-
-class Log(Protocol):
-    """The server log."""
-
-    def debug(self, message: str, **fields: object) -> None: ...
-
-    def info(self, message: str, **fields: object) -> None: ...
-
-    def warn(self, message: str, **fields: object) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,10 +50,10 @@ class Context:
     """The state that all peer connections of one member share."""
 
     identity: Identity
-    clock: Clock
+    clock: Loop
     client: HttpClient
     events: PeerEvents
-    log: Log
+    log: LogLines
     counters: NetworkCounters
     removed: Callable[[int], None]
     """Called with a peer's ID when that peer reports that this member was removed."""

@@ -26,8 +26,3 @@ def send_error(
 def send_method_not_allowed(respond: HttpResponder, allowed: str) -> None:
     """Send 405 Method Not Allowed, with the `allowed` methods in the Allow header."""
     send_error(respond, 405, "Method Not Allowed", [(b"allow", allowed.encode())])
-
-
-def send_not_found(respond: HttpResponder) -> None:
-    """Send 404 Not Found with Go's default body."""
-    send_error(respond, 404, "404 page not found")

@@ -27,20 +27,15 @@ from typing import Any
 
 from petcd.core.cluster import format_id
 from petcd.core.raft.types import Message
-from petcd.server.peers.rafthttp.context import (
-    DEFAULT_TIMEOUTS,
-    Context,
-    Log,
-    PeerStatus,
-    Timeouts,
-    Timer,
-)
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, Context, PeerStatus, Timeouts
 from petcd.server.peers.rafthttp.counters import NetworkCounters
 from petcd.server.peers.rafthttp.events import PeerEvents
 from petcd.server.peers.rafthttp.identity import Identity
 from petcd.server.peers.rafthttp.peer import Peer
 from petcd.server.peers.rafthttp.pipeline import Pipeline
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
+from petcd.server.process.loop_and_clocks import Handle
 from petcd.transport.http1.client import HttpClient, Unreachable, address_of
 
 TICKS_PER_TIMEOUT = 10
@@ -58,7 +53,7 @@ class PeerNetwork:
         *,
         identity: Identity,
         events: PeerEvents,
-        log: Log,
+        log: LogLines,
         executor: Executor,
         client: HttpClient,
         flush_writes: Callable[[], None],
@@ -94,7 +89,7 @@ class PeerNetwork:
         self._remotes: dict[int, Pipeline] = {}
         self._stopped = False
         self._tick_s = timeouts.read_s / TICKS_PER_TIMEOUT
-        self._timer: Timer = self._loop.call_later(self._tick_s, self._tick)
+        self._timer: Handle = self._loop.call_later(self._tick_s, self._tick)
 
     # -- messages ----------------------------------------------------------------------------------
 

@@ -65,13 +65,9 @@ class Pipeline:
         url = self._picker.pick()
         body = encode_message(message)
         try:
+            headers = [*self._context.identity.headers(), _PROTOBUF]
             response = await self._context.client.fetch(
-                url,
-                "POST",
-                "/raft",
-                [*self._context.identity.headers(), _PROTOBUF],
-                body,
-                POST_TIMEOUT_S,
+                url, "POST", "/raft", headers, body, POST_TIMEOUT_S
             )
             if response.status != 204:
                 cluster_id = self._context.identity.cluster_id

@@ -39,12 +39,9 @@ from petcd.server.peers.rafthttp.errors import (
     PeerError,
     TimelineMismatch,
 )
-from petcd.server.peers.rafthttp.http_errors import (
-    send_error,
-    send_method_not_allowed,
-    send_not_found,
-)
+from petcd.server.peers.rafthttp.http_errors import send_error, send_method_not_allowed
 from petcd.server.peers.rafthttp.identity import (
+    CLUSTER_ID,
     claim_of,
     names_other_cluster,
     parse_member_id,
@@ -116,7 +113,7 @@ class PortHandler:
         self._wall = wall
         self._snapshots = 0
         cluster_id = format_id(self._context.identity.cluster_id).encode()
-        self._cluster: Header = (b"x-etcd-cluster-id", cluster_id)
+        self._cluster: Header = (CLUSTER_ID, cluster_id)
         self.routes: dict[str, HttpHandler] = {
             _RAFT: self._pipeline,
             _SNAPSHOT: lambda request, respond: send_method_not_allowed(respond, "POST"),
@@ -130,7 +127,7 @@ class PortHandler:
         route = row_for(request.method, rows)
         handler = self.routes.get(rows[0].paths[0].removesuffix("*")) if rows else None
         if handler is None:
-            send_not_found(respond)
+            send_error(respond, 404, "404 page not found")
             return
         if route is None:
             send_method_not_allowed(respond, allowed_methods(rows))
@@ -199,9 +196,7 @@ class PortHandler:
                 "rejected request from incompatible peer",
                 error=str(error),
                 remote_peer_id=(request.header(b"x-server-from") or b"").decode("latin-1"),
-                remote_peer_cluster_id=(request.header(b"x-etcd-cluster-id") or b"").decode(
-                    "latin-1"
-                ),
+                remote_peer_cluster_id=(request.header(CLUSTER_ID) or b"").decode("latin-1"),
                 local_member_cluster_id=format_id(self._context.identity.cluster_id),
             )
             return str(error)
@@ -277,7 +272,7 @@ def path_of(request: HttpRequest) -> str:
 
 def members_handler(cluster_id: int, members: Callable[[], Iterable[MemberInfo]]) -> HttpHandler:
     """Return the handler of `/members`, which lists the members as JSON, sorted by peer URLs."""
-    headers = [(b"x-etcd-cluster-id", format_id(cluster_id).encode()), _JSON]
+    headers = [(CLUSTER_ID, format_id(cluster_id).encode()), _JSON]
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
         listed = sorted(members(), key=lambda member: member.peer_urls)

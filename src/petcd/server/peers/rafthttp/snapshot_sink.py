@@ -22,7 +22,6 @@ from pathlib import Path
 from petcd.core.cluster import format_id
 from petcd.core.raft.types import Message, MessageType
 from petcd.server.peers.rafthttp.context import Context
-from petcd.server.peers.rafthttp.counters import PeerCounters
 from petcd.server.peers.rafthttp.errors import MalformedPeerData
 from petcd.server.peers.rafthttp.http_errors import send_error
 from petcd.server.peers.rafthttp.incoming_file import IncomingFile
@@ -136,37 +135,25 @@ class SnapshotSink:
         index = message.snapshot.metadata.index
         counters = context.counters.of(message.from_)
         sender = format_id(message.from_)
+        fields = {"remote_snapshot_sender_id": sender, "incoming_snapshot_index": index}
         began = context.clock.time()
-        context.log.info(
-            "receiving database snapshot",
-            remote_snapshot_sender_id=sender,
-            incoming_snapshot_index=index,
-        )
+        context.log.info("receiving database snapshot", **fields)
         counters.snapshot_receives.in_flight += 1
         try:
             path, size = await self._save(index)
         except OSError as error:
             counters.snapshot_receives.failures += 1
             context.log.warn(
-                "failed to save incoming database snapshot",
-                remote_snapshot_sender_id=sender,
-                incoming_snapshot_index=index,
-                error=str(error),
+                "failed to save incoming database snapshot", **fields, error=str(error)
             )
             self.reject(500, f"failed to save KV snapshot ({error.strerror or error})")
             return
         finally:
             counters.snapshot_receives.in_flight -= 1
         context.log.info(
-            "received and saved database snapshot",
-            remote_snapshot_sender_id=sender,
-            incoming_snapshot_index=index,
-            incoming_snapshot_size_bytes=size,
+            "received and saved database snapshot", **fields, incoming_snapshot_size_bytes=size
         )
         counters.received_bytes += size
-        self._received(message, path, counters, began)
-
-    def _received(self, message: Message, path: Path, counters: PeerCounters, began: float) -> None:
         counters.snapshot_receives.successes += 1
         took_s = self._context.clock.time() - began
         counters.snapshot_receives.seconds.observe(took_s)

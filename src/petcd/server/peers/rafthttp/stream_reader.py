@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from petcd.core.cluster import format_id
-from petcd.server.peers.rafthttp.context import Context, PeerStatus, Timer
+from petcd.server.peers.rafthttp.context import Context, PeerStatus
 from petcd.server.peers.rafthttp.errors import (
     MalformedPeerData,
     MemberRemoved,
@@ -29,6 +29,7 @@ from petcd.server.peers.rafthttp.identity import claim_of
 from petcd.server.peers.rafthttp.responses import STREAM_OF_REMOVED, response_error
 from petcd.server.peers.rafthttp.stream_kind import APPEND, StreamKind
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
+from petcd.server.process.loop_and_clocks import Handle
 from petcd.transport.http1.client import Stream, Unreachable
 from petcd.transport.http1.response import ResponseHeaders
 
@@ -68,7 +69,7 @@ class StreamReader:
         self._counters = context.counters.of(peer_id)
         self._target = f"{kind.path}/{format_id(context.identity.member_id)}"
         self._stream: Stream | None = None
-        self._timer: Timer | None = None
+        self._timer: Handle | None = None
         self._stopped = False
         self._begin("")
 

@@ -17,17 +17,17 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from petcd.client.srv import Lookup, resolver
-from petcd.client.tls import ClientTls, TlsError
 from petcd.core.cluster import format_id, member_id
 from petcd.server.config.settings import DiscoveryConfig, ServerConfig
-from petcd.server.start.discovery.registry import DiscoveryFailed, DiscoverySession, Log, Registry
+from petcd.server.observability.log import LogLines
+from petcd.server.start.discovery.registry import DiscoveryFailed, DiscoverySession, Registry
 from petcd.server.start.discovery.srv import check_local, srv_cluster
 from petcd.server.start.discovery.v2 import V2Registry
 from petcd.server.start.discovery.v3 import V3Registry
 from petcd.storage.wal.log import Wal
 
 
-async def discovered(config: ServerConfig, log: Log) -> ServerConfig:
+async def discovered(config: ServerConfig, log: LogLines) -> ServerConfig:
     """Return the configuration with the discovered initial cluster, which includes this member.
 
     Waits without a timeout. Returns the configuration unchanged if discovery is not configured or
@@ -58,7 +58,7 @@ async def discovered(config: ServerConfig, log: Log) -> ServerConfig:
     return replace(config, initial_cluster=found, initial_cluster_token=token)
 
 
-async def discovered_by_proxy(config: ServerConfig, log: Log) -> ServerConfig:
+async def discovered_by_proxy(config: ServerConfig, log: LogLines) -> ServerConfig:
     """Return a proxy's configuration, with `initial_cluster` set to the discovered members.
 
     Unlike a member, a proxy does not register itself with the discovery service.
@@ -79,39 +79,15 @@ async def _registry(discovery: DiscoveryConfig) -> AsyncIterator[Registry]:
     if discovery.url:
         registry = V2Registry(url=discovery.url, http_proxy=discovery.http_proxy)
     else:
-        registry = _v3_registry(discovery)
+        registry = V3Registry(discovery)
     try:
         yield registry
     finally:
         await registry.close()
 
 
-def _v3_registry(discovery: DiscoveryConfig) -> V3Registry:
-    files = discovery.tls
-    try:
-        tls = ClientTls(
-            "h2",
-            ca_file=files.trusted_ca_file,
-            cert_file=files.cert_file,
-            key_file=files.key_file,
-            verify=discovery.verify,
-        )
-    except TlsError as error:
-        raise DiscoveryFailed(f"discovery: {error}") from None
-    return V3Registry(
-        endpoints=discovery.endpoints,
-        token=discovery.token,
-        dial_timeout_s=discovery.dial_timeout_s,
-        request_timeout_s=discovery.request_timeout_s,
-        tls=tls,
-        secure=discovery.secure,
-        user=discovery.user,
-        password=discovery.password,
-    )
-
-
 async def _from_dns(
-    config: ServerConfig, log: Log, as_member: bool, lookup: Lookup | None = None
+    config: ServerConfig, log: LogLines, as_member: bool, lookup: Lookup | None = None
 ) -> str:
     discovery = config.discovery
     found = await srv_cluster(

@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
 from petcd.server.config.flag_texts import ConfigError
+from petcd.server.observability.log import LogLines
 from petcd.server.start.initial_cluster import parse_initial_cluster
 
 EXPONENTIAL_RETRIES_MAX = 8
@@ -29,14 +30,6 @@ DUPLICATE_ID = "discovery: found duplicate id"
 DUPLICATE_NAME = "discovery: found duplicate name"
 INVALID_URL = "discovery: invalid URL"
 BAD_ENDPOINT = "discovery: bad discovery endpoint"
-
-
-class Log(Protocol):
-    """The server log, where discovery reports its progress."""
-
-    def info(self, message: str, **fields: object) -> None: ...
-
-    def warn(self, message: str, **fields: object) -> None: ...
 
 
 class DiscoveryFailed(ConfigError):
@@ -99,7 +92,11 @@ class DiscoverySession:
     """Runs the discovery protocol against a registry, for one member or proxy."""
 
     def __init__(
-        self, registry: Registry, where: str, log: Log, sleep: Callable[[float], Awaitable[None]]
+        self,
+        registry: Registry,
+        where: str,
+        log: LogLines,
+        sleep: Callable[[float], Awaitable[None]],
     ) -> None:
         """`where` is the discovery URL or token, used only in log messages."""
         self._registry = registry

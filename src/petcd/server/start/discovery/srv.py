@@ -12,7 +12,8 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from petcd.client.srv import SERVERS, Lookup, LookupFailed, Target, join_host_port, service_of
-from petcd.server.start.discovery.registry import DiscoveryFailed, Log
+from petcd.server.observability.log import LogLines
+from petcd.server.start.discovery.registry import DiscoveryFailed
 from petcd.server.start.host_lookup import look_up_hosts
 from petcd.transport.name_lookups import NameLookups
 
@@ -31,7 +32,7 @@ class _Records(NamedTuple):
 
 
 async def srv_cluster(
-    lookup: Lookup, domain: str, srv_name: str, name: str, advertised: Sequence[str], log: Log
+    lookup: Lookup, domain: str, srv_name: str, name: str, advertised: Sequence[str], log: LogLines
 ) -> str:
     """Return the --initial-cluster value. Raises DiscoveryFailed if there are no usable records.
 

@@ -37,7 +37,7 @@ _FORM = (b"content-type", b"application/x-www-form-urlencoded")
 
 
 class V2Registry:
-    """A `discovery_registry.Registry` on the v2 API.
+    """A `registry.Registry` on the v2 API.
 
     Create the registry inside a running event loop, and call `close` when done.
     """

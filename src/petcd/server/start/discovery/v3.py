@@ -8,14 +8,15 @@ authenticating. If the auth token is rejected, the client reconnects to get a ne
 """
 
 import asyncio
-from collections.abc import Sequence
 from typing import TypeVar
 
 from petcd.client import methods
 from petcd.client.aio.connection import Connection, connect
 from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import AUTH_NOT_ENABLED
-from petcd.client.tls import ClientTls
+from petcd.client.tls import TlsError
+from petcd.server.config.settings import DiscoveryConfig
+from petcd.server.process.certificates import grpc_tls
 from petcd.server.start.discovery.registry import (
     SIZE_NOT_FOUND,
     DiscoveryFailed,
@@ -48,34 +49,24 @@ class _StatusError(ServiceUnavailable):
 
 
 class V3Registry:
-    """A `discovery_registry.Registry` on the v3 API.
+    """A `registry.Registry` on the v3 API.
 
     Create the registry inside a running event loop, and call `close` when done.
     """
 
-    def __init__(
-        self,
-        *,
-        endpoints: Sequence[str],
-        token: str,
-        dial_timeout_s: float,
-        request_timeout_s: float,
-        tls: ClientTls,
-        secure: bool = False,
-        user: str = "",
-        password: str = "",
-    ) -> None:
-        """With `secure`, endpoints that have no scheme also use TLS."""
-        self._endpoints = list(endpoints)
-        self._size_key = f"{PREFIX}/{token}/_config/size"
-        self._members_prefix = f"{PREFIX}/{token}/members/"
-        self._dial_timeout_s = dial_timeout_s
+    def __init__(self, config: DiscoveryConfig) -> None:
+        """Raises DiscoveryFailed if a certificate is unusable."""
+        try:
+            self._tls = grpc_tls(config.tls, verify=config.verify)
+        except TlsError as error:
+            raise DiscoveryFailed(f"discovery: {error}") from None
+        self._config = config
+        self._endpoints = list(config.endpoints)
+        self._size_key = f"{PREFIX}/{config.token}/_config/size"
+        self._members_prefix = f"{PREFIX}/{config.token}/members/"
         self._dialer = Dialer()
-        self._tls = tls
-        self._secure = secure
-        self._login = AuthenticateRequest(name=user, password=password)
+        self._login = AuthenticateRequest(name=config.user, password=config.password)
         self._metadata: tuple[tuple[bytes, bytes], ...] = ()
-        self._request_timeout_s = request_timeout_s
         self._connection: Connection | None = None
 
     async def close(self) -> None:
@@ -148,7 +139,7 @@ class V3Registry:
     async def _request(
         self, connection: Connection, path: bytes, request: Message, answer: type[_Response]
     ) -> _Response:
-        timeout_s = self._request_timeout_s
+        timeout_s = self._config.request_timeout_s
         call = connection.engine.unary(path, request.encode(), self._metadata, timeout_s)
         try:
             async with asyncio.timeout(timeout_s):
@@ -163,11 +154,11 @@ class V3Registry:
         faults = []
         for text in self._endpoints:
             endpoint = parse_endpoint(text)
-            is_secure = endpoint.tls or (self._secure and endpoint.text == endpoint.address)
+            is_secure = endpoint.tls or (self._config.secure and endpoint.text == endpoint.address)
             tls = self._tls if is_secure else None
             try:
                 self._connection = await connect(
-                    endpoint, USER_AGENT, self._dial_timeout_s, self._dialer, tls
+                    endpoint, USER_AGENT, self._config.dial_timeout_s, self._dialer, tls
                 )
                 await self._log_in(self._connection)
                 return self._connection
