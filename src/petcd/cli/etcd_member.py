@@ -15,7 +15,6 @@ import google_crc32c
 from petcd.cli import COMMAND_PREFIX_VARIABLE
 from petcd.cli.etcd_help import USAGE, flag_help
 from petcd.cli.serving import serve
-from petcd.server.config.environment import environment
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.hosting.host_process import OwnProcess
@@ -277,7 +276,7 @@ def run(arguments: list[str]) -> int:
         sys.stdout.write(version_text())
         return 0
     try:
-        config = load_config(arguments, environment())
+        config = load_config(arguments, dict(os.environ))
         log = Logger(
             level=config.log_level,
             style=config.log_format,

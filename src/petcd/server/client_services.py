@@ -51,8 +51,7 @@ from petcd.server.metrics.registry import Metrics
 from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.loop_and_clocks import Loop
-from petcd.server.tracing import Tracing
-from petcd.server.tracing.calls import traced
+from petcd.server.tracing.calls import Tracer, traced
 from petcd.transport.call_meter import Sampler
 from petcd.transport.http import HttpHandler
 from petcd.transport.router import Router
@@ -78,7 +77,7 @@ class ClientServices:
         doctor: Examinations,
         metrics: Metrics,
         audit: AuditLog | None,
-        tracing: Tracing | None,
+        tracing: Tracer | None,
     ) -> None:
         config, calls, log = engine.context.config, engine.context.calls, engine.context.log
         self._engine, self._config, self._loop = engine, config, loop

@@ -40,7 +40,6 @@ class Entry(Protocol):
 
     def line(self) -> str:
         """Return the line, including the newline. Called in the worker."""
-        ...
 
 
 class AuditFile:

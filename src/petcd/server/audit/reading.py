@@ -53,10 +53,10 @@ def read_back(path: str, wanted: AuditLogRequest) -> AuditLogResponse:
         data = file.read(before - start)
     whole = data.rfind(b"\n") + 1  # bytes after the last newline are an incomplete line
     answer.next = start + whole if whole < len(data) else start
-    may_fit, fits = _substring_filter(wanted), _exact_filter(wanted)
+    may_match = _substring_filter(wanted)
     for begin, line in _whole_lines(data, start == 0):
         answer.next = start + begin
-        if may_fit(line) and fits(line):
+        if may_match(line) and _matches(wanted, line):
             answer.lines.append(line.decode())
             if len(answer.lines) == limit:
                 break
@@ -95,27 +95,19 @@ def _substring_filter(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
     return matches
 
 
-def _exact_filter(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
-    """Return the exact test, which parses a line and compares its fields."""
-    user, key, call = wanted.user, wanted.key, wanted.call.lower()
-
-    def fits(fields: dict[str, Any]) -> bool:
-        if "lost" not in fields and "outcome" not in fields:
-            return False
+def _matches(wanted: AuditLogRequest, line: bytes) -> bool:
+    """The exact test, which parses a line and compares its fields."""
+    try:
+        fields = json.loads(line.decode())
         return (
-            user in fields.get("user", "")
-            and call in fields.get("call", "").lower()
-            and (not key or any(_concerns(op, key) for op in fields.get("keys", ())))
+            ("lost" in fields or "outcome" in fields)
+            and wanted.user in fields.get("user", "")
+            and wanted.call.lower() in fields.get("call", "").lower()
+            and (not wanted.key or any(_concerns(op, wanted.key) for op in fields.get("keys", ())))
             and not (wanted.is_refused and "lost" in fields)
         )
-
-    def matches(line: bytes) -> bool:
-        try:
-            return fits(json.loads(line.decode()))
-        except (ValueError, TypeError, AttributeError, RecursionError):  # not an audit record
-            return False
-
-    return matches
+    except (ValueError, TypeError, AttributeError, RecursionError):  # not an audit record
+        return False
 
 
 def _inside(text: str) -> bytes:

@@ -1,26 +1,24 @@
 """Logs and counts automatic actions, so that an operator can tell what a member did and why."""
 
+from dataclasses import dataclass
+
 from petcd.base.prometheus import Family, counter
 from petcd.server.observability.log import LogLines
 
 
+@dataclass(slots=True)
 class Action:
-    """One type of automatic action.
+    """One type of automatic action. `total` is how often this member has taken the action."""
 
-    Attributes:
-        total: How often this member has taken the action.
-    """
-
-    def __init__(self, log: LogLines, *, name: str, message: str) -> None:
-        self.total = 0
-        self._log = log
-        self._name = name
-        self._message = message
+    log: LogLines
+    name: str
+    message: str
+    total: int = 0
 
     def record(self, reason: str, **fields: object) -> None:
         """Count the action, and write one log line with `reason` and `fields`."""
         self.total += 1
-        self._log.info(self._message, action=self._name, reason=reason, **fields)
+        self.log.info(self.message, action=self.name, reason=reason, **fields)
 
 
 class Actions:

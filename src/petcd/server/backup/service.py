@@ -11,8 +11,7 @@ from random import random
 
 from petcd.base.prometheus import Family, counter, gauge
 from petcd.core.cluster import format_id
-from petcd.core.mvcc.hashing import HashKV
-from petcd.server.backup.batches import Base, Batch
+from petcd.server.backup.batches import Base
 from petcd.server.backup.capture import Capture
 from petcd.server.backup.stream import Destination, Item, Stream
 from petcd.server.backup.verifier import Verifier
@@ -149,20 +148,17 @@ class BackupService:
         self._stream = Stream(self._destination, base)
         self._stream.start()
 
-    def add(self, item: Batch | Base | HashKV) -> None:
-        """Queue an item for the current stream."""
-        self._queue(item)
-
     def confirm(self, current_ms: int) -> None:
         """Queue the confirmation that the stream is complete up to `current_ms`."""
-        self._queue(current_ms)
+        self.add(current_ms)
 
     def end(self) -> None:
         """Let the current stream write its queued items and exit."""
         if self._stream is not None:
             self._stream.end()
 
-    def _queue(self, item: Item) -> None:
+    def add(self, item: Item) -> None:
+        """Queue an item for the current stream."""
         stream = self._stream
         if stream is not None and stream.is_open and not stream.add(item):
             self._count_failure(

@@ -8,19 +8,17 @@ from dataclasses import dataclass
 from typing import Any
 
 from petcd.base.guards import STRICT
-from petcd.server.config.flag import Flag, Kind
+from petcd.server.config.flag import Flag, Kind, petcd_only
 from petcd.storage.backup.hook import parse_command
 
 _INTERVAL_S_MIN = 1.0
-_PETCD = "petcd only"
 
-BACKUP = (
+BACKUP = petcd_only(
     Flag(
         "backup-dir",
         Kind.TEXT,
         "",
         "Directory for continuous backup: periodic snapshots, and every change in between.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -28,7 +26,6 @@ BACKUP = (
         Kind.PERIOD,
         "12h",
         "Time between two full snapshots in the backup directory.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -36,7 +33,6 @@ BACKUP = (
         Kind.PERIOD,
         "72h",
         "How far back the backup stays restorable, such as 7d. Older backup files are deleted.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -44,7 +40,6 @@ BACKUP = (
         Kind.UINT,
         "2",
         "Minimum number of backup snapshots to retain with all later changes, regardless of age.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -53,7 +48,6 @@ BACKUP = (
         "",
         "Command to run for each finished backup file, without a shell. The file's path is "
         "appended as the last argument.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -61,7 +55,6 @@ BACKUP = (
         Kind.DURATION,
         "5m",
         "Time after which the --backup-hook command is killed and retried.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -69,7 +62,6 @@ BACKUP = (
         Kind.TEXT,
         "",
         "Encrypt backup files with the key in this file. Create it with 'petcd backup keygen'.",
-        note=_PETCD,
         guard=STRICT,
     ),
     Flag(
@@ -77,7 +69,6 @@ BACKUP = (
         Kind.PERIOD,
         "0s",
         "Time between two test restores of the backup. 0 disables periodic verification.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -86,7 +77,6 @@ BACKUP = (
         "",
         "Scratch directory for periodic backup verification. The default is the system's "
         "temporary directory.",
-        note=_PETCD,
         guard=None,
     ),
 )

@@ -1,6 +1,5 @@
 """Reads the `ETCD_*` environment variables. Every flag has a variable."""
 
-import os
 import re
 from collections.abc import Mapping
 
@@ -98,8 +97,3 @@ def known_variables(environment: Mapping[str, str]) -> list[str]:
 def config_file_variable(environment: Mapping[str, str]) -> str:
     """Return the value of ETCD_CONFIG_FILE, or an empty string."""
     return variables(environment, "ETCD_").get("ETCD_CONFIG_FILE", "").strip()
-
-
-def environment() -> dict[str, str]:
-    """Return a copy of this process's environment."""
-    return dict(os.environ)

@@ -1,6 +1,6 @@
 """The description of one flag of the `etcd` command. `flag_table` declares all the flags."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from petcd.base.guards import Guard
@@ -54,3 +54,8 @@ class Flag:
     def yaml_path(self) -> tuple[str, ...]:
         """The path of keys that leads to the flag's value in a configuration file."""
         return self.yaml or (self.name,)
+
+
+def petcd_only(*flags: Flag) -> tuple[Flag, ...]:
+    """Mark a section of flags that etcd does not have."""
+    return tuple(replace(flag, note="petcd only") for flag in flags)

@@ -4,11 +4,9 @@ The `flag_table` module includes these flags and explains the fields of each dec
 """
 
 from petcd.base.guards import STRICT, STRICT_SECRET
-from petcd.server.config.flag import Flag, Kind
+from petcd.server.config.flag import Flag, Kind, petcd_only
 
-_PETCD = "petcd only"
-
-JOINING = (
+JOINING = petcd_only(
     Flag(
         "join",
         Kind.URLS,
@@ -16,11 +14,10 @@ JOINING = (
         "Comma-separated client URLs of a running cluster. A member without data adds itself to "
         "that cluster, and bootstraps a new cluster only with --bootstrap-expect. A member with "
         "data checks that its member ID is still valid.",
-        note=_PETCD,
         guard=None,
     ),
     *(
-        Flag(f"join-{name}", Kind.TEXT, "", text, note=_PETCD, guard=STRICT)
+        Flag(f"join-{name}", Kind.TEXT, "", text, guard=STRICT)
         for name, text in (
             ("user", "User with the root role, for --join if authentication is enabled."),
             ("password-file", "Path to a file that contains the password of --join-user."),
@@ -43,7 +40,6 @@ JOINING = (
         "",
         "Password of --join-user. Other local users can read command lines, so prefer "
         "ETCD_JOIN_PASSWORD or --join-password-file.",
-        note=_PETCD,
         guard=STRICT_SECRET,
     ),
     Flag(
@@ -52,7 +48,6 @@ JOINING = (
         "0",
         "Number of initial members. The members at the --join URLs bootstrap a cluster when all of "
         "them respond and none has data. 0 disables the bootstrap.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -61,7 +56,6 @@ JOINING = (
         "false",
         "Create the data directory of an initial member, and exit. The member can then always run "
         "with --join. Fails if a member at a --join URL has data, or if a request to it times out.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -70,7 +64,6 @@ JOINING = (
         "0s",
         "While this member is the leader, remove members that have not responded for this long. "
         "0 disables the removal.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -79,7 +72,6 @@ JOINING = (
         "3",
         "Number of voting members below which --remove-dead-members-after never shrinks the "
         "cluster.",
-        note=_PETCD,
         guard=None,
     ),
     Flag(
@@ -89,7 +81,6 @@ JOINING = (
         "Path to the service account files of a Kubernetes StatefulSet's pod. The member then "
         "removes scaled-down members, and delays its shutdown while the quorum needs it. The Helm "
         "chart sets this flag.",
-        note=_PETCD,
         guard=None,
     ),
 )

@@ -8,7 +8,7 @@ import unicodedata
 
 from petcd.base.guards import STRICT
 from petcd.base.memory_budget import DEFAULT_BYTES
-from petcd.server.config.flag import Flag, Kind
+from petcd.server.config.flag import Flag, Kind, petcd_only
 
 LIMIT_FLAGS = ("user-rate-limits", "prefix-bytes-limits", "prefix-keys-limits")
 # What a name contains if it is several pairs or names, or if a shell or a template has left its
@@ -18,14 +18,13 @@ _MISREAD = re.compile(
     r"""|^["'\u201c\u2018\[{<]|\$[{(A-Z]|=$|.\*$|/\*/"""
 )
 
-OVERLOAD = (
+OVERLOAD = petcd_only(
     Flag(
         "memory-budget-bytes",
         Kind.UINT,
         str(DEFAULT_BYTES),
         "Maximum memory for buffered requests, responses and watch events. The budget shrinks "
         "automatically to a quarter of the free memory.",
-        note="petcd only",
         guard=None,
     ),
     Flag(
@@ -34,7 +33,6 @@ OVERLOAD = (
         "",
         "Comma-separated USER=N pairs: the most requests per second that each user may send to "
         "this member. The user '*' stands for each user that is not listed.",
-        note="petcd only",
         guard=STRICT,
     ),
     Flag(
@@ -42,7 +40,6 @@ OVERLOAD = (
         Kind.LIST,
         "",
         "Comma-separated PREFIX=N pairs: the most bytes of keys and values under each prefix.",
-        note="petcd only",
         guard=STRICT,
     ),
     Flag(
@@ -50,7 +47,6 @@ OVERLOAD = (
         Kind.LIST,
         "",
         "Comma-separated PREFIX=N pairs: the most keys under each prefix.",
-        note="petcd only",
         guard=STRICT,
     ),
 )

@@ -334,7 +334,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         **_request_monitoring(settings),
         lease_checkpoint=value("enable-lease-checkpoint"),
         auth=auth_config(settings),
-        client_tls=_client_tls(settings),
+        client_tls=_listener_tls(settings, ""),
         peer_tls=_peer_tls(settings),
         peer_client_tls=_peer_client_tls(settings),
         auto_tls=makes_certificates(settings, ""),
@@ -457,34 +457,27 @@ def _pages_config(settings: Settings) -> PagesConfig:
     )
 
 
-def _client_tls(settings: Settings) -> TlsSettings:
-    """Return the TLS settings of the client and metrics listeners."""
+def _listener_tls(settings: Settings, prefix: str) -> TlsSettings:
+    """Return listener settings. `prefix` is "" for clients and metrics, or "peer-" for peers."""
+    side = prefix or "client-"
     return TlsSettings(
-        cert_file=settings.text("cert-file"),
-        key_file=settings.text("key-file"),
-        trusted_ca_file=settings.text("trusted-ca-file"),
-        client_cert_auth=settings.value("client-cert-auth"),
-        crl_file=settings.text("client-crl-file"),
+        cert_file=settings.text(f"{prefix}cert-file"),
+        key_file=settings.text(f"{prefix}key-file"),
+        trusted_ca_file=settings.text(f"{prefix}trusted-ca-file"),
+        client_cert_auth=settings.value(f"{prefix}client-cert-auth"),
+        crl_file=settings.text(f"{side}crl-file"),
         min_version=settings.text("tls-min-version"),
         max_version=settings.text("tls-max-version"),
         cipher_suites=settings.value("cipher-suites"),
-        allowed_hostnames=_names(settings, "client-cert-allowed-hostname"),
+        allowed_hostnames=_names(settings, f"{side}cert-allowed-hostname"),
     )
 
 
 def _peer_tls(settings: Settings) -> TlsSettings:
     """Return the TLS settings of the peer listeners."""
-    return TlsSettings(
-        cert_file=settings.text("peer-cert-file"),
-        key_file=settings.text("peer-key-file"),
-        trusted_ca_file=settings.text("peer-trusted-ca-file"),
-        client_cert_auth=settings.value("peer-client-cert-auth"),
-        crl_file=settings.text("peer-crl-file"),
-        min_version=settings.text("tls-min-version"),
-        max_version=settings.text("tls-max-version"),
-        cipher_suites=settings.value("cipher-suites"),
+    return replace(
+        _listener_tls(settings, "peer-"),
         allowed_cns=_names(settings, "peer-cert-allowed-cn"),
-        allowed_hostnames=_names(settings, "peer-cert-allowed-hostname"),
         check_source=not settings.value("peer-skip-client-san-verification"),
     )
 

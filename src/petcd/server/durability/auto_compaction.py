@@ -1,4 +1,4 @@
-"""Automatic compaction policies. The caller polls a policy with the current time and revision.
+"""Automatic compaction policies. Call a policy's `revision_due` every `interval_s` seconds.
 
     periodic   retain the history of the last `retention`; a bare number means hours
     revision   retain the last `retention` revisions
@@ -13,28 +13,12 @@ history cannot grow without bound. A migrated cluster keeps etcd's default (`mem
 """
 
 from collections import deque
-from typing import Protocol
 
 from petcd.server.config.flag_values import read_retention
 
 REVISION_INTERVAL_S = 300.0
 PERIODIC_INTERVAL_S_MAX = 3600.0
 SAMPLES_IN_RETENTION = 10
-
-
-class AutoCompaction(Protocol):
-    """A policy that decides when to compact, and to which revision."""
-
-    interval_s: float
-
-    def revision_due(self, now_s: float, revision: int, is_leader: bool = True) -> int | None:
-        """Return the revision to compact to now, or None. Call every `interval_s` seconds."""
-        ...
-
-    def skip(self, span_s: float) -> None:
-        """Make the policy treat all existing revisions as `span_s` seconds older, as if the clock
-        had jumped forward."""
-        ...
 
 
 class RevisionCompaction:
@@ -88,13 +72,13 @@ class PeriodicCompaction:
         return due
 
     def skip(self, span_s: float) -> None:
-        """Age all samples by `span_s` seconds."""
+        """Age all samples by `span_s` seconds, as if the clock had jumped forward."""
         self._samples = deque((time_s - span_s, revision) for time_s, revision in self._samples)
         if self._last_s is not None:
             self._last_s -= span_s
 
 
-def auto_compaction(mode: str, retention: str) -> AutoCompaction | None:
+def auto_compaction(mode: str, retention: str) -> RevisionCompaction | PeriodicCompaction | None:
     """Return the policy that the flags select, or None if disabled. Raises ValueError."""
     kept = read_retention(mode, retention)
     if not kept:

@@ -51,7 +51,6 @@ class Data(Protocol):
     @property
     def snap_path(self) -> str:
         """The directory for incoming snapshots. Available once the data is open."""
-        ...
 
     async def open(
         self, tls: PeerTls, progress: Callable[[int], None], state: MemberState, listen: Listen
@@ -63,11 +62,9 @@ class Data(Protocol):
         peers. `progress` is called with the number of rows read, possibly in another thread.
         Each step is recorded in `state`. `listen` serves the peer port during a repair.
         """
-        ...
 
     def close(self) -> None:
         """Release the data, so that another member can open it."""
-        ...
 
 
 class HostProcess(Protocol):
@@ -83,23 +80,18 @@ class HostProcess(Protocol):
     @property
     def data(self) -> Data:
         """The member's persistent state."""
-        ...
 
     def connections_max(self) -> int:
         """Return the limit on client connections. Raises ConfigError if it would be zero."""
-        ...
 
     def wall_ns(self) -> int:
         """Return the wall-clock time in nanoseconds since the Unix epoch."""
-        ...
 
     def loop(self, loop: Loop) -> EndingLoop:
         """Wrap the process's event loop for use by the member."""
-        ...
 
     def wal_worker(self, thread: WalWorker) -> WalWorker:
         """Return the worker for WAL operations, given the WAL thread."""
-        ...
 
     def backend_worker(self, threads: Worker) -> Worker:
         """Return the worker that commits, copies and hashes the backend.
@@ -107,19 +99,15 @@ class HostProcess(Protocol):
         `threads` is a worker that runs jobs in a thread pool. It is returned unchanged, unless the
         backend does not support multiple threads.
         """
-        ...
 
     def network(self, port: PeerPort) -> tuple[Network, PeerCalls]:
         """Return the transports for Raft messages and for requests to other members."""
-        ...
 
     def loaded(self) -> None:
         """Called when the data is loaded and the member is about to serve."""
-        ...
 
     def die(self, error: BaseException) -> None:
         """Handle a fatal error. The member must not process any more Raft events afterwards."""
-        ...
 
 
 class OwnProcess:

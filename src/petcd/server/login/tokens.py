@@ -30,18 +30,15 @@ class Tokens(Protocol):
 
     def random_part(self) -> str:
         """Return the random string for a login's Raft entry, or "" if the provider needs none."""
-        ...
 
     def issue(self, user: str, login: Login) -> str:
         """Return the auth token for a login whose Raft entry has been applied.
 
         Raises LoginFailed if this provider cannot issue tokens.
         """
-        ...
 
     def identity(self, token: str) -> Identity:
         """Return the identity that a token proves. Raises InvalidToken."""
-        ...
 
 
 class NoTokens:

@@ -6,7 +6,7 @@ Metrics about keys, watches and leases are in `store_samples`.
 from petcd.base.prometheus import Family, counter, gauge, histogram
 from petcd.core.cluster import format_id
 from petcd.server.engine import Engine
-from petcd.wire.maintenance import AlarmType
+from petcd.server.observability.cluster_events import ALARMS
 
 HAS_LEADER = ("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.")
 
@@ -127,7 +127,6 @@ def facts(engine: Engine) -> list[Family]:
     """Return the metrics for member ID, versions, feature gates, alarms and learner promotions."""
     member, promotions = engine.member, engine.management.promotions
     failed = promotions.failed
-    kinds = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}
     alarms = member.alarms.get()
     version = member.membership.version
     return [
@@ -159,7 +158,7 @@ def facts(engine: Engine) -> list[Family]:
             "etcd_debugging_server_alarms",
             "Alarms for every member in cluster. 1 for 'server_id' label with current ID. "
             "2 for 'alarm_type' label with type of this alarm",
-            [((format_id(a.memberID), kinds.get(a.alarm, "NONE")), 1) for a in alarms],
+            [((format_id(a.memberID), ALARMS.get(a.alarm, "NONE")), 1) for a in alarms],
             by=("server_id", "alarm_type"),
         ),
         counter(

@@ -36,7 +36,6 @@ class Connectivity(Protocol):
 
     def active_since_s(self, member_id: int) -> float | None:
         """Return since when the peer has been connected, or None if it is not connected."""
-        ...
 
 
 class MemberState:

@@ -25,23 +25,18 @@ class Loop(Protocol):
 
     def time(self) -> float:
         """Return monotonic time in seconds. See `petcd.transport.event_loop` for the precision."""
-        ...
 
     def call_soon(self, callback: Callable[..., object], /, *args: Any) -> Handle:
         """Schedule `callback` for the next loop iteration."""
-        ...
 
     def call_later(self, delay_s: float, callback: Callable[..., object], /, *args: Any) -> Handle:
         """Schedule `callback` to run after `delay_s` seconds."""
-        ...
 
     def call_at(self, time_s: float, callback: Callable[..., object], /, *args: Any) -> Handle:
         """Schedule `callback` for the loop time `time_s`."""
-        ...
 
     def call_soon_threadsafe(self, callback: Callable[..., object], /, *args: Any) -> Handle:
         """Schedule `callback` for the next loop iteration, from any thread."""
-        ...
 
 
 class _Never:
@@ -102,7 +97,6 @@ class Worker(Protocol):
 
     def submit(self, work: Callable[..., ResultT], /, *args: Any) -> "Future[ResultT]":
         """Start `work(*args)` and return a future for its result."""
-        ...
 
 
 class WalWorker(Protocol):
@@ -116,7 +110,6 @@ class WalWorker(Protocol):
         If the job ends within that time, return True or raise the job's exception. Otherwise return
         False, and later call `ended` on the loop with the job's exception or None.
         """
-        ...
 
 
 @dataclass(frozen=True, slots=True)

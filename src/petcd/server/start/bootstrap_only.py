@@ -40,7 +40,8 @@ async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines)
         raise ConfigError(
             "--bootstrap-only cannot be used with discovery or --initial-cluster-state=existing"
         )
-    if len(bootstrap_members(config)) == 1 and _has_default_token(config):
+    has_default_token = config.initial_cluster_token == FLAGS["initial-cluster-token"].default
+    if len(bootstrap_members(config)) == 1 and has_default_token:
         # With a random token, a second bootstrap by mistake yields another cluster ID, so that the
         # members of the first cluster reject the new member.
         config = replace(config, initial_cluster_token=secrets.token_hex(16))
@@ -80,10 +81,6 @@ async def _bootstrap(
         member_id=format_id(identity.NodeID),
         cluster_id=format_id(identity.ClusterID),
     )
-
-
-def _has_default_token(config: ServerConfig) -> bool:
-    return config.initial_cluster_token == FLAGS["initial-cluster-token"].default
 
 
 def _first_entries(members: Sequence[MemberInfo]) -> list[Entry]:

@@ -59,7 +59,7 @@ def read_v2_keys(data_dir: str, wal_dir: str) -> V2Content:
 
 def _is_protected(tree: Tree) -> bool:
     with suppress(Rejected):
-        return tree.value_of(_ACCESS_CONTROL) == "true"
+        return tree.find(_ACCESS_CONTROL).value == "true"
     return False
 
 
@@ -85,7 +85,7 @@ def _last_version(tree: Tree, entries: Iterable[Entry]) -> str:
     """Return the latest cluster version, or "" if the members had not decided on one."""
     version = ""
     with suppress(Rejected):
-        version = tree.value_of(_VERSION)
+        version = tree.find(_VERSION).value
     for entry in entries:
         number, body = request_in(entry)
         if number == CLUSTER_VERSION_SET:
@@ -119,7 +119,6 @@ def _change_members(tree: Tree, change: ConfChange) -> None:
     if change.type == ConfChangeType.REMOVE_NODE:
         tree.remove(member)
         tree.create(f"/0/removed_members/{format_id(change.node_id)}", file, False)
-    elif change.type == ConfChangeType.UPDATE_NODE or is_promotion(change.context):
-        tree.create(f"{member}/raftAttributes", file, True)
     else:
-        tree.create(f"{member}/raftAttributes", file, False)
+        replaces = change.type == ConfChangeType.UPDATE_NODE or is_promotion(change.context)
+        tree.create(f"{member}/raftAttributes", file, replaces)

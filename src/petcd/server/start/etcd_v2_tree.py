@@ -116,10 +116,6 @@ class Tree:
         except Rejected:
             return 0
 
-    def value_of(self, path: str) -> str:
-        """Return the value of the file at `path`. Raises Rejected."""
-        return self.find(path).value
-
     # -- requests -----------------------------------------------------------------------------
 
     def apply(self, request: Request) -> None:

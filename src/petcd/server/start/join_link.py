@@ -115,7 +115,10 @@ def open_channel(join: JoinConfig) -> Channel:
     except (AddressError, TlsError) as error:
         raise ConfigError(f"--join: {error}") from None
     io = Io(tls=tls)
-    login = Credentials(user=join.user, password=_password(join), io=io) if join.user else None
+    password = join.password
+    if join.user and join.password_file:
+        password = read_password_file("--join-password-file", join.password_file)
+    login = Credentials(user=join.user, password=password, io=io) if join.user else None
     return Channel(endpoints=endpoints, io=io, credentials=login)
 
 
@@ -173,10 +176,3 @@ def read_record(config: ServerConfig) -> JoinRecord | None:
 
 def _record_path(config: ServerConfig) -> str:
     return os.path.join(config.data_dir, "member", "join")
-
-
-def _password(join: JoinConfig) -> str:
-    """Return --join-password, or the only line of --join-password-file. Raises ConfigError."""
-    if not join.password_file:
-        return join.password
-    return read_password_file("--join-password-file", join.password_file)

@@ -6,9 +6,10 @@ etcd version that petcd implements, and can read the databases of those versions
 """
 
 from petcd.base.buckets import Lookup
-from petcd.core.cluster.versions import NEWEST, load_storage_version, major_minor
+from petcd.core.cluster.versions import NEWEST, load_storage_version, major_minor, version_text
 
-CLUSTER_VERSION_MIN = "3.0.0"
+_LOWEST = (3, 0)
+CLUSTER_VERSION_MIN = version_text(_LOWEST)
 MEMBER_VERSION_MIN = (3, 5)
 """A new petcd member can join a cluster only if all etcd members have at least this version."""
 NEWEST_TEXT = f"{NEWEST[0]}.{NEWEST[1]}"
@@ -17,9 +18,8 @@ NEWEST_TEXT = f"{NEWEST[0]}.{NEWEST[1]}"
 
 def is_joinable(cluster_version: str) -> bool:
     """Return whether this member can run in a cluster of the given version."""
-    found, lowest = major_minor(cluster_version), major_minor(CLUSTER_VERSION_MIN)
-    assert lowest is not None
-    return found is not None and lowest <= found <= NEWEST
+    found = major_minor(cluster_version)
+    return found is not None and _LOWEST <= found <= NEWEST
 
 
 def has_older_members(cluster_version: str | None) -> bool:
@@ -28,9 +28,8 @@ def has_older_members(cluster_version: str | None) -> bool:
     A cluster whose members have not all connected yet reports `CLUSTER_VERSION_MIN` regardless of
     their versions, so this function returns False for that version.
     """
-    found, lowest = major_minor(cluster_version or ""), major_minor(CLUSTER_VERSION_MIN)
-    assert lowest is not None
-    return found is not None and lowest < found < MEMBER_VERSION_MIN
+    found = major_minor(cluster_version or "")
+    return found is not None and _LOWEST < found < MEMBER_VERSION_MIN
 
 
 def newer_storage_version(database: Lookup) -> str:

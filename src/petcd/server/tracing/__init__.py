@@ -9,7 +9,6 @@
 
 import sys
 from importlib import import_module
-from typing import Protocol
 
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import TracingConfig
@@ -17,18 +16,7 @@ from petcd.server.observability.log import LogLines
 from petcd.server.tracing.calls import Tracer
 
 
-class Tracing(Tracer, Protocol):
-    """A tracer that exports its spans."""
-
-    def stop(self) -> None:
-        """Flush the remaining spans.
-
-        Call this in a worker thread, because it blocks for seconds if the collector does not
-        respond.
-        """
-
-
-def start_tracing(config: TracingConfig, log: LogLines) -> Tracing:
+def start_tracing(config: TracingConfig, log: LogLines) -> Tracer:
     """Create the tracer. Raises ConfigError if OpenTelemetry is not installed."""
     try:
         provider = import_module("petcd.server.tracing.provider")
@@ -37,5 +25,5 @@ def start_tracing(config: TracingConfig, log: LogLines) -> Tracing:
             f"--enable-distributed-tracing needs {error.name}, which is not installed; run: "
             f"pip --python {sys.executable} install opentelemetry-sdk"
         ) from None
-    tracing: Tracing = provider.OpenTelemetry(config, log)
+    tracing: Tracer = provider.OpenTelemetry(config, log)
     return tracing

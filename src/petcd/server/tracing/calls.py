@@ -33,9 +33,16 @@ class Span(Protocol):
 
 
 class Tracer(Protocol):
-    """Starts spans. `begin` returns None for a call that is not sampled."""
+    """Starts and exports spans. `begin` returns None for a call that is not sampled."""
 
     def begin(self, service: str, method: str, metadata: Mapping[bytes, bytes]) -> Span | None: ...
+
+    def stop(self) -> None:
+        """Flush the remaining spans.
+
+        Call this in a worker thread, because it blocks for seconds if the collector does not
+        respond.
+        """
 
 
 def traced(tracer: Tracer, method: Method) -> Method:

@@ -6,7 +6,7 @@ those of applications that embed petcd. The few messages needed are encoded here
 As in etcd, TLS is not supported. Source: opentelemetry-proto, collector/trace/v1 and trace/v1.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from opentelemetry.sdk.trace import ReadableSpan
@@ -94,13 +94,11 @@ def _span(span: ReadableSpan) -> bytes:
 
 
 def _attributes(number: int, attributes: Mapping[str, object]) -> bytes:
-    return b"".join(_each(number, attributes.items()))
-
-
-def _each(number: int, attributes: Iterable[tuple[str, object]]) -> Iterable[bytes]:
-    for name, value in attributes:
+    encoded = b""
+    for name, value in attributes.items():
         said = _number(3, value) if isinstance(value, int) else _field(1, str(value).encode())
-        yield _field(number, _field(1, name.encode()) + _field(2, said))
+        encoded += _field(number, _field(1, name.encode()) + _field(2, said))
+    return encoded
 
 
 def _field(number: int, data: bytes) -> bytes:

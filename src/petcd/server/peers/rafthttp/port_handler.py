@@ -179,16 +179,15 @@ class PortHandler:
         if request.header(b"origin") is not None:
             return 403, "the peer port does not serve web pages: use a client URL"
         if route.access is OWN_PEER:
-            why = self._incompatible(request)
-            return None if why is None else (412, why)
+            return self._incompatible(request)
         if names_other_cluster(request, identity.cluster_id):
             return 412, str(ClusterIdMismatch())
         if are_conflicting(own_claim, claim_of(request)):
             return 412, str(TimelineMismatch())
         return None
 
-    def _incompatible(self, request: HttpRequest) -> str | None:
-        """Return the reason why the sender is incompatible with this member, or None."""
+    def _incompatible(self, request: HttpRequest) -> tuple[int, str] | None:
+        """Return the rejection of a sender that is incompatible with this member, or None."""
         try:
             self._context.identity.check(request)
         except PeerError as error:
@@ -199,7 +198,7 @@ class PortHandler:
                 remote_peer_cluster_id=(request.header(CLUSTER_ID) or b"").decode("latin-1"),
                 local_member_cluster_id=format_id(self._context.identity.cluster_id),
             )
-            return str(error)
+            return 412, str(error)
         return None
 
     def _record_sender(self, request: HttpRequest) -> None:

@@ -12,19 +12,17 @@ from petcd.server.peers.rafthttp.errors import (
     PeerError,
     PeerRejected,
 )
-from petcd.server.peers.rafthttp.identity import CLUSTER_ID
+from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Headers
 
 STREAM_OF_REMOVED = 410
 MESSAGE_OF_REMOVED = 403
 
 
-class ResponseStatus(Protocol):
+class ResponseStatus(Headers, Protocol):
     """The status and headers of a response."""
 
     @property
     def status(self) -> int: ...
-
-    def header(self, name: bytes) -> bytes | None: ...
 
 
 def response_error(
