@@ -14,6 +14,7 @@ ELECTION_MS_MAX = 50_000
 LISTENING = (
     *("listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"),
 )
+DISCOVERY_METHODS = ("discovery", "discovery-endpoints", "discovery-srv")
 SAMPLING_RATE_MAX = 1_000_000
 COMPACTION_MODES = ("periodic", "revision")
 # The lower limit of --remove-dead-members-after, in election timeouts.
@@ -136,8 +137,7 @@ def _check_bootstrap(settings: Settings) -> None:
     """
     if bool(settings.text("discovery-token")) != bool(settings.text("discovery-endpoints")):
         raise ConfigError("both --discovery-token and --discovery-endpoints need to be set")
-    ways = ("discovery", "discovery-endpoints", "discovery-srv")
-    given = [name for name in ways if settings.text(name)]
+    given = [name for name in DISCOVERY_METHODS if settings.text(name)]
     if len(given) + ("initial-cluster" in settings.given) > 1:
         raise ConfigError(
             "multiple discovery or bootstrap flags are set. Choose one of "
@@ -150,7 +150,7 @@ def _check_join(settings: Settings) -> None:
     text = settings.text
     if not settings.value("join"):
         return
-    for name in ("discovery", "discovery-endpoints", "discovery-srv"):
+    for name in DISCOVERY_METHODS:
         if text(name):
             raise ConfigError(f"--join cannot be used with --{name}, which bootstraps a cluster")
     if text("proxy") != "off":

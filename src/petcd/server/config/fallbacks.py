@@ -10,6 +10,7 @@ from typing import Final
 
 from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.base.go_text.units import DurationFault, parse_duration
+from petcd.server.config.checks import DISCOVERY_METHODS
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import Settings
 
@@ -41,7 +42,7 @@ def apply_fallbacks(settings: Settings) -> list[str]:
     if not settings.value("enable-distributed-tracing"):
         defaulted.append("distributed-tracing-sampling-rate")
     defaulted += [name for name in ("auto-compaction-mode",) if not settings.text(name)]
-    if not settings.text("initial-cluster") and _uses_discovery(settings):
+    if not settings.text("initial-cluster") and any(map(settings.text, DISCOVERY_METHODS)):
         defaulted.append("initial-cluster")
     for name in defaulted:
         settings.reset(name)
@@ -49,10 +50,6 @@ def apply_fallbacks(settings: Settings) -> list[str]:
     if "log-level" in settings.given:
         settings.set(FLAGS["log-level"], _LOG_LEVELS.get(level, level))
     return [*_bcrypt_cost(settings), *_raft_timeouts(settings), *_revision_retention(settings)]
-
-
-def _uses_discovery(settings: Settings) -> bool:
-    return any(map(settings.text, ("discovery", "discovery-endpoints", "discovery-srv")))
 
 
 def _bcrypt_cost(settings: Settings) -> list[str]:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tokens
 from petcd.server.config.backup_flags import BackupConfig, backup_config
-from petcd.server.config.checks import check, reject_unsupported
+from petcd.server.config.checks import LISTENING, check, reject_unsupported
 from petcd.server.config.fallbacks import apply_fallbacks
 from petcd.server.config.feature_gates import GATES, apply_gates
 from petcd.server.config.flag_texts import ConfigError, Mistake, Settings
@@ -429,10 +429,8 @@ def _initial_cluster(settings: Settings) -> str:
 
 def _listen_urls(settings: Settings) -> dict[str, Any]:
     """Return the listen URLs without duplicates, so that each address gets one socket."""
-    names = ("listen-peer-urls", "listen-client-urls", "listen-client-http-urls")
     return {
-        name.replace("-", "_"): tuple(dict.fromkeys(settings.value(name)))
-        for name in (*names, "listen-metrics-urls")
+        name.replace("-", "_"): tuple(dict.fromkeys(settings.value(name))) for name in LISTENING
     }
 
 

@@ -98,12 +98,7 @@ class LinearReads:
         self._asked_id = 0
         self._leader_id = 0
 
-    def read(
-        self,
-        serve: Done[ContextT, None],
-        context: ContextT,
-        caller: object = None,
-    ) -> None:
+    def read(self, serve: Done[ContextT, None], context: ContextT, caller: object = None) -> None:
         """Call `serve` once a linearizable read may be served. See `Host.read`."""
         if self._member.read_is_confirmed():
             serve(context, None)
@@ -115,10 +110,7 @@ class LinearReads:
             add_by_connection(self._join().of_clients, Read(serve, context, caller=caller))
 
     def confirm(
-        self,
-        serve: Done[ContextT, None],
-        context: ContextT,
-        caller: object = None,
+        self, serve: Done[ContextT, None], context: ContextT, caller: object = None
     ) -> None:
         """Like `read`, but wait only for a leadership confirmation, and not for any entry."""
         if self._trigger.is_stopped:

@@ -122,11 +122,7 @@ class Proposals:
             self._append(payloads)
 
     def decide_as_leader(
-        self,
-        request_id: int,
-        data: bytes,
-        finish: Applied[ContextT],
-        context: ContextT,
+        self, request_id: int, data: bytes, finish: Applied[ContextT], context: ContextT
     ) -> None:
         """Like `propose_as_leader`, for one payload whose outcome is passed to `finish`.
 

@@ -4,8 +4,6 @@ from collections.abc import Callable
 
 from petcd.api.service_host import PasswordLogin
 from petcd.base.scheduler import Scheduler
-from petcd.core.auth import Identity
-from petcd.core.auth.store import Login
 from petcd.core.member import Member
 from petcd.server.config.auth_token import AuthConfig
 from petcd.server.login.batching import LoginBatcher
@@ -38,26 +36,13 @@ class Logins:
         batcher = LoginBatcher(environment.loop, scheduler)
         self.batch_proposal, self.pace_response = batcher.batch_proposal, batcher.pace_response
         unsigned = SimpleTokenProvider(environment, member) if config.issues_tokens else NoTokens()
-        self._tokens: Tokens = signed or unsigned
+        tokens: Tokens = signed or unsigned
+        self.random_part = tokens.random_part
+        self.issue, self.identity = tokens.issue, tokens.identity
 
     def check(self, login: PasswordLogin) -> None:
         """Verify the login's password, and call `login.checked` with the result now or later."""
         self._checks.check(login)
-
-    def random_part(self) -> str:
-        """Return the random part of a new simple token, or an empty string for other providers."""
-        return self._tokens.random_part()
-
-    def issue(self, user: str, login: Login) -> str:
-        """Return the auth token for a login whose Raft entry has been applied.
-
-        Raises LoginFailed if this member cannot issue tokens.
-        """
-        return self._tokens.issue(user, login)
-
-    def identity(self, token: str) -> Identity:
-        """Return the identity that a token proves. Raises InvalidToken."""
-        return self._tokens.identity(token)
 
     def stop(self) -> None:
         """Stop starting password checks."""

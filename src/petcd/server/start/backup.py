@@ -24,7 +24,7 @@ import fcntl
 import os
 import re
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple
 
 from petcd.core.cluster import MemberInfo, format_id
@@ -118,10 +118,8 @@ def _block_member_start(data_dir: str) -> Iterator[None]:
     except FileNotFoundError:
         yield
         return
-    try:
+    with suppress(BlockingIOError):
         fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        pass
     try:
         yield
     finally:

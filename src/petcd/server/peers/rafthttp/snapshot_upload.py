@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator
 from concurrent.futures import Executor
+from contextlib import closing
 from typing import Literal, Protocol
 
 from petcd.core.cluster import format_id
@@ -121,7 +122,7 @@ class SnapshotUploader:
     ) -> AsyncGenerator[bytes, None]:
         loop = asyncio.get_running_loop()
         file = await loop.run_in_executor(self._executor, body.open, "rb")
-        try:
+        with closing(file):
             yield head
             left = size_bytes
             while left:
@@ -131,8 +132,6 @@ class SnapshotUploader:
                     raise PeerError(f"{body} is {left} bytes shorter than announced")
                 left -= len(chunk)
                 yield chunk
-        finally:
-            file.close()
 
     def _failed(self, url: str, message: Message, size_bytes: int, error: Exception) -> None:
         # A rejection is a response from the peer, so it does not mean that the peer is unreachable.

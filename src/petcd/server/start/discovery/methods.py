@@ -21,7 +21,7 @@ from petcd.core.cluster import format_id, member_id
 from petcd.server.config.settings import DiscoveryConfig, ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.start.discovery.registry import DiscoveryFailed, DiscoverySession, Registry
-from petcd.server.start.discovery.srv import check_local, srv_cluster
+from petcd.server.start.discovery.srv import srv_cluster
 from petcd.server.start.discovery.v2 import V2Registry
 from petcd.server.start.discovery.v3 import V3Registry
 from petcd.storage.wal.log import Wal
@@ -98,6 +98,6 @@ async def _from_dns(
         config.initial_advertise_peer_urls if as_member else (),
         log,
     )
-    if as_member:
-        check_local(found, config.name)
+    if as_member and not any(part.startswith(f"{config.name}=") for part in found.split(",")):
+        raise DiscoveryFailed(f'cannot find local etcd member "{config.name}" in SRV records')
     return found

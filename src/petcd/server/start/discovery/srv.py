@@ -92,12 +92,6 @@ def _named(
     return found
 
 
-def check_local(initial_cluster: str, name: str) -> None:
-    """Raise DiscoveryFailed unless the SRV records include this member. Not used for proxies."""
-    if not any(part.startswith(f"{name}=") for part in initial_cluster.split(",")):
-        raise DiscoveryFailed(f'cannot find local etcd member "{name}" in SRV records')
-
-
 def _socket_of(url: str, addresses: Mapping[str, str]) -> _Socket:
     parts = urlsplit(url)
     if addresses and parts.hostname not in addresses:
