@@ -13,12 +13,14 @@ Reasons = Mapping[tuple[str, str], str]
 
 
 def load_reasons() -> Reasons:
-    """Return the reasons by module and place."""
+    """Return the reasons by module and place. Each ends with the test that executes the place."""
     text = Path(__file__).with_name("reasons.toml").read_text(encoding="utf-8")
     reasons = {}
     for group in tomllib.loads(text).get("unreached", ()):
         reason = group.pop("reason")
-        reasons.update({(module, key): reason for module, keys in group.items() for key in keys})
+        for module, tests in group.items():
+            for key, test in tests.items():
+                reasons[module, key] = f"{reason} ({test or 'no test'})"
     return reasons
 
 

@@ -5,14 +5,14 @@ import re
 import pytest
 from sim_runs import TIMEOUT_S, simulate
 
-from sim.faults import FAULTS
+from sim.faults import FAULTS, STAGED_FAULTS
 from sim.suites import SUITES
 
 # Patterns in a suite's totals which show that its runs had something to check.
 EVIDENCE = {
     "cluster": (
         r"\(([4-9]|\d\d+) per simulated second\)",
-        *(rf"{fault} [1-9]" for fault in FAULTS),
+        *(rf"{fault} [1-9]" for fault in FAULTS | STAGED_FAULTS),
     ),
     "raft": (r"entries \d{4}", r"elections \d{3}", r"reads \d{4}", r"compacted logs \d\d"),
     "apply": (r"accepted entries \d{4}", r"rejected entries \d{4}", r"crashes \d{3}"),

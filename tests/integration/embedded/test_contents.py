@@ -76,6 +76,15 @@ def test_advancing_the_clock_triggers_auto_compaction(connect):
         assert client.get(b"a", revision=last)
 
 
+def test_advancing_the_clock_keeps_the_history_without_auto_compaction(connect):
+    with petcd.Server(auto_compaction_retention="0") as server:
+        client = connect(server)
+        first = client.put(b"a")
+        client.put(b"a")
+        server.clock.advance(365 * 86_400)
+        assert client.get(b"a", revision=first)
+
+
 def test_advancing_the_clock_causes_no_election(trio, connect):
     client = connect(trio)
     leader, lease = trio.leader(), client.grant(60)

@@ -1,5 +1,6 @@
 """The reach report names the right places, and its reasons refer to existing code."""
 
+import re
 import runpy
 from pathlib import Path
 
@@ -94,6 +95,12 @@ def test_a_key_is_stale_without_its_module_function_or_statement(report_after) -
 
 def test_every_reason_names_an_existing_place() -> None:
     assert report.stale_keys(report.load_reasons()) == set(), "update sim/reach/reasons.toml"
+
+
+def test_every_test_that_a_reason_names_exists() -> None:
+    sources = "".join(path.read_text() for path in Path(__file__).parents[2].rglob("test_*.py"))
+    named = set(re.findall(r"\((test_\w+)\)", " ".join(report.load_reasons().values())))
+    assert named and named - set(re.findall(r"def (test_\w+)", sources)) == set()
 
 
 def test_every_safety_critical_pattern_matches_a_module() -> None:

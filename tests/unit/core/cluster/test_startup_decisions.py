@@ -227,3 +227,9 @@ def test_a_forced_member_yields_only_to_a_working_quorum_that_lists_it():
     assert is_split_off(OWN, five) and not is_split_off(OWN, five[:2])
     for third in (own, two, *(three._replace(**change) for change in changes)):
         assert not is_split_off(OWN, [two, third])
+
+
+def test_an_initial_member_waits_while_the_join_urls_lead_to_two_clusters():
+    responses = {"u1": Report(cluster_id=7, initial=(A, B, C))}
+    assert decide_bootstrap(A, 3, responses).action is Action.BOOTSTRAP
+    assert decide_bootstrap(A, 3, {**responses, "u2": Report(cluster_id=8)}).action is Action.WAIT

@@ -107,3 +107,12 @@ def test_few_and_many_attached_keys_behave_alike(count):
     for key in (keys.pop(1), b"absent"):
         attached.discard(key)
     assert (attached.first(b"", count), len(attached)) == (keys, count - 1)
+
+
+def test_one_call_examines_a_bounded_number_of_leases_for_checkpoints(backend, monkeypatch):
+    lessor = leading(backend, 4, checkpoint_interval_s=1)
+    lessor.expired(0, 1)  # assigns the deadlines
+    for lease_id in (1, 2, 3):
+        lessor.renew(lease_id, 2)
+    monkeypatch.setattr(module, "EXAMINED_MAX", 1)
+    assert [lessor.checkpoints_due(2, 1) for _ in range(2)] == [[], [(4, 8)]]

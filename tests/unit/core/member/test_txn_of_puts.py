@@ -72,3 +72,12 @@ def test_both_ways_let_the_same_through():
         verdicts.add(verdict)
         assert are_valid_puts(parse_puts(request.encode()), 3) == (verdict is None)
     assert len(verdicts) == 4
+
+
+def test_a_large_transaction_has_the_same_effects_on_the_member_that_decoded_it(make_rig):
+    puts = [RequestOp(request_put=PutRequest(key=b"k%d" % number)) for number in range(3_000)]
+    request, proposer, other = TxnRequest(success=puts), make_rig(), make_rig()
+    body = request.encode()
+    proposer.member.applier.remember(1, body, TxnRequest.decode(body))
+    assert effects(proposer, request) == effects(other, request)
+    assert not proposer.member.applier._decoded

@@ -282,3 +282,18 @@ def test_a_watch_of_the_future_waits_for_it_through_a_snapshot(watched):
         watched.put("/k", value)
     watched.catch_up()
     assert (len(seen), seen.last.node.value) == (1, b"now")
+
+
+def test_a_watch_that_another_callback_closes_gets_no_event_and_closes_once(watched):
+    watched.watchers.add(b"/a", False, True, 0, lambda _: watched.watchers.end(second.watch))
+    second = watched.watch("/a")
+    watched.put("/a")
+    watched.put("/a")
+    assert second == [None]
+
+
+def test_the_expiry_of_an_unknown_lease_is_dropped_without_an_event(watched):
+    seen, expiries = watched.watch("/a"), watched.member.applier.v2.expiries
+    expiries.add(7, NOW, b"/a")
+    watched.request(V2, Request(Method="SYNC", Time=NOW))
+    assert seen == [] and 7 not in expiries

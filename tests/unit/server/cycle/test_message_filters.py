@@ -121,3 +121,11 @@ def test_a_deferred_message_is_not_overtaken(rig, is_syncing):
     else:
         is_sent(rig, second)
     assert [call.args[0] for call in rig.network.send.mock_calls] == [[first], [second]]
+
+
+@pytest.mark.parametrize("sender", [2, REMOVED])
+def test_a_prepared_snapshot_is_dropped_if_its_sender_was_removed_meanwhile(rig, sender):
+    rig.snapshot_receiver.has_offer = True
+    rig.snapshot_receiver.offer = lambda step, _: step(Message(MessageType.SNAP, 1, sender))
+    rig.mailbox.step_received(True)
+    assert rig.member.step.called == (sender != REMOVED)

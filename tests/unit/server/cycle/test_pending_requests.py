@@ -209,3 +209,10 @@ def test_deleting_stays_possible_without_memory(rig, field_number, request_, is_
     rig.memory.limit_bytes = 0
     rig.ask("a", internal_request(1, field_number, request_.encode()))
     assert bool(rig.pending.by_id) == is_accepted
+
+
+def test_a_proposal_that_is_dropped_while_it_waits_never_reaches_raft(rig):
+    rig.lag(STANDING_S)
+    first, dropped, last = (rig.ask("a", bytes(GUARANTEED_BYTES)) for _ in range(3))
+    rig.pending.forget(dropped)
+    assert [rig.apply_batch(is_lagging=True) for _ in range(3)] == [[first], [last], []]

@@ -75,3 +75,11 @@ def test_a_learner_that_lags_by_one_election_timeout_requests_its_promotion():
     learner = AsyncMock(id=1, is_learner=lambda: not link.pause.called)
     assert not asyncio.run(joining.Joining(NEW, link, Mock(), reasons.append).promote(learner))
     assert len(reasons) == 1 and "petcd doctor" in reasons[0]
+
+
+def test_an_advertised_url_may_be_another_name_of_the_listed_address(peers, monkeypatch):
+    alias = "http://alias.invalid:2380"
+    resolved = dict.fromkeys((alias, url(1)), "http://192.0.2.1:2380")
+    monkeypatch.setattr(first_start, "look_up_urls", AsyncMock(return_value=resolved))
+    config = replace(NEW, initial_advertise_peer_urls=(alias,))
+    assert len(asyncio.run(first_start.first_start(config, peers, Mock())).initial_members) == 2

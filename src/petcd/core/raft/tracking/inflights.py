@@ -47,14 +47,6 @@ class Inflights:
             self.count = 0
             self.size_bytes = 0
 
-    def copy(self) -> Inflights:
-        """Return an independent copy."""
-        other = Inflights(self.max_count, self.max_bytes)
-        other._queue = self._queue.copy()
-        other.count = self.count
-        other.size_bytes = self.size_bytes
-        return other
-
     def is_full(self) -> bool:
         """Return whether the window is full, so that no more entries may be sent."""
         return self.count >= self.max_count or self.size_bytes >= self.max_bytes

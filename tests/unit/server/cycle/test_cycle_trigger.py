@@ -1,0 +1,13 @@
+"""The trigger of Raft cycles after the member has stopped."""
+
+from isolated import isolated
+
+from petcd.server.cycle.cycle_trigger import CycleTrigger
+
+
+def test_a_trigger_that_is_stopped_twice_schedules_no_cycle():
+    trigger, rig = isolated(CycleTrigger)
+    trigger.stop()
+    trigger.stop()
+    trigger.request()
+    assert trigger.is_stopped and not rig.loop.call_soon.called
