@@ -10,6 +10,8 @@
   cluster had replaced before the call is acceptable only for serializable reads.
 * Other requests and denials: any auth state of the serving member during the call is acceptable.
 * Watches: the serving member's auth state when it sent the event, or one second earlier, applies.
+  A response can wait for a slow client, so a state that was current at the response's revision
+  while the watch was open is also acceptable.
 * Users and roles change only as requested.
 
 `UsersRecord` records which auth state applied at each time.
@@ -95,9 +97,18 @@ class _Checker:
                 continue
             since_s = message.sent_s - WATCH_ENDS_S
             known = self._record.known_to(watcher.member, since_s, message.sent_s)
+            if any(users.allow(user, needs) for users in known):
+                continue
+            while_open = self._record.known_to(watcher.member, watcher.messages[0].sent_s, since_s)
+            known = [m.users for m in self._at(message.revision) if m.users in while_open]
             if not any(users.allow(user, needs) for users in known):
                 return _broken("a watch outlived its permission", user, f"{watcher}: {message}")
         return None
+
+    def _at(self, revision: int) -> list[Moment]:
+        """The auth states that were current at this revision."""
+        first = bisect_left(self._revisions, revision) - 1
+        return self._moments[max(0, first) : bisect_right(self._revisions, revision)]
 
     # -- checks that need no replay ------------------------------------------------------------
 

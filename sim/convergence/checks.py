@@ -120,9 +120,10 @@ class Scenario:
         state.counts["renamed majorities"] += 1
 
     def _scale(self) -> None:
-        """Add two machines, drop them during a fault, and add them again with their volumes."""
+        """Add machines, drop them during a fault, and add them again with their volumes."""
         state = self.state
-        extra = [Machine(state, self._machines, name) for name in ("extra1", "extra2")]
+        names = ("extra1", "extra2")[: len(self._voters()) - 1]  # the others must be a quorum
+        extra = [Machine(state, self._machines, name) for name in names]
         self._machines += extra
         self._converge()
         self._retired = {machine.name for machine in extra}

@@ -119,6 +119,20 @@ def test_denying_a_permitted_request_is_a_violation() -> None:
 
 
 @pytest.mark.parametrize(
+    ("created_s", "revision", "is_allowed"), [(1.0, 10, True), (1.0, 11, False), (7.0, 10, False)]
+)
+def test_a_slow_client_may_receive_the_responses_that_were_queued_with_permission(
+    created_s: float, revision: int, is_allowed: bool
+) -> None:
+    watcher = h.Watcher(1, ANN, 1, 1, h.Watch(b"a"))
+    watcher.messages = [
+        h.Message("created", created_s, 1, (), sent_s=created_s),
+        h.Message("events", 9.0, revision, (put_event(10),), sent_s=9.0),
+    ]
+    assert (violated([], watchers=[watcher]) == []) == is_allowed
+
+
+@pytest.mark.parametrize(
     ("sent_s", "found"), [(5.9, []), (6.1, ["a watch outlived its permission"])]
 )
 def test_a_watch_may_continue_for_a_second_after_losing_permission(
