@@ -51,3 +51,15 @@ REVEALED_BY = {
     "retention covers other clusters": "other_cluster",
     "any key may write": "wrong_key",
 }
+# Where each search starts: the seed that `./dev sim backups --bugs` has reported.
+FIRST_SEEDS = {
+    "the newest timeline wins": 6,
+    "all runs of a timeline are trusted": 6,
+    "clock steps are ignored": 7,
+    "a stopped backup counts as idle": 3,
+    "an idle backup counts as stopped": 44,
+    "changes of users are overlooked": 5,
+    "times before a clock step are trusted": 75,
+    "a broken chain goes unnoticed": 8,
+    "retention covers other clusters": 10,
+}

@@ -11,7 +11,7 @@ BUGS = {
     name: BugSearch(
         partial(applied, [patch]),
         ["Violation"],
-        Options(kinds=bugs.REVEALED_BY.get(name, "")),
+        Options(bugs.FIRST_SEEDS.get(name, 1), kinds=bugs.REVEALED_BY.get(name, "")),
         seeds=500,
     )
     for name, patch in bugs.BUGS.items()
