@@ -168,8 +168,10 @@ class Check:
         for endpoint in self.session.endpoint_texts:
             self.session.console.line(f"Defragmenting {quote(endpoint)}")
             channel = self.session.open_channel([endpoint])
-            channel.unary(methods.DEFRAGMENT, DefragmentRequest().encode(), CLEANUP_S)
-            channel.close()
+            try:
+                channel.unary(methods.DEFRAGMENT, DefragmentRequest().encode(), CLEANUP_S)
+            finally:
+                channel.close()
             self.session.console.line(f"Defragmented {quote(endpoint)}")
 
     def show_errors(self, outcome: Outcome) -> bool:

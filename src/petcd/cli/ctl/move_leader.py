@@ -45,9 +45,13 @@ def _find_leader(session: Session) -> tuple[int, Channel] | None:
     """
     for endpoint in session.endpoint_texts:
         channel = session.open_channel([endpoint])
-        status = session.call(
-            methods.STATUS, StatusRequest(), StatusResponse, repeatable=True, channel=channel
-        )
+        try:
+            status = session.call(
+                methods.STATUS, StatusRequest(), StatusResponse, repeatable=True, channel=channel
+            )
+        except BaseException:
+            channel.close()
+            raise
         if status.header is not None and status.header.member_id == status.leader:
             return status.leader, channel
         channel.close()
