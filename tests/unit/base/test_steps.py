@@ -582,7 +582,7 @@ def pauses() -> Iterator[tuple[str, str, int]]:
             if not isinstance(function, ast.FunctionDef) or function.returns is None:
                 continue
             returns = ast.unparse(function.returns)
-            if returns.startswith("Generator[Wait,"):
+            if returns.startswith("Generator[Wait,") or function.name == "__await__":
                 continue  # it waits for others, and is no work in steps
             if returns.startswith("Generator") or returns == "Steps":
                 for node in ast.walk(function):
