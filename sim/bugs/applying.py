@@ -12,7 +12,7 @@ from petcd.core.raft.types import Entry, EntryType
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.wire.fast.hot import parse_put
 from sim import workload
-from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.definition import DIVERGED, SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 from sim.check.history import KeepAlive, Put
 
@@ -98,6 +98,7 @@ SEEDED_BUGS = (
         "A batch of committed entries is not applied in the order of the log.",
         ("a response without its own entry",),
         _entries_applied_out_of_order,
+        options=SHORT_RUN,
     ),
     SeededBug(
         "timeout reported as a definite failure",
@@ -105,7 +106,7 @@ SEEDED_BUGS = (
         "A write is reported as failed, and takes effect later.",
         DIVERGED,
         _timeout_is_a_definite_failure,
-        options={"kinds": "split,lossy-network,slow-disk,pause", "interval_s": 1.0},
+        options={"kinds": "split,lossy-network,slow-disk,pause", "interval_s": 1.0, **SHORT_RUN},
     ),
     SeededBug(
         "old lease keeps an overwritten key",
@@ -114,6 +115,7 @@ SEEDED_BUGS = (
         DIVERGED,
         _old_lease_keeps_the_key,
         stage=_leases_in_use,
+        options={"duration_s": 8.0},
         first_seed=7,
     ),
 )

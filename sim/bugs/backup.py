@@ -5,7 +5,7 @@ from __future__ import annotations
 from petcd.server.backup.capture import Capture
 from petcd.server.backup.recorder import Recorder
 from sim.backup import INVARIANT, TIME_INVARIANT
-from sim.bugs.definition import SeededBug
+from sim.bugs.definition import SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 
 _cut = Capture._cut
@@ -34,7 +34,7 @@ SEEDED_BUGS = (
         "A batch of the backup ends while an entry is partly applied.",
         (INVARIANT,),
         _half_an_entry_is_backed_up,
-        options={"features": "backup,small-steps", "duration_s": 20.0},
+        options={"features": "backup,small-steps", **SHORT_RUN},
     ),
     SeededBug(
         "late entries are backed up with the current time",
@@ -42,6 +42,6 @@ SEEDED_BUGS = (
         "A member that catches up records when it applied an entry, not when the entry happened.",
         (TIME_INVARIANT,),
         _late_entries_get_the_current_time,
-        options={"features": "backup", "kinds": "split", "duration_s": 20.0},
+        options={"features": "backup", "kinds": "split", **SHORT_RUN},
     ),
 )

@@ -19,7 +19,7 @@ from petcd.storage.wal import segment as wal_segment
 from petcd.storage.wal import tail as wal_tail
 from petcd.storage.wal.record import RECORD_BYTES_MAX
 from sim import initial_hash_check
-from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.definition import DIVERGED, SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch, everywhere
 from sim.cluster import Run
 
@@ -110,7 +110,7 @@ SEEDED_BUGS = (
         "Corruption is treated as a torn tail, so later acknowledged entries are lost.",
         _FORGOTTEN,
         _wal_truncated_at_corruption,
-        options={"kinds": "bit-rot", "interval_s": 1.0},
+        options={"kinds": "bit-rot", "interval_s": 1.0, **SHORT_RUN},
     ),
     SeededBug(
         "lost sector taken for a torn write",
@@ -127,7 +127,7 @@ SEEDED_BUGS = (
         "A member with an empty log and its old id has forgotten its votes.",
         _FORGOTTEN,
         _corrupt_wal_recreated,
-        options={"kinds": "bit-rot,misplaced-write", "interval_s": 1.0},
+        options={"kinds": "bit-rot,misplaced-write", "interval_s": 1.0, "duration_s": 8.0},
         first_seed=25,
     ),
     SeededBug(
@@ -145,6 +145,6 @@ SEEDED_BUGS = (
         "A member serves a corrupt value.",
         DIVERGED,
         _history_not_compared,
-        options={"kinds": "rotten-row", "interval_s": 1.0},
+        options={"kinds": "rotten-row", "interval_s": 1.0, **SHORT_RUN},
     ),
 )

@@ -24,6 +24,9 @@ DIVERGED = (
 )
 """The violations that report diverged members or lost writes."""
 
+SHORT_RUN = {"duration_s": 6.0, "operations_per_s": 20.0}
+"""Options for a bug that a few requests reveal."""
+
 
 class SeededBug(NamedTuple):
     """One known defect.

@@ -7,12 +7,12 @@ from petcd.core.mvcc.revision import SUB_END
 from petcd.server.durability.committer import Committer
 from petcd.storage.pending_writes import PendingWrites
 from sim import small_steps
-from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.definition import DIVERGED, SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 
 _start = Committer._start
 
-_SMALL_STEPS = {"features": "small-steps", "duration_s": 30.0}
+_SMALL_STEPS = {"features": "small-steps", **SHORT_RUN}
 
 
 def _half_an_entry_is_read() -> list[Patch]:
@@ -50,7 +50,6 @@ SEEDED_BUGS = (
         DIVERGED,
         _half_an_entry_is_read,
         options={**_SMALL_STEPS, "faults": False},
-        first_seed=2,
     ),
     SeededBug(
         "half an entry is committed",

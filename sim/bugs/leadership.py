@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from petcd.server.autopilot import leader_choice
 from petcd.server.autopilot.disk_health import DiskHealth
 from petcd.server.autopilot.leader_choice import Voter
-from sim.bugs.definition import SeededBug
+from sim.bugs.definition import SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 
 
@@ -26,7 +26,12 @@ def _slow_leader_stays() -> list[Patch]:
 
 
 _UNSETTLED = ("leadership does not settle",)
-_OPTIONS = {"features": "priorities", "kinds": "leadership-transfer", "duration_s": 5.0}
+_OPTIONS = {
+    **SHORT_RUN,
+    "features": "priorities",
+    "kinds": "leadership-transfer",
+    "duration_s": 5.0,
+}
 
 SEEDED_BUGS = (
     SeededBug(

@@ -16,7 +16,7 @@ from petcd.core.raft.types import ConfChangeSingle, ConfChangeType, ConfState
 from petcd.server.snapshots import sender
 from petcd.server.start import joining
 from sim import admin, network
-from sim.bugs.definition import SeededBug
+from sim.bugs.definition import SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 from sim.network import LinkQuality
 
@@ -121,7 +121,7 @@ SEEDED_BUGS = (
         "Raft and the member list disagree about a removal.",
         _DISAGREE,
         _removed_member_stays_in_raft,
-        options=_CHANGES,
+        options={**_CHANGES, **SHORT_RUN},
     ),
     SeededBug(
         "membership change checked with an old list",
@@ -145,6 +145,6 @@ SEEDED_BUGS = (
         "A member that lost its disk votes under its old ID, but has forgotten its earlier votes.",
         ("a term went back", "two votes in one term", "what was synced is forgotten"),
         _replaced_member_keeps_its_id,
-        options={"kinds": "disk-wiped,kill", "interval_s": 2.0, "duration_s": 12.0},
+        options={"kinds": "disk-wiped,kill", "interval_s": 2.0, **SHORT_RUN},
     ),
 )

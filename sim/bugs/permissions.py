@@ -18,7 +18,7 @@ from petcd.wire.fast.hot import parse_signed
 from petcd.wire.kv import RequestOp, TxnRequest
 from petcd.wire.watch import WatchCreateRequest
 from sim import user_workload
-from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.definition import DIVERGED, SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 
 _guard = AccessGate.guard
@@ -133,7 +133,7 @@ SEEDED_BUGS = (
         "Clients without a user clear alarms, compact and grant leases.",
         ("a request without permission",),
         _gate_with_a_gap,
-        options=_NO_FAULTS,
+        options={**_NO_FAULTS, **SHORT_RUN},
     ),
     SeededBug(
         "nested transactions unchecked",
@@ -141,7 +141,7 @@ SEEDED_BUGS = (
         "A nested transaction bypasses the permission check.",
         (*_WROTE, *_READ),
         _nested_transactions_unchecked,
-        options=_NO_FAULTS,
+        options={**_NO_FAULTS, **SHORT_RUN},
     ),
     SeededBug(
         "prev_kv and leases unchecked in transactions",
@@ -158,8 +158,7 @@ SEEDED_BUGS = (
         "Permission for one key lets a user watch all later keys.",
         _WATCHED,
         _open_range_checked_as_one_key,
-        options=_NO_FAULTS,
-        first_seed=2,
+        options={**_NO_FAULTS, **SHORT_RUN},
     ),
     SeededBug(
         "keys of leases shown to all",
@@ -176,7 +175,7 @@ SEEDED_BUGS = (
         "A watch stays open after its permission is revoked.",
         _WATCHED,
         _watches_outlive_permissions,
-        options=_NO_FAULTS,
+        options={**_NO_FAULTS, **SHORT_RUN},
     ),
     SeededBug(
         "permissions unchecked on apply",

@@ -130,7 +130,7 @@ SEEDED_BUGS = (
         "A transaction writes during a NOSPACE alarm.",
         ("a write during a NOSPACE alarm",),
         _transactions_ignore_the_alarm,
-        options=_FULL,
+        options={**_FULL, "members": 1, "duration_s": 20.0},
     ),
     SeededBug(
         "NOSPACE rejects compactions",
@@ -138,7 +138,7 @@ SEEDED_BUGS = (
         "An operator cannot free space.",
         ("NOSPACE for a request that needs no space", "the NOSPACE alarm is not cleared"),
         _compaction_rejected,
-        options=_FULL,
+        options={**_FULL, "members": 1, "duration_s": 20.0},
     ),
     SeededBug(
         "alarm of member zero",

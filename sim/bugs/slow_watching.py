@@ -9,13 +9,14 @@ from petcd.core.mvcc.watch.groups import Watcher
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.wire.fast.hot import watch_response
-from sim.bugs.definition import SeededBug
+from sim.bugs.definition import SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 
 _park = WatchHub.park
 _begin = CallSink.begin
 
-_SLOW = {"features": "slow-watchers", "faults": False, "watchers": 6, "duration_s": 25.0}
+_SLOW = {"features": "slow-watchers", "faults": False, "watchers": 6}
+_ONE_MEMBER = {**_SLOW, "members": 1, "duration_s": 15.0}
 
 
 def _queue_without_bound() -> list[Patch]:
@@ -82,7 +83,13 @@ SEEDED_BUGS = (
         "A member buffers every event that a client does not read.",
         ("too much is buffered for a slow client",),
         _queue_without_bound,
-        options={**_SLOW, "operations_per_s": 150.0, "clients": 20, "duration_s": 50.0},
+        options={
+            **_ONE_MEMBER,
+            "operations_per_s": 150.0,
+            "clients": 20,
+            "duration_s": 50.0,
+            "watchers": 3,
+        },
         first_seed=2,
     ),
     SeededBug(
@@ -91,7 +98,8 @@ SEEDED_BUGS = (
         "A slow watcher misses the events from the time when it was blocked.",
         ("a watch missed an event", "a watch stalled", "progress overtook"),
         _missed_events_dropped,
-        options=_SLOW,
+        options=_ONE_MEMBER,
+        first_seed=2,
     ),
     SeededBug(
         "events for a slow watcher repeated",
@@ -99,7 +107,8 @@ SEEDED_BUGS = (
         "A slow watcher receives earlier events again when it resumes.",
         ("a watch repeated an event", "a watch went back", "progress overtook", "too early"),
         _events_redelivered,
-        options=_SLOW,
+        options=_ONE_MEMBER,
+        first_seed=2,
     ),
     SeededBug(
         "drained stream forgotten",
@@ -107,7 +116,7 @@ SEEDED_BUGS = (
         "A slow watcher receives no more events after it resumes reading.",
         ("a watch stalled",),
         _drain_forgotten,
-        options=_SLOW,
+        options=_ONE_MEMBER,
         first_seed=2,
     ),
     SeededBug(
@@ -116,7 +125,8 @@ SEEDED_BUGS = (
         "A lagging watcher gets a progress notification with the current revision.",
         ("progress overtook an event",),
         _progress_for_lagging_watchers,
-        options=_SLOW,
+        options=_ONE_MEMBER,
+        first_seed=2,
     ),
     SeededBug(
         "last fragment has the fragment flag",
@@ -124,8 +134,8 @@ SEEDED_BUGS = (
         "A client that reassembles fragments waits forever.",
         ("an incomplete fragmented response",),
         _last_fragment_is_flagged,
-        options=_SLOW,
-        first_seed=3,
+        options={**_SLOW, **SHORT_RUN},
+        first_seed=2,
     ),
     SeededBug(
         "fragments without a flag",
@@ -133,7 +143,7 @@ SEEDED_BUGS = (
         "A client treats part of a revision as the whole revision.",
         ("a watch split a revision",),
         _fragments_without_a_flag,
-        options=_SLOW,
+        options={**_SLOW, **SHORT_RUN},
         first_seed=2,
     ),
 )

@@ -20,7 +20,7 @@ from petcd.server.snapshots.sender import snapshot_of
 from petcd.storage.backend import Backend, View
 from petcd.storage.memory import MemoryStore
 from sim import cluster, workload
-from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.definition import DIVERGED, SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch, everywhere
 from sim.check.history import Compact, Delete
 from sim.disk import Disk
@@ -158,7 +158,7 @@ SEEDED_BUGS = (
         "A member that installs the snapshot applies some entries twice.",
         (*DIVERGED, "exited on its own"),
         _snapshot_index_too_low,
-        options=_FALLING_BEHIND,
+        options={**_FALLING_BEHIND, **SHORT_RUN},
     ),
     SeededBug(
         "install not finished after a crash",
@@ -176,7 +176,8 @@ SEEDED_BUGS = (
         "Watchers receive old events again after their member installs a snapshot.",
         ("a watch repeated an event", "a watch went back"),
         _watch_goes_back,
-        options=_FALLING_BEHIND,
+        options={**_FALLING_BEHIND, **SHORT_RUN},
+        first_seed=2,
     ),
     SeededBug(
         "install notifies no watcher",
@@ -184,7 +185,7 @@ SEEDED_BUGS = (
         "Watchers miss the events in a snapshot that their member installs.",
         ("a watch missed an event", "a watch stalled"),
         _install_notifies_no_watcher,
-        options=_FALLING_BEHIND,
+        options={**_FALLING_BEHIND, **SHORT_RUN},
     ),
     SeededBug(
         "tombstone dropped at the compaction",
@@ -192,7 +193,7 @@ SEEDED_BUGS = (
         "A watcher that begins at the compacted revision misses a delete there.",
         ("a watch missed an event", "a watch stalled"),
         _tombstone_dropped_at_the_compaction,
-        options=_COMPACTING,
+        options={**_COMPACTING, **SHORT_RUN},
         stage=_compactions_at_the_present,
     ),
     SeededBug(
@@ -222,6 +223,7 @@ SEEDED_BUGS = (
             "a leader lacks a committed entry",
         ),
         _wiped_disk_under_the_old_id,
-        options={"kinds": "power-cut,leader-isolated", "interval_s": 1.0},
+        options={"kinds": "power-cut,leader-isolated", "interval_s": 1.0, **SHORT_RUN},
+        first_seed=2,
     ),
 )

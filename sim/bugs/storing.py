@@ -22,7 +22,7 @@ from petcd.storage.wal.reader import WalReader
 from petcd.storage.wal.record import FRAME_BYTES
 from petcd.storage.wal.segment import Segment, SegmentWalk, frame_at
 from petcd.wire.fast.hot import DecodeError, parse_wal_record
-from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.definition import DIVERGED, SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 
 _begin_commit = PendingWrites.begin_commit
@@ -198,6 +198,7 @@ SEEDED_BUGS = (
             "clients": 30,
             "snapshot_count": 10,
             "segment_bytes": 2048,
+            **SHORT_RUN,
         },
     ),
 )

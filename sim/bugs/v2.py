@@ -12,7 +12,7 @@ from petcd.core.member.v2.watch import Deliver, V2Watch, V2Watchers
 from petcd.server.timers import Timers
 from petcd.wire.v2request import Request
 from sim import simulation
-from sim.bugs.definition import DIVERGED, SeededBug
+from sim.bugs.definition import DIVERGED, SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
 
 _sync = V2View._sync
@@ -21,8 +21,8 @@ _add = V2Watchers.add
 _load = V2View.load
 _compare = V2View._compare
 
-_V2 = {"features": "v2", "interval_s": 3.0, "duration_s": 30.0}
-_NO_FAULTS = {"features": "v2", "faults": False, "duration_s": 20.0}
+_V2 = {"features": "v2", "interval_s": 3.0, **SHORT_RUN}
+_NO_FAULTS = {"features": "v2", "faults": False, **SHORT_RUN}
 _EARLY_NS = 1_500_000_000
 
 
@@ -187,6 +187,7 @@ SEEDED_BUGS = (
         ("a node expired late",),
         _expiry_never_runs,
         options=_NO_FAULTS,
+        first_seed=2,
     ),
     SeededBug(
         "orphaned v2 leases diverge",
@@ -212,6 +213,7 @@ SEEDED_BUGS = (
         _poll_begins_now,
         options=_NO_FAULTS,
         stage=_many_watchers,
+        first_seed=2,
     ),
     SeededBug(
         "a refresh wakes watchers",

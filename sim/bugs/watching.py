@@ -77,7 +77,7 @@ SEEDED_BUGS = (
         "A progress notification precedes the events of its revision.",
         ("progress overtook an event",),
         _progress_overtakes,
-        options={"watchers": 6},
+        options={"watchers": 6, "duration_s": 10.0},
         stage=_often_progress,
     ),
     SeededBug(
@@ -101,6 +101,7 @@ SEEDED_BUGS = (
         "A watch from a future revision receives earlier events.",
         ("a watch began too early",),
         _future_begins_now,
+        options={"duration_s": 10.0},
         first_seed=3,
     ),
 )
