@@ -73,11 +73,19 @@ def markers_of(path: Path) -> set[str]:
     return tiers.file_markers(path.read_text(encoding="utf-8"))
 
 
+@functools.cache
+def is_fast_only(path: Path) -> bool:
+    is_fast = tiers.FAST in tiers.phases_of(relative(path), markers_of(path))
+    return is_fast and not tiers.may_have_long_tests(path.read_text(encoding="utf-8"))
+
+
 def pytest_ignore_collect(collection_path, config):
     """Skips the files of other phases without importing them."""
     phase = config.option.phase
     if not phase or not collection_path.match("test_*.py"):
         return None
+    if phase == tiers.SLOW and is_fast_only(collection_path):
+        return True
     path = relative(collection_path)
     is_left = config.option.wheel_follows and tiers.is_left_to_wheel(path, phase)
     return True if is_left or not tiers.may_run(path, phase, markers_of(collection_path)) else None
@@ -108,6 +116,8 @@ def is_in_phase(item, phase: str) -> bool:
         return etcd_of(item) == "3.7"
     uses_hypothesis = getattr(item.obj, "is_hypothesis_test", False)
     is_long = uses_hypothesis or item.get_closest_marker("slow") is not None
+    if is_long and is_fast_only(item.path):
+        raise pytest.UsageError(f"no phase would run {item.nodeid}; mark it with pytest.mark.slow")
     markers = markers_of(item.path) | ({"slow"} if is_long else set())
     return phase in tiers.phases_of(relative(item.path), markers)
 

@@ -93,6 +93,11 @@ def file_markers(source: str) -> set[str]:
     return set(re.findall(r"pytest\.mark\.(\w+)", statement[0])) if statement else set()
 
 
+def may_have_long_tests(source: str) -> bool:
+    """Returns whether the `slow` phase must import a file that is otherwise in the fast tier."""
+    return "mark.slow" in source or "hypothesis" in source
+
+
 def may_run(path: str, phase: str, markers: Set[str] = frozenset()) -> bool:
     """Returns whether `phase` can include any test in the file `path`, given its markers."""
     return phase in phases_of(path, markers) | phases_of(path, markers | {"slow"})
