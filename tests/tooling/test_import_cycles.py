@@ -6,25 +6,32 @@ Python's implicit import of a module's parent packages does not count.
 
 import ast
 from collections.abc import Iterator, Mapping
+from functools import cache
 from importlib.util import resolve_name
 from pathlib import Path
 
 import pytest
+from syntax_trees import statements
 
 ROOT = Path(__file__).resolve().parents[2]
 # Each of these packages may import only those before it.
 TOOLS = ("testkit", "sim", "faults", "bench")
 
 
+@cache
+def import_statements(source: str) -> list[ast.Import | ast.ImportFrom]:
+    nodes = statements(ast.parse(source))
+    return [node for node in nodes if isinstance(node, (ast.Import, ast.ImportFrom))]
+
+
 def imports_of(module: str, sources: Mapping[str, str]) -> Iterator[str]:
     """Yield the modules of `sources` that `module` imports."""
     is_package = any(name.startswith(f"{module}.") for name in sources)
     package = module if is_package else module.rpartition(".")[0]
-    for node in ast.walk(ast.parse(sources[module])):
-        names = []
+    for node in import_statements(sources[module]):
         if isinstance(node, ast.Import):
             names = [alias.name for alias in node.names]
-        elif isinstance(node, ast.ImportFrom):
+        else:
             base = resolve_name("." * node.level + (node.module or ""), package)
             submodules = [f"{base}.{alias.name}" for alias in node.names]
             names = [name if name in sources else base for name in submodules]
@@ -84,6 +91,10 @@ def test_a_package_has_no_import_cycles(package: str) -> None:
         "from .a import name",
         "if TYPE_CHECKING:\n    from p.a import Name",
         "def f():\n    import p.a",
+        "try: pass\nexcept E: import p.a",
+        "try: pass\nfinally: import p.a",
+        "if x: pass\nelse: import p.a",
+        "match x:\n    case 1: import p.a",
     ],
 )
 def test_every_kind_of_import_can_close_a_cycle(source: str) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from syntax_trees import statements
 
 ROOT = Path(__file__).resolve().parents[2]
 SRC = ROOT / "src"
@@ -82,7 +83,7 @@ def module_name(path: Path) -> str:
 
 def imported_names(tree: ast.Module, module: str, is_package: bool) -> Iterator[str]:
     """Every imported module as an absolute dotted name, `from a import b` as `a.b`."""
-    for node in ast.walk(tree):
+    for node in statements(tree):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):

@@ -3,6 +3,8 @@
 import ast
 from pathlib import Path
 
+from syntax_trees import statements
+
 from petcd.tools.compiling.hot_modules import hot_paths
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -22,9 +24,9 @@ def test_compiled_modules_have_no_nested_functions() -> None:
     found = [
         f"{path}:{inner.lineno}"
         for path in hot_paths(str(ROOT / "src" / "petcd"))
-        for outer in ast.walk(ast.parse(Path(path).read_text()))
+        for outer in statements(ast.parse(Path(path).read_text()))
         if isinstance(outer, ast.FunctionDef)
-        for inner in ast.walk(outer)
-        if isinstance(inner, ast.FunctionDef) and inner is not outer
+        for inner in statements(outer)
+        if isinstance(inner, ast.FunctionDef)
     ]
     assert not found

@@ -4,6 +4,7 @@ import os
 import re
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from importlib import import_module
 from multiprocessing import get_context
 from tempfile import TemporaryFile
@@ -11,6 +12,8 @@ from tempfile import TemporaryFile
 # `etcd --help` omits its subcommands, as in etcd. "etcdctl2" is etcdctl with ETCDCTL_API=2.
 ROOTS = ("petcd", "etcd", "etcd gateway", "etcd grpc-proxy", "etcdctl", "etcdctl2", "etcdutl")
 ALIASES = ("petcd server", "petcd ctl", "petcd utl")
+# Imported once, instead of by each forked process. Not every release has these modules.
+PRELOADED = ("petcd.cli.petcd_runner", "petcd.cli.framework.help_text", "petcd.server.server")
 
 _COMMAND_SECTION = re.compile(
     r"^(?:[A-Z ]*COMMANDS|Available Commands):\n((?:[ \t].*\n)+)", re.MULTILINE
@@ -62,4 +65,7 @@ def describe(command: str) -> Iterator[str]:
 
 
 if __name__ == "__main__":
+    for module in PRELOADED:
+        with suppress(ModuleNotFoundError):
+            import_module(module)
     print("\n".join([line for root in ROOTS for line in describe(root)]))

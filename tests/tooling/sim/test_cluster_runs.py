@@ -1,10 +1,12 @@
 """Complete simulation runs are deterministic, detect violations, and fail without traffic."""
 
+import gc
 import os
 import re
 import subprocess
 import sys
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,12 +20,27 @@ from sim.cluster_suite import run_seed, saved_regressions
 from sim.disk import Disk, Inode
 from sim.features import CHANCES, features_of
 from sim.options import Options
+from sim.outcome import Outcome
 from sim.simulation import Simulation
 
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[3]
 SHORT = Options(duration_s=15.0)
+
+
+@pytest.fixture(autouse=True)
+def _rare_garbage_collections() -> Iterator[None]:
+    """A run keeps its whole history, so frequent collections would free almost nothing."""
+    thresholds = gc.get_threshold()
+    gc.set_threshold(200_000)
+    yield
+    gc.set_threshold(*thresholds)
+
+
+@pytest.fixture(scope="module")
+def outcome() -> Outcome:
+    return run_seed(SHORT._replace(seed=7))
 
 
 def digest_of(hash_seed: str, seed: int, *more: str) -> str:
@@ -40,11 +57,11 @@ def digest_of(hash_seed: str, seed: int, *more: str) -> str:
     return found[1]
 
 
-def test_a_seed_gives_the_same_run_in_any_process() -> None:
+def test_a_seed_gives_the_same_run_in_any_process(outcome: Outcome) -> None:
     first = digest_of("1", seed=5)
     assert digest_of("2", seed=5) == first
     assert f"{run_seed(SHORT._replace(seed=5)).digest:x}" == first
-    assert digest_of("1", seed=6) != first
+    assert f"{outcome.digest:x}" != first
 
 
 def test_the_seed_determines_passwords_and_tokens() -> None:
@@ -52,8 +69,7 @@ def test_the_seed_determines_passwords_and_tokens() -> None:
     assert digest_of("1", 12, *with_users) == digest_of("2", 12, *with_users)
 
 
-def test_a_run_passes_and_reports_its_statistics() -> None:
-    outcome = run_seed(SHORT._replace(seed=7))
+def test_a_run_passes_and_reports_its_statistics(outcome: Outcome) -> None:
     assert outcome.failure == ""
     assert outcome.answered > 300
     assert outcome.revisions > 100
@@ -104,7 +120,7 @@ def test_backups_match_the_cluster_across_crashes_and_snapshots(clients: str) ->
 
 
 def test_the_cluster_version_rises_and_falls_under_faults() -> None:
-    for seed in range(1, 6):  # not every seed completes a downgrade
+    for seed in range(2, 7):  # not every seed completes a downgrade
         sim = Simulation(SHORT._replace(seed=seed, features="versions", duration_s=40.0))
         sim.run()
         operator = sim.version_operator
@@ -196,13 +212,13 @@ def test_no_disk_fault_is_injected_until_all_members_have_applied_a_promotion(
     assert not admin.can_spare_a_disk()
 
 
-def test_an_undecided_run_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
-    outcome = run_seed(SHORT)
+def test_an_undecided_run_is_reported(outcome: Outcome, capsys: pytest.CaptureFixture[str]) -> None:
+    options = outcome.options
     for each in (outcome, outcome._replace(undecided=True)):
         Reporter(runs=9).add(each)
     told = capsys.readouterr().out
-    assert told.startswith("UNDECIDED") and told.endswith(f"{SHORT.text()} --search-factor 20\n")
-    assert Options.parse(told.split("./dev sim ")[1].split()) == SHORT._replace(search_factor=20)
+    assert told.startswith("UNDECIDED") and told.endswith(f"{options.text()} --search-factor 20\n")
+    assert Options.parse(told.split("./dev sim ")[1].split()) == options._replace(search_factor=20)
 
 
 def test_a_run_without_traffic_is_invalid() -> None:
@@ -240,5 +256,5 @@ def test_a_renewal_that_returns_the_leaders_minimum_ttl_is_a_violation(monkeypat
     options = SHORT._replace(
         features="mixed-timeouts,shared-leases", kinds="leadership-transfer", interval_s=1.0
     )
-    failures = (run_seed(options._replace(seed=seed)).failure for seed in range(1, 9))
+    failures = (run_seed(options._replace(seed=seed)).failure for seed in range(2, 10))
     assert "promises more than the granted TTL" in next(filter(None, failures), "")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import pytest
@@ -15,15 +15,25 @@ from sim.bugs.patching import Patch, StalePatch, applied, everywhere
 
 pytestmark = pytest.mark.slow
 
+State = dict[tuple[str, Any], dict[str, Any]]
 
-def state() -> dict[tuple[str, str, str], Any]:
+
+def state() -> State:
     """Everything that can be patched: attributes of modules and of their classes."""
+    return {(module, owner): vars(owner).copy() for module, owner in owners()}
+
+
+def changed_modules(before: State) -> set[str]:
+    """Return the modules in which an attribute has been added, removed or replaced."""
     return {
-        (module, owner.__name__, name): value
-        for module, owner in owners()
-        for name, value in list(vars(owner).items())
-        if not name.startswith("__")
+        module
+        for (module, owner), old in before.items()
+        if vars(owner) != old and without_dunders(vars(owner)) != without_dunders(old)
     }
+
+
+def without_dunders(attributes: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in attributes.items() if not name.startswith("__")}
 
 
 def owners() -> Iterator[tuple[str, Any]]:
@@ -51,11 +61,10 @@ def test_a_seeded_bug_is_applied_and_fully_reverted(name: str) -> None:
     injected(name)  # everything it needs is imported
     before = state()
     with injected(name):
-        inside = state()
-    assert state() == before
-    changed = {where for where, value in inside.items() if before[where] is not value}
+        changed = changed_modules(before)
+    assert not changed_modules(before)
     assert changed
-    assert any(module.startswith("petcd.") for module, _, _ in changed) or name.startswith(
+    assert any(module.startswith("petcd.") for module in changed) or name.startswith(
         ("wiped disk", "install not finished", "corrupt WAL recreated")
     )
 
@@ -63,9 +72,9 @@ def test_a_seeded_bug_is_applied_and_fully_reverted(name: str) -> None:
 def test_a_seeded_bug_is_reverted_after_an_error() -> None:
     before = state()
     with pytest.raises(ZeroDivisionError), injected("torn tail accepted"):
-        assert state() != before
+        assert changed_modules(before)
         raise ZeroDivisionError
-    assert state() == before
+    assert not changed_modules(before)
 
 
 def test_a_function_is_replaced_under_every_name() -> None:

@@ -237,8 +237,7 @@ def test_a_huge_listing_is_made_in_slices_and_shows_one_state(world, recursive):
 
 
 def test_an_update_costs_work_only_for_the_changed_keys(world, monkeypatch):
-    for number in range(3000):
-        world.v3_put(b"/d/%d/%04d" % (number % 3, number))
+    world.v3_put(*(b"/d/%d/%04d" % (number % 3, number) for number in range(3000)))
     world.put("/d/1/0001", "old")
     world.list(b"/d", True)
     looks, joins = [], []

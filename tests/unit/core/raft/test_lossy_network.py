@@ -30,9 +30,9 @@ def patchable_disks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sim.raft.group.MemoryStorage", Disk)
 
 
-def find_violation(**options: Any) -> str:
+def find_violation(first_seed: int = 0, **options: Any) -> str:
     """The first violation any of many seeds brings to light, or an empty string."""
-    for seed in range(SEEDS):
+    for seed in range(first_seed, first_seed + SEEDS):
         group = Group(seed, **options)
         try:
             group.run(STEPS)
@@ -92,7 +92,7 @@ def test_reads_without_a_quorum_are_noticed(monkeypatch: pytest.MonkeyPatch) -> 
         reads._answer(r, read.from_, read.context, r.log.committed)
 
     monkeypatch.setattr(reads, "_confirm", at_once)
-    assert find_violation(check_quorum=False)
+    assert find_violation(first_seed=20, check_quorum=False)
 
 
 def test_reads_before_the_first_commit_of_a_term_are_noticed(

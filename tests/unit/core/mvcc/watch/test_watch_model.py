@@ -6,7 +6,9 @@ should (ordered, unique, reliable), cut between two revisions (atomic), wherever
 have drained and history was read to the end, nothing may be missing.
 """
 
+from bisect import bisect_right
 from dataclasses import dataclass, field
+from operator import attrgetter
 from random import Random
 
 import pytest
@@ -59,6 +61,19 @@ class Expectation:
     in_fragments: bool = False
     cancelled: bool = False
     is_cancelling: bool = False
+    _wanted: list[Happened] = field(default_factory=list)
+    _examined: int = 0
+
+    def wanted(self, happened: list[Happened]) -> list[Happened]:
+        """Return the changes that this watch must receive. `happened` only grows."""
+        self._wanted += filter(self.wants, happened[self._examined :])
+        self._examined = len(happened)
+        return self._wanted
+
+    def has_exactly(self, happened: list[Happened], revision: int) -> bool:
+        """Whether the watch has received its changes up to `revision`, and no others."""
+        wanted = self.wanted(happened)
+        return self.came == wanted[: bisect_right(wanted, revision, key=attrgetter("revision"))]
 
     def wants(self, change: Happened) -> bool:
         if change.revision < self.start or int(change.is_delete) in self.filters:
@@ -277,7 +292,7 @@ class Watched:
 
     def check_events(self, watch: Expectation, response: WatchResponse) -> None:
         assert not watch.cancelled
-        expected = [c for c in self.happened if watch.wants(c)]
+        expected = watch.wanted(self.happened)
         for event in response.events:
             assert event.kv is not None
             change = expected[len(watch.came)]
@@ -290,7 +305,7 @@ class Watched:
         if response.fragment:
             assert watch.fragment
         else:
-            assert watch.came == [c for c in expected if c.revision <= last]
+            assert watch.has_exactly(self.happened, last)
         watch.in_fragments = response.fragment
 
     def check_before(self, watch: Expectation, change: Happened, before: bytes | None) -> None:
@@ -305,7 +320,7 @@ class Watched:
             return
         revision = response.header.revision
         assert revision == self.hub.notified_revision
-        assert watch.came == [c for c in self.happened if watch.wants(c) and c.revision <= revision]
+        assert watch.has_exactly(self.happened, revision)
 
 
 KINDS = (
