@@ -4,9 +4,10 @@ import asyncio
 import contextlib
 import os
 import re
+import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -16,18 +17,25 @@ from released import RELEASES, extract_release
 import petcd
 from testkit.servers import Server
 
+# Imports the client once, and forks for each test. The child runs the lines of its input.
 INTERPRETER = """
-import sys, petcd
+import os, sys, petcd
 from concurrent.futures import ThreadPoolExecutor, wait
 from itertools import islice
+from petcd import Client
 
-client = petcd.Client(sys.argv[1], timeout=30)
+print(petcd.__file__, flush=True)
+while (endpoint := input()) and os.fork():
+    os.wait()
+    print("exited", flush=True)
+
+print(os.getpid(), flush=True)
+client = Client(endpoint, timeout=30)
 later = ThreadPoolExecutor().submit
 def waits(future): return not wait([future], 0.3).done
 def enter(manager): return manager.__enter__()
 def leave(manager): manager.__exit__(None, None, None)
 def addresses(services): return [service.address for service in services]
-print(petcd.__file__, flush=True)
 for line in sys.stdin:
     exec(line)
     print("done", flush=True)
@@ -202,6 +210,40 @@ def python(*arguments: str, **environment: str) -> Iterator[subprocess.Popen[str
             process.kill()
 
 
+@pytest.fixture(scope="module")
+def released(release: Path) -> Iterator[subprocess.Popen[str]]:
+    with python("-c", INTERPRETER, PYTHONPATH=str(release / "src")) as process:
+        assert process.stdout.readline().startswith(str(release))
+        yield process
+
+
+@pytest.fixture(scope="module")
+def current() -> Iterator[subprocess.Popen[str]]:
+    with python("-c", INTERPRETER) as process:
+        assert process.stdout.readline().strip() == petcd.__file__
+        yield process
+
+
+@contextlib.contextmanager
+def forked(interpreter: subprocess.Popen[str], endpoint: str) -> Iterator[Callable[[str], None]]:
+    """Yields a function that runs a statement in a new child of `interpreter`."""
+
+    def run(statement: str) -> None:
+        nonlocal reply
+        print(statement, file=interpreter.stdin, flush=True)
+        reply = interpreter.stdout.readline()
+        assert reply == "done\n", statement
+
+    print(endpoint, file=interpreter.stdin, flush=True)
+    child = int(reply := interpreter.stdout.readline())
+    try:
+        yield run
+    finally:
+        if reply != "exited\n":
+            os.kill(child, signal.SIGKILL)
+            assert "exited\n" in interpreter.stdout
+
+
 def recipes_of(release: Path) -> set[str]:
     methods = (release / "src/petcd/client/aio/recipes/methods.py").read_text()
     return set(re.findall(r"^    def ([a-z]\w+)", methods, re.MULTILINE))
@@ -211,30 +253,27 @@ def test_every_recipe_of_the_release_is_shared(release: Path) -> None:
     assert recipes_of(release) | {"singleton"} == set(SHARED)
 
 
-def test_a_released_worker_respects_a_retry_delay(release: Path, server: Server) -> None:
+def test_a_released_worker_respects_a_retry_delay(released, server: Server) -> None:
     endpoint = emptied(server)
     with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
         queue.push("later"), queue.push("soon")
         assert queue.pull().again(300) and queue.pull().again(1)
-    with python("-c", INTERPRETER, endpoint, PYTHONPATH=str(release / "src")) as released:
-        output, _ = released.communicate('print(client.queue("name").pull(30).value)\n')
-    assert output.splitlines()[1] == "soon"
+    with forked(released, endpoint) as run:
+        run('assert client.queue("name").pull(30).value == "soon"')
 
 
 @pytest.mark.parametrize("old", "ab")
 @pytest.mark.parametrize("recipe", SHARED)
-def test_both_versions_share_a_recipe(release: Path, server: Server, recipe: str, old: str) -> None:
+def test_both_versions_share_a_recipe(
+    release: Path, released, current, server: Server, recipe: str, old: str
+) -> None:
     if recipe not in recipes_of(release):
         pytest.skip("the release does not have this recipe")
-    command = ("-c", INTERPRETER, emptied(server))
-    with python(*command, PYTHONPATH=str(release / "src")) as released, python(*command) as current:
-        assert released.stdout.readline().startswith(str(release))
-        assert current.stdout.readline().strip() == petcd.__file__
+    endpoint = emptied(server)
+    with forked(released, endpoint) as run_released, forked(current, endpoint) as run_current:
         for line in SHARED[recipe].strip().splitlines():
             name, statement = line.split(maxsplit=1)
-            process = released if name == old else current
-            print(statement, file=process.stdin, flush=True)
-            assert process.stdout.readline() == "done\n", line
+            (run_released if name == old else run_current)(statement)
 
 
 def test_the_examples_of_the_release_run_unchanged(release: Path, server: Server) -> None:
