@@ -5,7 +5,7 @@ import itertools
 import shutil
 import signal
 import subprocess
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import pytest
 from certificates import Authority
@@ -264,11 +264,16 @@ async def replace_every_machine(tmp_path, servers):
     await ready(*live)
 
     async def write():
-        for number in itertools.count():
-            key = b"load/%d" % number
-            with suppress(Exception):  # only acknowledged writes must survive
-                await call(live[1], PUT, PutRequest(key=key).encode(), 5)
-                acknowledged.add(key)
+        keys = (b"load/%d" % number for number in itertools.count())
+        while True:
+            member = live[1]
+            # Only acknowledged writes must survive.
+            with suppress(Exception), closing(await member.connect()) as connection:
+                while member is live[1]:
+                    async with asyncio.timeout(5):
+                        await connection.call(PUT, PutRequest(key=(key := next(keys))).encode())
+                    acknowledged.add(key)
+                    await asyncio.sleep(0.05)
             await asyncio.sleep(0.05)
 
     async def is_replaced():
