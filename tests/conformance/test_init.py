@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from external_tools import etcd_release
 from petcd_commands import run_init as run
 from steady_clients import PUT, TIMEOUT_S, Clients, spaced_ports
 
@@ -22,7 +23,7 @@ from petcd.client.errors import ClientError
 from petcd.client.tls import ClientTls
 from petcd.wire.kv import PutRequest
 from testkit.polling import wait_until
-from testkit.servers import ConfiguredServer, real_etcd
+from testkit.servers import ConfiguredServer
 
 NAMES = ("m1", "m2", "m3")
 
@@ -116,7 +117,6 @@ def cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Iterator[Depl
             server.close()
 
 
-@pytest.mark.real_etcd
 def test_certificate_and_ca_rotation_does_not_disrupt_clients(
     cluster: Deployment,
 ) -> None:
@@ -141,6 +141,7 @@ def test_certificate_and_ca_rotation_does_not_disrupt_clients(
         channel.unary(PUT, PutRequest(key=b"a", value=b"b").encode(), TIMEOUT_S)
     with contextlib.closing(cluster.channel(late)) as channel, pytest.raises(ClientError):
         channel.unary(PUT, PutRequest(key=b"a", value=b"b").encode(), 0.5)
-    command = [str(real_etcd() / "etcdctl"), *shlex.split(cluster.etcdctl)[1:]]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
-    assert done.stdout.count("is healthy") == 3, done.stderr
+    for series in ("3.5", "3.7"):
+        command = [str(etcd_release(series) / "etcdctl"), *shlex.split(cluster.etcdctl)[1:]]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
+        assert done.stdout.count("is healthy") == 3, done.stderr

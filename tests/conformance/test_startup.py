@@ -78,7 +78,6 @@ def test_a_short_jwt_key_leaves_the_log_in_json(stack: ExitStack, tmp_path: Path
     assert [line for line in log_lines(server) if not line.startswith("{")] == []
 
 
-@pytest.mark.real_etcd
 @pytest.mark.parametrize("release", ["", "3.5", "3.7"], ids=["petcd", "3.5", "3.7"])
 def test_values_that_etcd_replaces_are_accepted(stack: ExitStack, release: str) -> None:
     server = new_server(stack, etcd_kind(release) if release else "petcd", *ODD_VALUES)
@@ -86,7 +85,6 @@ def test_values_that_etcd_replaces_are_accepted(stack: ExitStack, release: str) 
     assert "header" in post(server, "kv/put", key="YQ==")
 
 
-@pytest.mark.real_etcd
 def test_password_changes_mean_the_same_on_etcd_and_petcd_members(stack: ExitStack) -> None:
     kinds = {"etcd": etcd_kind("3.5"), "petcd": "petcd"}
     members = [new_server(stack, kind, "--bcrypt-cost=4", name=n) for n, kind in kinds.items()]
@@ -115,7 +113,6 @@ def test_password_changes_mean_the_same_on_etcd_and_petcd_members(stack: ExitSta
         )
 
 
-@pytest.mark.real_etcd
 @pytest.mark.parametrize("release", ["3.5", "3.6", "3.7"])
 def test_a_directory_that_etcd_just_restored_needs_no_flag(stack: ExitStack, release: str) -> None:
     tools = etcd_release(release)

@@ -62,6 +62,9 @@ NEWER_ETCD_DIFFERS = {
     "test_key_commands.py::test_keys_round_trip_through_etcd": NO_V2,
     "test_mixed_cluster.py": MIGRATION,
     "test_monitoring.py::test_etcd_metrics": "3.6 and 3.7 added metrics that petcd lacks",
+    "test_peer_tls.py::test_members_find_each_other_and_replicate_over_tls[petcd petcd": (
+        "involves no newer etcd"
+    ),
     "test_proxy.py": NO_V2,
     "test_proxy_tls.py": NO_V2,
     "test_python_clients.py::test_the_client_sees_the_same_on_both[etcd3gw]": (
