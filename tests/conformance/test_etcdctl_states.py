@@ -50,21 +50,25 @@ def raise_alarm(server: Server) -> None:
 
 
 def with_an_alarm(start_server: StartServer, ctl: str, server: str) -> list[Seen]:
-    run = Run(ctl, start_server(server))
-    run.identities()
-    raise_alarm(run.server)
-    return run.play(ALARMS)
+    with contextlib.closing(start_server(server)) as started:
+        run = Run(ctl, started)
+        run.identities()
+        raise_alarm(started)
+        return run.play(ALARMS)
+
+
+@pytest.fixture(scope="module")
+def alarm_of_etcd(start_server: StartServer) -> list[Seen]:
+    return with_an_alarm(start_server, "etcd", "etcd")
 
 
 @pytest.mark.parametrize(
     ("ctl", "server"), [("petcd", "etcd"), ("etcd", "petcd"), ("petcd", "petcd")]
 )
 def test_an_alarm_is_shown_and_cleared_alike(
-    start_server: StartServer, ctl: str, server: str
+    start_server: StartServer, alarm_of_etcd: list[Seen], ctl: str, server: str
 ) -> None:
-    wanted = with_an_alarm(start_server, "etcd", "etcd")
-    seen = with_an_alarm(start_server, ctl, server)
-    assert_same(wanted, seen)
+    assert_same(alarm_of_etcd, with_an_alarm(start_server, ctl, server))
 
 
 # -- users ----------------------------------------------------------------------------------------

@@ -1,20 +1,31 @@
 """The same command lines with the real etcdctl and with ours, against the real etcd and petcd.
 
 Everything is compared with the real program at the real server: stdout, stderr and exit code.
-petcd's etcdctl runs as a process at petcd, and mostly in the test's process at each etcd version.
+petcd's etcdctl runs mostly in the test's process. At petcd, each command also runs as a process.
 """
 
+from contextlib import closing
+
 import pytest
-from etcdctl_runs import Run, RunHere, Seen, StartServer, assert_same, etcdctl_of_server
+from etcdctl_runs import (
+    Run,
+    RunHere,
+    RunRepeatsHere,
+    Seen,
+    StartServer,
+    assert_same,
+    etcdctl_of_server,
+)
 from etcdctl_script import SCRIPT
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 
 
 def played(start_server: StartServer, ctl: str, server: str, run_by: type[Run] = Run) -> list[Seen]:
-    run = run_by(ctl, start_server(server))
-    run.identities()
-    return run.play(SCRIPT)
+    with closing(start_server(server)) as started:
+        run = run_by(ctl, started)
+        run.identities()
+        return run.play(SCRIPT)
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +48,7 @@ def test_etcdctl_at_petcd_gives_the_same(start_server: StartServer, reference: l
 def test_our_etcdctl_at_petcd_gives_the_same(
     start_server: StartServer, reference: list[Seen]
 ) -> None:
-    assert_same(reference, played(start_server, "petcd", "petcd"))
+    assert_same(reference, played(start_server, "petcd", "petcd", RunRepeatsHere))
 
 
 def test_etcdctl_through_a_proxy_gives_the_same(

@@ -15,7 +15,15 @@ from dataclasses import replace
 
 import etcdctl_v2_script as script
 import pytest
-from etcdctl_runs import Seen, assert_same, flags_of_help, program
+from etcdctl_runs import (
+    NEEDS_OWN_PROCESS,
+    Commands,
+    Seen,
+    assert_same,
+    call_etcdctl,
+    flags_of_help,
+    program,
+)
 from peers import Peer, start
 from v2_calls import Player, put
 
@@ -32,10 +40,12 @@ HELP_TOPICS = (
 
 
 class Run:
-    """One etcdctl at one server."""
+    """One etcdctl at one server. petcd's etcdctl runs in this process when a command repeats."""
 
     def __init__(self, ctl: str, peer: Peer) -> None:
         self.command = program(ctl)
+        self.is_ours = ctl == "petcd"
+        self.commands = Commands()
         self.host = f"127.0.0.1:{peer.server.port}"
         self.hosts = (self.host, f"127.0.0.1:{peer.server.peer_port}")
         self.player = Player(peer.server.port)
@@ -49,17 +59,23 @@ class Run:
         shown, _, stdin = line.partition(" <<<")
         filled = re.sub(r"\{\+(\d+)\}", lambda m: str(self.player.base + int(m[1])), shown)
         filled = filled.replace("{index}", str(self.saved)).replace("HOST", self.host)
+        code, out, err = self.call(shlex.split(filled), stdin.strip(), env)
+        # etcd's etcdctl omits the newline after some errors.
+        return Seen(line, code, self.comparable(out), self.comparable(err).rstrip("\n"))
+
+    def call(self, words: list[str], stdin: str, env: dict[str, str]) -> tuple[int, bytes, bytes]:
+        is_new = self.commands.is_new(words, stdin)
+        if self.is_ours and not is_new and NEEDS_OWN_PROCESS.isdisjoint(words):
+            return call_etcdctl(words, stdin, env)
         ended = subprocess.run(
-            [*self.command, *shlex.split(filled)],
-            input=stdin.strip().encode(),
+            [*self.command, *words],
+            input=stdin.encode(),
             capture_output=True,
             env=env,
             timeout=30,
             check=False,
         )
-        # etcd's etcdctl omits the newline after some errors.
-        err = self.comparable(ended.stderr).rstrip("\n")
-        return Seen(line, ended.returncode, self.comparable(ended.stdout), err)
+        return ended.returncode, ended.stdout, ended.stderr
 
     def play(self, lines: str, endpoints: bool = True) -> list[Seen]:
         env = self.env()

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from etcd_versions import accepted_flags
-from etcdctl_runs import Run, Seen, Step, is_same
+from etcdctl_runs import Run, RunRepeatsHere, Seen, Step, is_same
 
 from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
@@ -40,7 +40,7 @@ class Manager:
         self.cluster = Cluster(fresh_members([kind] * 3, *accepted_flags(kind)))
         self.fourth = Server(kind, name="m4")
         asyncio.run(self.cluster.start())
-        self.run = Run(ctl, self.cluster.members[0])
+        self.run = (RunRepeatsHere if ctl == "petcd" else Run)(ctl, self.cluster.members[0])
         self.run.names.clear()
         self.seen: list[Seen] = []
         for member in (*self.cluster.members, self.fourth):
@@ -77,7 +77,11 @@ class Manager:
             seen = self.quietly(line)
             return seen.out + seen.err
 
-        wait_until(lambda: wanted in output(), lambda: f"{line}: no {wanted!r} in\n{output()}")
+        wait_until(
+            lambda: wanted in output(),
+            lambda: f"{line}: no {wanted!r} in\n{output()}",
+            interval_s=0.5,  # each attempt can start a process
+        )
 
     # --- what commands need ---
 

@@ -41,7 +41,11 @@ ALWAYS_HIDDEN = (
 
 DIFFERENCES_SHOWN = 8
 # With these words, etcdctl starts programs, handles signals or configures logging.
-NEEDS_OWN_PROCESS = frozenset(("watch", "lock", "elect", "snapshot", "check", "--debug"))
+NEEDS_OWN_PROCESS = frozenset(
+    ("watch", "exec-watch", "lock", "elect", "snapshot", "check", "--debug")
+)
+GROUPS = frozenset(("alarm", "auth", "endpoint", "lease", "member", "role", "user"))
+FORMATS = frozenset(("extended", "fields", "json", "protobuf", "table"))
 
 EXACT, HELP, FOLLOW = "exact", "help", "follow"
 
@@ -267,12 +271,45 @@ class RunHere(Run):
         env: dict[str, str],
         timeout_s: float = COMMAND_TIMEOUT_S,
     ) -> tuple[int, bytes, bytes]:
-        if not NEEDS_OWN_PROCESS.isdisjoint(words):
+        if self._needs_process(words, stdin):
             return super()._once(words, stdin, env, timeout_s)
-        out, err = io.BytesIO(), io.BytesIO()
-        console = Console(io.BytesIO((stdin or "").encode()), out, err)
-        code = etcdctl.run(words, env, console)
-        return code, out.getvalue(), err.getvalue()
+        return call_etcdctl(words, stdin or "", env)
+
+    def _needs_process(self, words: Sequence[str], stdin: str | None) -> bool:
+        return not NEEDS_OWN_PROCESS.isdisjoint(words)
+
+
+class RunRepeatsHere(RunHere):
+    """Also starts a process for the first use of each command, with and without input."""
+
+    def __init__(self, ctl: str, server: Server) -> None:
+        super().__init__(ctl, server)
+        self._commands = Commands()
+
+    def _needs_process(self, words: Sequence[str], stdin: str | None) -> bool:
+        return self._commands.is_new(words, stdin) or super()._needs_process(words, stdin)
+
+
+class Commands:
+    """The commands that have run as a process, which checks their lazy imports and streams."""
+
+    def __init__(self) -> None:
+        self._seen: set[tuple[object, ...]] = set()
+
+    def is_new(self, words: Sequence[str], stdin: str | None) -> bool:
+        """Records the command and its output format. Returns whether either is new."""
+        name = words[: 1 if GROUPS.isdisjoint(words[:1]) else 2]
+        uses = {(*name, "--help" in words, bool(stdin)), tuple(FORMATS.intersection(words))}
+        is_new = not uses <= self._seen
+        self._seen |= uses
+        return is_new or not "".join(words).isascii()  # Python decodes a process's arguments.
+
+
+def call_etcdctl(words: Sequence[str], stdin: str, env: dict[str, str]) -> tuple[int, bytes, bytes]:
+    """Calls petcd's etcdctl in this process, and returns the exit code, stdout and stderr."""
+    out, err = io.BytesIO(), io.BytesIO()
+    code = etcdctl.run(words, env, Console(io.BytesIO(stdin.encode()), out, err))
+    return code, out.getvalue(), err.getvalue()
 
 
 class _LineReader:
