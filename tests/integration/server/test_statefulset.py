@@ -16,7 +16,7 @@ def test_the_client_ca_is_published_without_keys_and_follows_renewals(tmp_path, 
     ca, published = tmp_path / "client.pem", []
     config = SimpleNamespace(
         name="petcd-0",
-        election_ms=1000,
+        election_timeout_s=1.0,
         statefulset_credentials_dir=str(tmp_path),
         join=SimpleNamespace(tls=SimpleNamespace(trusted_ca_file=str(ca))),
     )
