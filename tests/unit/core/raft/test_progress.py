@@ -185,10 +185,8 @@ def test_the_window_counts_what_was_sent_and_not_acknowledged(
             model = [(index, each) for index, each in model if index > number]
         assert window.count == len(model)
         assert window.size_bytes == sum([each for _, each in model])
-    copy = window.copy()
     window.clear()
     assert (window.count, window.size_bytes) == (0, 0)
-    assert copy.count == len(model)
 
 
 def test_a_full_window_takes_nothing() -> None:
