@@ -56,9 +56,7 @@ from petcd.core.mvcc.range import walk
 from petcd.core.mvcc.revision import (
     KEY_BUCKET,
     META_BUCKET,
-    ROW_BYTES,
     TOMBSTONE,
-    main_bound,
     row_key,
 )
 
@@ -79,7 +77,7 @@ class Compactor:
     def __init__(self, space: KeySpace, hash_compactions: bool) -> None:
         self._space = space
         self._hashes_on = hash_compactions
-        self._hashing: Generator[None, None, HashKV] | None = None
+        self._hashing: Generator[None, None, HashKV | None] | None = None
         self._failure: Exception | None = None
         # The revision of the last finished compaction. A compaction is running while this is below
         # compact_revision.
@@ -150,13 +148,13 @@ class Compactor:
         """Return whether all rows that a compaction at ``revision`` deletes are gone."""
         return revision <= self._trimmed
 
-    def _hash_step(self, hashing: Generator[None, None, HashKV]) -> None:
+    def _hash_step(self, hashing: Generator[None, None, HashKV | None]) -> None:
         try:
             next(hashing)
         except StopIteration as done:
             self._hashing = None
-            found: HashKV = done.value
-            if found.revision > 0:
+            found: HashKV | None = done.value
+            if found is not None and found.revision > 0:
                 self.hashes = [*self.hashes, found][-HASHES_MAX:]
 
     def _trim_step(self) -> None:
@@ -186,18 +184,19 @@ class Compactor:
         self.rows_dropped += len(dropped)
 
 
-def _hash_steps(space: KeySpace, before: int, revision: int) -> Generator[None, None, HashKV]:
+def _hash_steps(
+    space: KeySpace, before: int, revision: int
+) -> Generator[None, None, HashKV | None]:
     """Compute the HashKV result to record for a compaction at ``revision``.
 
-    ``before`` is the revision of the previous compaction.
+    ``before`` is the revision of the previous compaction. Returns None if ``revision`` deleted the
+    last key. etcd then records a hash that differs from its own HashKV of the same revisions, so a
+    member that has not compacted yet appears corrupt. Without a recorded hash, members respond as
+    after a restart, and comparisons of this compaction are skipped.
     """
-    keeps_any = yield from exists_any_steps(space, revision)
-    if not keeps_any:
-        low, high = main_bound(revision), main_bound(revision + 1)
-        for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, STEP_KEYS):
-            keeps_any = keeps_any or any(len(row) > ROW_BYTES for row, _ in rows)
-            yield
-    job = HashJob(before, revision, keeps_any)
+    if before > 0 and not (yield from exists_any_steps(space, revision)):
+        return None
+    job = HashJob(before, revision, True)
     return HashKV((yield from hash_steps(space.backend, job)), before, revision)
 
 

@@ -76,6 +76,15 @@ def test_compaction_remembers_the_hash_from_just_before_it(store):
         assert number(store, revision) == before
 
 
+def test_compacting_the_deletion_of_the_last_key_gives_no_second_hash_for_the_same_revisions(store):
+    store.put_plain(b"a", b"1")
+    store.compact_fully(2)
+    store.delete_range(DeleteRangeRequest(key=b"a"))
+    assert number(store, 3)[1:] == (2, 3)
+    store.compact_fully(3)
+    assert number(store, 3)[1:] == (3, 3)
+
+
 def test_memory_of_hashes_is_bounded(store):
     for i in range(30):
         store.put_plain(b"k", b"%d" % i)
