@@ -22,6 +22,7 @@ from random import Random
 from typing import Any
 
 from petcd.base.scheduler import Share
+from petcd.storage.errors import BackendCorrupt
 
 Callback = Callable[..., object]
 
@@ -114,6 +115,10 @@ class Schedule:
             except ProcessKilled:
                 assert process.ended, "killed, but still alive"
                 self.killed(process)
+            except BackendCorrupt as error:
+                # asyncio logs the error and continues, until the queued report stops the member.
+                if not any(error in queued.args for queued in ready):
+                    raise
             else:
                 self.ran(process)
 

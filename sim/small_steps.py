@@ -62,9 +62,11 @@ def prolong_entry(slot: Slot, should_wait: Callable[[], bool]) -> None:
     """Add empty steps to a member's partly applied entry, for as long as `should_wait` is true."""
     assert slot.engine is not None and slot.engine.member._unfinished is not None
     _, unfinished = slot.engine.member._unfinished
+    trigger = slot.engine.context.trigger
 
     def prolonged(steps: Generator[None, None, Outcome]) -> Generator[None, None, Outcome]:
-        while should_wait():
+        # A stopping member finishes the entry in one event, during which no time passes.
+        while should_wait() and not trigger.is_stopped:
             yield
         return (yield from steps)
 
