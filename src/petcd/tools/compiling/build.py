@@ -15,6 +15,8 @@ import subprocess
 import sys
 import sysconfig
 import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
@@ -75,26 +77,39 @@ def compile_copy(source: Path, work: Path) -> None:
     # pip passes its isolated build environment in PYTHONPATH.
     paths = filter(None, [str(work), str(tools), os.environ.get("PYTHONPATH")])
     env = {**os.environ, "CC": compiler_command(), "PYTHONPATH": os.pathsep.join(paths)}
-    with open(work / "log", "wb") as log:
-        process = subprocess.Popen(
-            [sys.executable, "-m", "petcd.tools.compiling"],
-            cwd=work,
-            env=env,
-            stdin=subprocess.DEVNULL,
-            stdout=log,
-            stderr=log,
-            start_new_session=True,
-        )
-    try:
+    with ExitStack() as cleanup:
+        with open(work / "log", "wb") as log, _interrupts_deferred():
+            process = subprocess.Popen(
+                [sys.executable, "-m", "petcd.tools.compiling"],
+                cwd=work,
+                env=env,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+            cleanup.callback(_kill, process)
         watch(process, work / "log")
-    finally:
-        if process.poll() is None:
-            os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
     if process.returncode:
         raise CannotCompile(error_message((work / "log").read_text(errors="replace")))
     shutil.rmtree(work / "build")
     (work / "log").unlink()
+
+
+@contextmanager
+def _interrupts_deferred() -> Iterator[None]:
+    """Delays Ctrl-C, which inside `Popen` would leave a running process without a handle."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _kill(process: subprocess.Popen[bytes]) -> None:
+    if process.poll() is None:
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
 
 
 def tools_installed() -> bool:
