@@ -27,6 +27,7 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
+import weakref
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from io import BytesIO
@@ -187,7 +188,9 @@ class SnapshotFiles:
             raise CopyFailed(str(body), error.strerror or str(error)) from error
         finally:
             _remove(body)
-        return Export(file, size_bytes, file.close, disk_space)
+        export = Export(file, size_bytes, file.close, disk_space)
+        weakref.finalize(export, file.close)  # A stopping member abandons its downloads.
+        return export
 
     def save(self, view: View) -> Saved:
         """Save the view as a bbolt file, or as a stream if disk space is low."""

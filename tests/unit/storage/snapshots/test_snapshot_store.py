@@ -380,3 +380,10 @@ def test_a_stop_ends_saving_and_staging_and_leaves_no_file(tmp_path: Path) -> No
         snapshots.stage(body, edit)
     assert sorted(os.listdir(tmp_path)) == before
     backend.close()
+
+
+def test_an_abandoned_export_closes_its_file(tmp_path: Path) -> None:
+    backend = LmdbBackend(str(tmp_path / "db"))
+    file = SnapshotFiles(str(tmp_path), backend).export(backend.snapshot_view())._file
+    backend.close()
+    assert file.closed
