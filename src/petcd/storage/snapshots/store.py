@@ -83,8 +83,6 @@ class Export:
     prevents page reuse and so makes the database file grow.
     """
 
-    __slots__ = ("_digest", "_file", "close", "disk_space", "is_stream", "size_bytes")
-
     def __init__(
         self,
         file: Reader,
