@@ -4,8 +4,8 @@
                fast         unit, integration, tooling and smoke tests, from the source
     slow tier  build        the compiled wheel and the current etcd releases
                slow         tests marked slow and fuzz tests, from the source
-               wheel        process tests and public-API tests on the installed wheel, with etcd 3.5
                etcd-3.7     the tests that compare with etcd, on the installed wheel, with etcd 3.7
+               wheel        process tests and public-API tests on the installed wheel, with etcd 3.5
                seeded-bugs  the simulator's seeded bugs, in the background during all other phases
 
 Each pytest phase is one run of `pytest --phase=NAME`. tests/support/tiers.py selects its files.
@@ -42,7 +42,8 @@ LINTED = (
 )
 FAST_TIER = ("lint", "fast")
 BACKGROUND_PHASE = "seeded-bugs"
-SLOW_TIER = ("build", "slow", "wheel", "etcd-3.7", BACKGROUND_PHASE)
+# `wheel` is last because its simulator runs use the idle time once the seeded bugs are done.
+SLOW_TIER = ("build", "slow", "etcd-3.7", "wheel", BACKGROUND_PHASE)
 TIER_FLAGS = {
     "--slow": SLOW_TIER,
     "--all": FAST_TIER + SLOW_TIER,

@@ -169,9 +169,9 @@ def test_docs_installs_its_group_and_runs_mkdocs(
     [
         ("", "lint fast"),
         ("-k docs -x", "lint fast"),
-        ("--slow", "build slow wheel etcd-3.7 seeded-bugs"),
-        ("-x --all", "lint fast build slow wheel etcd-3.7 seeded-bugs"),
-        ("--slow --no-seeded-bugs", "build slow wheel etcd-3.7"),
+        ("--slow", "build slow etcd-3.7 wheel seeded-bugs"),
+        ("-x --all", "lint fast build slow etcd-3.7 wheel seeded-bugs"),
+        ("--slow --no-seeded-bugs", "build slow etcd-3.7 wheel"),
         ("--seeded-bugs", "seeded-bugs"),
         ("--compiled", "build wheel"),
         ("--compiled tests/smoke", "build wheel"),
