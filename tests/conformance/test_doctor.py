@@ -6,6 +6,7 @@ expect, and ignore others.
 """
 
 import asyncio
+import base64
 import io
 import itertools
 import json
@@ -264,29 +265,37 @@ class TestSecureCluster:
         finding(command(survivor), "no_quorum", "critical", responding="1", needed="2")
         urls = ",".join(f"https://127.0.0.1:{member.port}" for member in lost)
         ask = command(survivor, f"--endpoints={urls}", "--user=root:secret", "--command-timeout=3s")
-        report = finding(ask, "no_leader", "critical")
-        assert has(report, "member_unreachable", member=urls.partition(",")[0])
-        assert reasons(report)["alarms"] == "no_member_list" and not report["passed"]
-        report = finding(ask, "quorum_lost", "critical", reached="1", total="3")
-        assert reasons(report)["certificates"] == "endpoints_only"
+        report = finding(ask, "no_quorum", "critical")  # The certificate reveals the names.
+        assert [(each["kind"], each["params"].get("member")) for each in report["findings"]][
+            :2
+        ] == [("incident", "m2"), ("consequence", None)]
         survivor.kill()
         assert has(command(survivor)(), "cluster_unreachable", "critical")
 
 
-def test_the_leaders_reason_for_waiting_and_then_the_lost_quorum_are_reported(
+def test_a_dead_member_and_then_the_lost_quorum_are_reported(
     background: Background,
 ) -> None:
     with running(fresh_members(["petcd"] * 3, "--bcrypt-cost=4")) as (survivor, second, third):
         third.kill()
         with background.console(survivor) as standalone:
             for ask in (command(survivor), own_route(survivor), own_route(second), standalone):
-                found = finding(ask, "membership_waiting", "warning")["findings"]
-                assert any(f"membership ({third.name}: " in each["problem"] for each in found)
+                assert not has(
+                    finding(ask, "member_unreachable", member="m3"), "membership_waiting"
+                )
         enable_auth(survivor)
         second.kill()
         for words in (["--user=root:secret"], []):
             report = finding(command(survivor, *words), "quorum_lost", reached="1", total="3")
             assert [each["name"] for each in report["members"]] == [f"127.0.0.1:{survivor.port}"]
+            assert has(report, "no_leader", "critical") and not report["passed"]
+            assert reasons(report)["certificates"] == "endpoints_only"
+        url = f"http://127.0.0.1:{survivor.port}"
+        with urllib.request.urlopen(f"{url}/petcd/state?facts", timeout=WAIT_S) as response:
+            facts = base64.b64decode(json.load(response)["facts"])
+        assert b"data-dir" in facts and b"://" not in facts and bytes(survivor.folder) not in facts
+        with urllib.request.urlopen(f"{url}/metrics", timeout=WAIT_S) as response:
+            assert b'petcd_volume_free_bytes{use="data"}' in response.read()
 
 
 async def put_many(member: Server, count: int, value: bytes = b"") -> None:
@@ -350,7 +359,7 @@ class TestPlainCluster:
             assert has(report, "peer_tls_disabled", "warning", members="m1, m2, m3")
         words = ("--skip=tls,hashes", "--dial-timeout=30s", "--command-timeout=30s")
         code, out = run(petcd_runner, "doctor", *flags_of(faulty.leader), *words)
-        assert code and "WARNING      Authentication is disabled" in out and "TLS" not in out
+        assert code and "SETUP        Authentication is disabled" in out and "TLS" not in out
         assert "Not checked  tls, hashes: skipped with --skip" in out
 
     def test_writes_and_compactions_cause_no_hash_mismatch(
@@ -603,8 +612,7 @@ def test_etcd_is_checked_as_far_as_its_api_allows(
         assert report["members"][0]["etcd_version"].startswith(series)
         assert reasons(report) == {
             "certificates": "hidden_certificates",
-            "backups": "not_reported",
-            "scrub": "not_reported",
+            **dict.fromkeys(("history", "space", "repairs", "backups", "scrub"), "not_reported"),
         }
         enable_auth(member)
         report = until(command(member, "--user=app:secret"), lambda r: "auth" in r["passed"])

@@ -18,6 +18,7 @@ to whom, and whether a request waits until the member is ready, as in etcd.
 
 import json
 import re
+from base64 import b64encode
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import chain
@@ -39,6 +40,7 @@ from petcd.transport.http import (
 )
 from petcd.version import PETCD_VERSION
 from petcd.wire import routes
+from petcd.wire.doctor import MemberFacts
 from petcd.wire.maintenance import AlarmType
 from petcd.wire.routes import CHECKS, LIVEZ, Port, Route, RouteTable, allowed_methods, row_for
 
@@ -92,6 +94,12 @@ class State(Protocol):
     def describe(self, query: Query) -> dict[str, object]: ...
 
 
+class Facts(Protocol):
+    """What the member reports to `petcd doctor`."""
+
+    def shown_to(self, *, is_trusted: bool, addresses: Sequence[str]) -> MemberFacts: ...
+
+
 class _Probe:
     """One /livez or /readyz request. `wanted` names the checks that have not started yet."""
 
@@ -118,12 +126,13 @@ class HttpEndpoints:
         *,
         state: State,
         metrics: Callable[[], bytes],
+        facts: Facts | None = None,
         origins: "Origins | None" = None,
         hosts: tuple[str, ...] = ("*",),
     ) -> None:
         """`origins` enforces --cors, and `hosts` is the value of --host-whitelist."""
         self.host: Host | None = None
-        self._state = state
+        self._state, self._facts = state, facts
         self._is_starting = True
         self._waiting: dict[HttpRequest, HttpResponder] = {}
         self._waiting_bytes = 0
@@ -285,7 +294,13 @@ class HttpEndpoints:
     ) -> None:
         path, _, text = request.target.partition("?")
         query = parse_qs(text[:_QUERY_CHARACTERS_MAX], keep_blank_values=True)
-        self._monitors[path](path, query, WithHeaders(respond, more) if more else respond)
+        responder = WithHeaders(respond, more) if more else respond
+        if path == STATE_PATH and "facts" in query and self._facts is not None:
+            addresses = query["facts"][0].split(",")
+            facts = self._facts.shown_to(is_trusted=bool(request.common_name), addresses=addresses)
+            responder.send(200, [_JSON], b'{"facts":"%b"}\n' % b64encode(facts.encode()))
+        else:
+            self._monitors[path](path, query, responder)
 
     def _list_members(self, path: str, query: Query, respond: Responder) -> None:
         members = [member.to_json() for member in self._host.member.membership.members()]

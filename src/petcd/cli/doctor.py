@@ -9,17 +9,22 @@ import textwrap
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import aclosing
+from itertools import groupby
 
-from petcd.api.doctor.checks import (
+from petcd.api.doctor.advice import CONFIG_FILE
+from petcd.api.doctor.checks import CHECKS
+from petcd.api.doctor.client_source import ClientSource, Timeouts
+from petcd.api.doctor.examination import examine
+from petcd.api.doctor.findings import (
     BACKUP_AGE_MAX_S,
-    CHECKS,
+    CONSEQUENCE,
     CRITICAL,
+    INCIDENT,
     SCRUB_DELAY_MAX_S,
+    SETUP,
     WARNING,
     Options,
 )
-from petcd.api.doctor.client_source import ClientSource, Timeouts
-from petcd.api.doctor.examination import examine
 from petcd.api.doctor.survey import HEALTHY
 from petcd.base.go_text.units import SECOND, format_size
 from petcd.base.terminal_text import escaped
@@ -28,7 +33,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import DURATION, STRING, STRINGS, Flag
 from petcd.client.errors import STALE_TOKEN, ClientError
-from petcd.wire.doctor import DoctorResponse, MemberHealth
+from petcd.wire.doctor import DoctorResponse, Finding, MemberHealth, Step
 
 EXIT_CODES = {HEALTHY: 0, WARNING: 1, CRITICAL: 2}
 WIDTH = 100
@@ -51,6 +56,7 @@ def run(session: Session) -> None:
         skipped=skipped,
         backup_age_max_s=flags.seconds("max-backup-age"),
         scrub_delay_max_s=flags.seconds("max-scrub-delay"),
+        variables=_variables(session),
     )
     try:
         report = asyncio.run(_examine(session, options))
@@ -65,6 +71,14 @@ def run(session: Session) -> None:
     for line in [json.dumps(_described(report))] if output == "json" else _lines(report):
         session.console.line(line)
     raise Ended(EXIT_CODES[report.status])
+
+
+def _variables(session: Session) -> tuple[tuple[str, str], ...]:
+    """Return the credentials from the command line as variables, without the password."""
+    values = {name: session.flags.string(name) for name in ("cacert", "cert", "key", "user")}
+    values["user"] = values["user"].partition(":")[0]
+    variables = {f"ETCDCTL_{name.upper()}": value for name, value in values.items()}
+    return tuple((name, value) for name, value in variables.items() if name not in session.env)
 
 
 async def _examine(session: Session, options: Options) -> DoctorResponse:
@@ -102,8 +116,10 @@ def open_source(session: Session, *, reports_outage: bool = False) -> ClientSour
 def _described(report: DoctorResponse) -> dict[str, object]:
     return {
         "status": report.status,
+        "verdict": report.verdict,
         "has_quorum": report.has_quorum,
         "voters": report.voters or None,
+        "responding_voters": report.responding_voters,
         "healthy_voters": report.healthy_voters,
         "failure_tolerance": report.failure_tolerance,
         "members": [_described_member(member) for member in report.members],
@@ -116,6 +132,10 @@ def _described(report: DoctorResponse) -> dict[str, object]:
                 "params": {param.name: param.value for param in each.params},
                 "problem": each.problem,
                 "advice": each.advice,
+                "kind": each.kind,
+                "commands": _described_steps(each.commands),
+                "fallback_if": each.fallback_if or None,
+                "fallback": _described_steps(each.fallback),
             }
             for each in report.findings
         ],
@@ -125,6 +145,10 @@ def _described(report: DoctorResponse) -> dict[str, object]:
         ],
         "passed": report.passed,
     }
+
+
+def _described_steps(steps: list[Step]) -> list[dict[str, object]]:
+    return [{"host": step.host or None, "command": step.command} for step in steps]
 
 
 def _described_member(member: MemberHealth) -> dict[str, object]:
@@ -143,6 +167,17 @@ def _described_member(member: MemberHealth) -> dict[str, object]:
         "round_trip_seconds": member.round_trip_us / 1e6 or None,
         "scrub_age_seconds": member.scrub and member.scrub.age_s,
         "backup_age_seconds": member.backup and member.backup.age_ms / 1000,
+        "state": member.state or None,
+        "reason": member.reason or None,
+        "volumes": [
+            {
+                "use": each.use,
+                "free_bytes": each.free_bytes,
+                "total_bytes": each.total_bytes,
+                "full_in_seconds": each.full_in_s or None,
+            }
+            for each in member.volumes
+        ],
     }
 
 
@@ -153,10 +188,7 @@ def _role(member: MemberHealth) -> str:
 def _lines(report: DoctorResponse) -> Iterator[str]:
     yield from _member_table(report.members)
     yield ""
-    for finding in report.findings:
-        yield _wrapped(finding.severity.upper(), finding.problem)
-        yield _wrapped("", finding.advice)
-        yield ""
+    yield from _finding_lines(report)
     by_reason: dict[str, list[str]] = defaultdict(list)
     for each in report.unchecked:
         where = f" on {', '.join(each.members)}" if each.members else ""
@@ -169,6 +201,47 @@ def _lines(report: DoctorResponse) -> Iterator[str]:
     yield _summary(report)
 
 
+def _groups(report: DoctorResponse) -> list[list[Finding]]:
+    """Return each incident with its consequences, and each piece of setup advice."""
+    groups: list[list[Finding]] = []
+    for each in report.findings:
+        if each.kind != CONSEQUENCE:
+            groups.append([])
+        groups[-1].append(each)
+    return groups
+
+
+def _label(group: list[Finding]) -> str:
+    if group[0].kind != INCIDENT:
+        return SETUP
+    return CRITICAL if any(each.severity == CRITICAL for each in group) else WARNING
+
+
+def _finding_lines(report: DoctorResponse) -> Iterator[str]:
+    shown: list[list[Step]] = [[]]
+    for group in _groups(report):
+        cause = group[0]
+        yield _wrapped(_label(group).upper(), cause.problem)
+        yield from (_wrapped("  Effect", each.problem) for each in group[1:])
+        yield _wrapped("  Advice", cause.advice)
+        yield from _step_lines(cause.commands)
+        if cause.fallback not in shown:  # The members of a lost quorum share one fallback.
+            shown.append(cause.fallback)
+            yield _wrapped("  Fallback", cause.fallback_if + ":")
+            yield from _step_lines(cause.fallback)
+        yield ""
+    if any("${ETCD_" in s.command for f in report.findings for s in (*f.commands, *f.fallback)):
+        yield _wrapped("Variables", f"To set them on a member's host: set -a; . {CONFIG_FILE}")
+
+
+def _step_lines(steps: list[Step]) -> Iterator[str]:
+    """Yield commands unwrapped, for copying. Hosts with equal commands share them."""
+    blocks = [(host, [s.command for s in some]) for host, some in groupby(steps, lambda s: s.host)]
+    for commands, some in groupby(blocks, lambda block: block[1]):
+        hosts = ", ".join(host or "a client" for host, _ in some)
+        yield from (" " * (_LABEL_WIDTH + 2) + escaped(c) for c in (f"# on {hosts}", *commands))
+
+
 def _member_table(members: list[MemberHealth]) -> Iterator[str]:
     rows = [
         (
@@ -179,6 +252,7 @@ def _member_table(members: list[MemberHealth]) -> Iterator[str]:
             "LAG",
             "VERSION",
             "DB SIZE",
+            "FREE",
             "WAL SYNC",
             "BACKUP AGE",
             "SCRUB AGE",
@@ -195,6 +269,7 @@ def _member_table(members: list[MemberHealth]) -> Iterator[str]:
                 str(member.lag) if member.lag >= 0 else "",
                 escaped(f"petcd {member.petcd_version}" if member.petcd_version else etcd),
                 format_size(member.db_bytes) if member.db_bytes else "",
+                next((format_size(v.free_bytes) for v in member.volumes if v.use == "data"), ""),
                 f"{member.sync_us / 1000:.1f}ms" if member.sync_us else "",
                 f"{member.backup.age_ms / 1000:.1f}s" if member.backup else "",
                 f"{member.scrub.age_s // 60}m" if member.scrub else "",
@@ -222,10 +297,12 @@ def _counted(count: int, noun: str) -> str:
 
 
 def _summary(report: DoctorResponse) -> str:
-    critical = sum(finding.severity == CRITICAL for finding in report.findings)
-    counts = {"critical problem": critical, "warning": len(report.findings) - critical}
+    labels = [_label(group) for group in _groups(report)]
+    counts = {"critical problem": labels.count(CRITICAL), "warning": labels.count(WARNING)}
     found = " and ".join(_counted(count, noun) for noun, count in counts.items() if count)
     text = f"Found {found or 'no problems'}."
+    if SETUP in labels:
+        text += f" {_counted(labels.count(SETUP), 'setup recommendation')}."
     if incomplete := len({each.check for each in report.unchecked}):
         text += f" {_counted(incomplete, 'check')} did not run completely."
     if report.has_quorum:
@@ -237,11 +314,12 @@ DOCTOR = Command(
     "doctor",
     run,
     f"""
-Checks a petcd or etcd cluster, and prints each problem with advice. The command changes nothing,
-and also works while members are down. One endpoint is enough: the command finds the other members.
+Checks a petcd or etcd cluster, and prints the cause of each problem with the next commands. The
+command changes nothing, and also works while members are down or starting. It finds the other
+members from one endpoint, but during an outage you should pass the client URLs of all members.
 
-The exit code is 0 if the checks find nothing, 1 for warnings, and 2 for critical problems or if the
-cluster cannot be checked. A check that cannot run is listed as not checked.
+The exit code is 0 if the checks find nothing, 1 for warnings or setup advice, and 2 for critical
+problems or if the cluster cannot be checked. A check that cannot run is listed as not checked.
 
 {textwrap.fill(f"The checks are: {', '.join(CHECKS)}.", WIDTH)}""",
     (

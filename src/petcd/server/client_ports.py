@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from petcd.api.errors import status_of
-from petcd.api.http import HttpEndpoints, Origins
+from petcd.api.http import Facts, HttpEndpoints, Origins
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import URGENT, Scheduler
 from petcd.core.member.errors import Stopped
@@ -38,6 +38,7 @@ class ClientPorts:
         *,
         config: ServerConfig,
         state: MemberState,
+        facts: Facts,
         metrics: Callable[[], bytes],
         scheduler: Scheduler,
         memory: MemoryBudget,
@@ -48,6 +49,7 @@ class ClientPorts:
         self._metrics_urls = config.listen_metrics_urls
         self.endpoints = endpoints = HttpEndpoints(
             state=state,
+            facts=facts,
             metrics=metrics,
             origins=Origins(config.cors, config.pages.hosts),
             hosts=config.host_whitelist,

@@ -1,7 +1,7 @@
 """Messages of the cluster checks that `petcd doctor` and the console share (see `api.doctor`).
 
-A member sends its `MemberFacts` to another member on the peer port. `DoctorResponse` is the report
-that the console receives as JSON.
+A member serves its `MemberFacts` in `/petcd/state` and on the peer port. `DoctorResponse` is the
+report that the console receives as JSON.
 """
 
 from __future__ import annotations
@@ -61,13 +61,101 @@ class ConnectedPeers(Message):
     known: int = field(2, UINT32)
 
 
+class PeerFacts(Message):
+    """An entry of a member's stored member list, and what the member knows about that peer.
+
+    ``is_dialed`` is true if a connection that the member opened to the peer's URL works.
+    ``exit_fault`` is the `Fault` that the peer announced when it exited.
+    """
+
+    ID: int = field(1, UINT64)
+    name: str = field(2, STRING)
+    peer_urls: list[str] = field(3, STRING, REPEATED)
+    client_urls: list[str] = field(4, STRING, REPEATED)
+    is_learner: bool = field(5, BOOL)
+    has_started: bool = field(6, BOOL)
+    is_dialed: bool = field(7, BOOL)
+    has_tls_error: bool = field(8, BOOL)
+    exit_fault: str = field(9, STRING)
+
+
+class Setting(Message):
+    """A flag that is set, and that advice needs. ``value`` is empty if it is withheld."""
+
+    name: str = field(1, STRING)
+    value: str = field(2, STRING)
+
+
+class StateFacts(Message):
+    """A member's startup state and data. The numbers are 0 until the data is loaded."""
+
+    phase: str = field(1, STRING)
+    reason: str = field(2, STRING)
+    member_id: int = field(3, UINT64)
+    cluster_id: int = field(4, UINT64)
+    timeline_id: int = field(5, UINT64)
+    timeline_claim: str = field(6, STRING)
+    last_term: int = field(7, UINT64)
+    last_index: int = field(8, UINT64)
+    revision: int = field(9, INT64)
+    runs_raft: bool = field(10, BOOL)
+    has_leader: bool = field(11, BOOL)
+    peers: list[PeerFacts] = field(12, PeerFacts, REPEATED)
+    settings: list[Setting] = field(13, Setting, REPEATED)
+
+
+class Volume(Message):
+    """The space for the `data`, `wal` or `backup` directory. ``full_in_s`` is 0 if unknown."""
+
+    use: str = field(1, STRING)
+    free_bytes: int = field(2, INT64)
+    total_bytes: int = field(3, INT64)
+    full_in_s: int = field(4, INT64)
+
+
+class SelfRepair(Message):
+    """A member has replaced its data with a peer's, because of the `Fault` ``fault``."""
+
+    fault: str = field(1, STRING)
+    unix_s: int = field(2, INT64)
+
+
+class DiskFacts(Message):
+    """A member's disks. ``set_aside`` has the paths of old data, relative to the data directory."""
+
+    volumes: list[Volume] = field(1, Volume, REPEATED)
+    repairs: list[SelfRepair] = field(2, SelfRepair, REPEATED)
+    set_aside: list[str] = field(3, STRING, REPEATED)
+
+
+class BackupHistory(Message):
+    """The end of a history in a backup directory. ``label`` is its value for `--timeline`.
+
+    Members record a ``timeline_id`` and a Raft ``index``, and `petcd backup run` a ``cluster_id``.
+    """
+
+    label: str = field(1, STRING)
+    revision: int = field(2, INT64)
+    index: int = field(3, UINT64)
+    timeline_id: int | None = field(4, UINT64, oneof="writer")
+    cluster_id: int | None = field(5, UINT64, oneof="writer")
+
+
+class BackupDirectoryFacts(Message):
+    """A backup directory. ``problem`` is `unavailable`, `ambiguous`, `incomplete`, `key` or ""."""
+
+    problem: str = field(1, STRING)
+    histories: list[BackupHistory] = field(2, BackupHistory, REPEATED)
+    volumes: list[Volume] = field(3, Volume, REPEATED)
+
+
 class MemberFacts(Message):
     """What one member reveals about itself. A field is absent or zero if it is unknown.
 
     ``is_complete`` is false for etcd and petcd 0.1.0, which report neither ``has_auth``, nor
     ``backup``, nor all of their ``certificates``. ``membership_waiting`` is a leader's reason for
     postponing an automatic membership change. ``invalid_settings`` names the protective flags that
-    have a mistake.
+    have a mistake. Only a member that is ready has a ``status``.
     """
 
     status: StatusResponse | None = field(1, StatusResponse)
@@ -86,6 +174,9 @@ class MemberFacts(Message):
     membership_waiting: str = field(14, STRING)
     invalid_settings: list[str] = field(15, STRING, REPEATED)
     has_open_peer_port: bool = field(16, BOOL)
+    state: StateFacts | None = field(17, StateFacts)
+    disks: DiskFacts | None = field(18, DiskFacts)
+    backup_directory: BackupDirectoryFacts | None = field(19, BackupDirectoryFacts)
 
 
 class DoctorRequest(Message):
@@ -101,9 +192,20 @@ class FindingParam(Message):
     value: str = field(2, STRING)
 
 
+class Step(Message):
+    """A shell command for the host of the member ``host``, or for any client if that is empty."""
+
+    host: str = field(1, STRING)
+    command: str = field(2, STRING)
+
+
 class Finding(Message):
     """One problem. ``code`` and ``params`` identify the English ``problem`` and ``advice``, so that
-    a client can translate them. ``member_id`` is 0 if the problem concerns the whole cluster."""
+    a client can translate them. ``member_id`` is 0 if the problem concerns the whole cluster.
+
+    ``kind`` is `incident`, `setup`, or `consequence` of the last incident before this finding.
+    ``fallback`` applies only if ``commands`` do not help and the condition ``fallback_if`` holds.
+    """
 
     code: str = field(1, STRING)
     check: str = field(2, STRING)
@@ -112,6 +214,10 @@ class Finding(Message):
     params: list[FindingParam] = field(5, FindingParam, REPEATED)
     problem: str = field(6, STRING)
     advice: str = field(7, STRING)
+    kind: str = field(8, STRING)
+    commands: list[Step] = field(9, Step, REPEATED)
+    fallback_if: str = field(10, STRING)
+    fallback: list[Step] = field(11, Step, REPEATED)
 
 
 class Unchecked(Message):
@@ -144,11 +250,14 @@ class MemberHealth(Message):
     election_ms: int = field(15, INT64)
     backup: BackupFacts | None = field(16, BackupFacts)
     scrub: ScrubFacts | None = field(17, ScrubFacts)
+    state: str = field(18, STRING)
+    reason: str = field(19, STRING)
+    volumes: list[Volume] = field(20, Volume, REPEATED)
 
 
 class DoctorResponse(Message):
     """The report. ``passed`` names the checks that ran completely and found nothing. ``voters`` is
-    0 if the member list is unknown."""
+    0 if the member list is unknown. ``verdict`` is the ``status`` without the setup advice."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     status: str = field(2, STRING)
@@ -160,3 +269,5 @@ class DoctorResponse(Message):
     findings: list[Finding] = field(8, Finding, REPEATED)
     unchecked: list[Unchecked] = field(9, Unchecked, REPEATED)
     passed: list[str] = field(10, STRING, REPEATED)
+    verdict: str = field(11, STRING)
+    responding_voters: int = field(12, UINT32)

@@ -192,6 +192,7 @@ PEERS: Final = (
     Route(["/members/promote/*"], _POST, PEER, ANY_PEER, EXEMPT, AUDITED, EARLY),
     Route(["/members/state"], _GET, PEER, OWN_PEER, EXEMPT, AUDITED, EARLY),
     Route(["/petcd/confirm"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
+    Route(["/petcd/exit"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/facts"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/leadership"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/links"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),

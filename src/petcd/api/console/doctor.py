@@ -1,14 +1,14 @@
 """The console's method that reports the findings of `petcd doctor`.
 
 `petcd console` examines the cluster through the client URLs (`remote_doctor`). A member examines
-the cluster through the peer ports instead (`petcd.server.hosting.doctor`).
+the cluster through the peer ports instead (`petcd.server.health.doctor`).
 """
 
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from petcd.api.doctor.checks import Options
+from petcd.api.doctor.findings import Options
 from petcd.api.errors import status_of
 from petcd.client.errors import ClientError
 from petcd.wire.codec import DecodeError

@@ -9,9 +9,9 @@ from contextlib import aclosing
 from typing import Any, Final
 
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S, Examinations
-from petcd.api.doctor.checks import Options
 from petcd.api.doctor.client_source import ClientSource, Timeouts
 from petcd.api.doctor.examination import examine
+from petcd.api.doctor.findings import Options
 from petcd.client.endpoint import Endpoint
 from petcd.client.tls import ClientTls
 from petcd.proxy.grpc.forwarding import metadata_of

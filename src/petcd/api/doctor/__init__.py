@@ -1,17 +1,20 @@
-"""Checks a cluster, and says what is wrong and what to do. Used by `petcd doctor` and the console.
+"""The health model behind `petcd doctor`, the console, the health metrics and the alert rules.
 
-    a `Source`  ->  examination  ->  Survey  ->  checks  ->  DoctorResponse
+    a `Source`  ->  Survey  ->  checks  ->  causes and consequences  ->  advice  ->  DoctorResponse
 
 | Module | Purpose |
 | --- | --- |
-| `survey` | The facts about a cluster, and the `Source` protocol that supplies them |
+| `survey` | The facts about a cluster (`wire.doctor`), and the `Source` that supplies them |
+| `data_faults` | What can be wrong with a member's data |
+| `copies` | Which member or backup has the most recent data |
+| `findings`, `texts` | Which finding can cause which, and the English texts |
+| `availability`, `checks` | The rules and their thresholds |
+| `advice` | The commands for each finding |
 | `examination` | Collects the facts from a source, compares hashes and builds the report |
-| `checks` | The rules and their thresholds, without I/O |
-| `texts` | The English text of each finding |
+| `gauges` | The metric of each fact |
 | `client_source`, `pages` | The source that uses the members' client URLs |
 
-A member's own console uses the peer port as its source instead
-(`petcd.server.hosting.doctor`).
+A member's own console uses the peer port as its source instead (`petcd.server.health`).
 
 Invariant: a check that lacks a fact is reported as not checked, never as passed.
 """

@@ -5,35 +5,38 @@ that yields nothing has passed.
 """
 
 import re
-import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from petcd.api.doctor.survey import (
-    HEALTHY,
-    LAG_ENTRIES_MAX,
-    LAGGING,
-    NO_LEADER,
-    NOT_STARTED,
-    UNREACHABLE,
-    Survey,
-    Surveyed,
+from petcd.api.doctor.availability import check_history, check_members, check_quorum
+from petcd.api.doctor.findings import (
+    CRITICAL,
+    WARNING,
+    Found,
+    Options,
+    Results,
+    finding,
+    gaps,
+    names,
+    setup,
+    unchecked,
 )
-from petcd.api.doctor.texts import FINDINGS, REASONS
+from petcd.api.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, volumes_of
+from petcd.api.doctor.texts import BACKUP_PROBLEMS
 from petcd.base.go_text.units import format_duration, format_size
-from petcd.base.member_names import with_names
-from petcd.wire.doctor import Finding, FindingParam, MemberFacts, Unchecked
-
-WARNING, CRITICAL = "warning", "critical"
+from petcd.storage.disk_space import RESERVE_BYTES_MAX, RESERVE_PART
+from petcd.wire.doctor import MemberFacts, Volume
 
 QUOTA_WARNING_SHARE = 0.8
 QUOTA_CRITICAL_SHARE = 0.95
 CERTIFICATE_WARNING_S = 30 * 86_400
 CERTIFICATE_CRITICAL_S = 7 * 86_400
-BACKUP_AGE_MAX_S = 60.0
-SCRUB_DELAY_MAX_S = 86_400.0
+SPACE_WARNING_SHARE = 0.15
+SPACE_WARNING_BYTES_MAX = 2 << 30
+FULL_WARNING_S = 6 * 3600
+REPAIR_REPORTED_S = 86_400
 ROUND_TRIPS_PER_ELECTION_MIN = 10
 """etcd's tuning guide asks for an election timeout of at least ten round trips."""
 
@@ -42,57 +45,9 @@ _ALARM = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)")
 _SWAPPING_RELEASES = ("petcd 0.2.0", "petcd 0.3.0")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
-Results = Iterator[Finding | Unchecked]
 
-
-@dataclass(frozen=True, slots=True)
-class Options:
-    """Which checks run, and the limits that a user can change. `now_s` is the Unix time."""
-
-    compares_hashes: bool = False
-    skipped: frozenset[str] = frozenset()
-    backup_age_max_s: float = BACKUP_AGE_MAX_S
-    scrub_delay_max_s: float = SCRUB_DELAY_MAX_S
-    now_s: float = field(default_factory=time.time)
-
-
-def unchecked(reason: str, members: Iterable[Surveyed] = ()) -> Unchecked:
-    """Return the result of a check that could not run on `members`, or at all."""
-    return Unchecked(reason=reason, members=[each.name for each in members], text=REASONS[reason])
-
-
-def _finding(code: str, severity: str, about: Surveyed | None = None, **values: object) -> Finding:
-    params = {} if about is None else {"member": about.name}
-    params |= {name: str(value) for name, value in values.items()}
-    problem, advice = FINDINGS[code]
-    return Finding(
-        code=code,
-        severity=severity,
-        member_id=0 if about is None else about.member.ID,
-        params=[FindingParam(name=name, value=value) for name, value in params.items()],
-        problem=problem.format_map(params),
-        advice=advice.format_map(params),
-    )
-
-
-def _gaps(
-    members: Sequence[Surveyed],
-    is_known: Callable[[Surveyed, MemberFacts], object],
-    reason: str = "not_reported",
-) -> Iterator[Unchecked]:
-    """Yield the members that do not respond, and the members whose facts fail `is_known`."""
-    if silent := [each for each in members if each.facts is None]:
-        yield unchecked("unreachable", silent)
-    if unknown := [each for each in members if each.facts and not is_known(each, each.facts)]:
-        yield unchecked(reason, unknown)
-
-
-def _responding(survey: Survey) -> list[tuple[Surveyed, MemberFacts]]:
-    return [(each, each.facts) for each in survey.members if each.facts is not None]
-
-
-def _names(members: Iterable[Surveyed]) -> str:
-    return ", ".join(each.name for each in members)
+def _date(unix_s: int) -> str:
+    return f"{_EPOCH + timedelta(seconds=unix_s):%Y-%m-%d %H:%M} UTC"
 
 
 def _duration(seconds: float) -> str:
@@ -100,71 +55,18 @@ def _duration(seconds: float) -> str:
     return format_duration(milliseconds * 1_000_000)
 
 
-def _check_quorum(survey: Survey, _: Options) -> Results:
-    voters = len(survey.voters)
-    responding = survey.count_voters(HEALTHY, LAGGING, NO_LEADER)
-    if not survey.is_listed and not _responding(survey):
-        reasons = "; ".join(f"{each.name}: {each.error}" for each in survey.members)
-        yield _finding("cluster_unreachable", CRITICAL, reason=reasons)
-    elif len(survey.clusters) > 1:
-        listed = (f"{each:x} ({', '.join(urls)})" for each, urls in survey.clusters.items())
-        yield _finding("different_clusters", CRITICAL, clusters="; ".join(listed))
-    elif survey.has_quorum:
-        if not survey.failure_tolerance:
-            healthy = survey.count_voters(HEALTHY)
-            yield _finding("no_failure_tolerance", WARNING, healthy=healthy, voters=voters)
-    elif survey.is_listed and responding < survey.quorum:
-        needed = survey.quorum
-        yield _finding("no_quorum", CRITICAL, responding=responding, voters=voters, needed=needed)
-    else:
-        if not survey.is_listed:
-            yield from _quorum_by_links(survey)
-        yield _finding("no_leader", CRITICAL)
-
-
-def _quorum_by_links(survey: Survey) -> Results:
-    """Recognize a lost quorum from the metrics alone, which need no login."""
-    links = [facts.connected for _, facts in _responding(survey) if facts.connected]
-    if links and survey.is_leaderless:
-        reached = 1 + max(len(each.IDs) for each in links)
-        members = 1 + max(each.known for each in links)
-        if reached <= members // 2:
-            yield _finding("quorum_lost", CRITICAL, reached=reached, total=members)
-
-
-def _check_members(survey: Survey, _: Options) -> Results:
-    if not survey.is_listed:
-        yield unchecked("no_member_list")
-    for each in survey.members if _responding(survey) else ():
-        health = survey.health(each)
-        if health == UNREACHABLE:
-            yield _finding("member_unreachable", WARNING, each, reason=each.error)
-        elif health == NOT_STARTED:
-            yield _finding("member_not_started", WARNING, each)
-        elif health == NO_LEADER and survey.has_quorum:
-            yield _finding("member_without_leader", WARNING, each)
-    for each, peer in survey.broken_links:
-        yield _finding("link_broken", WARNING, each, peer=peer.name)
-    if (leader := survey.leader) and leader.facts and leader.facts.membership_waiting:
-        members = [(each.member.ID, each.name, each.member.peerURLs) for each in survey.members]
-        reason = with_names(leader.facts.membership_waiting, members)
-        yield _finding("membership_waiting", WARNING, reason=reason)
-    if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
-        yield unchecked("no_leader")
-
-
 def _check_lag(survey: Survey, _: Options) -> Results:
     for each in survey.members:
         if (entries := survey.lag(each) or 0) > LAG_ENTRIES_MAX:
-            yield _finding("member_lagging", WARNING, each, entries=entries)
-    yield from _gaps(survey.members, lambda each, facts: facts.status)
+            yield finding("member_lagging", WARNING, each, entries=entries)
+    yield from gaps(survey.members, lambda each, facts: facts.status)
 
 
 def _latency_finding(
     code: str, each: Surveyed, facts: MemberFacts, time_us: int, **values: object
-) -> Finding:
+) -> Found:
     """Return a finding that is critical if the latency exceeds half of the election timeout."""
-    return _finding(
+    return finding(
         code,
         CRITICAL if time_us / 1000 > facts.election_ms / 2 else WARNING,
         each,
@@ -176,17 +78,62 @@ def _latency_finding(
 
 
 def _check_disk(survey: Survey, _: Options) -> Results:
-    for each, facts in _responding(survey):
+    for each, facts in survey.responding:
         if facts.sync_us is not None and facts.sync_us / 1000 > facts.heartbeat_ms:
             yield _latency_finding("slow_disk", each, facts, facts.sync_us)
-    yield from _gaps(survey.members, lambda each, facts: facts.sync_us is not None, "not_measured")
+    yield from gaps(survey.members, lambda each, facts: facts.sync_us is not None, "not_measured")
+
+
+def _space_severity(volume: Volume) -> str:
+    """Below the reserve, a member stops its snapshots and backups (`storage.disk_space`)."""
+    free, total = volume.free_bytes, volume.total_bytes
+    if free < min(RESERVE_BYTES_MAX, total // RESERVE_PART):
+        return CRITICAL
+    is_low = free < min(SPACE_WARNING_BYTES_MAX, total * SPACE_WARNING_SHARE)
+    return WARNING if is_low or 0 < volume.full_in_s < FULL_WARNING_S else ""
+
+
+def _space_values(volume: Volume) -> dict[str, str]:
+    return {
+        "free": format_size(volume.free_bytes),
+        "size": format_size(volume.total_bytes),
+        "left": _duration(volume.full_in_s) if volume.full_in_s else "unknown",
+    }
+
+
+def _check_space(survey: Survey, _: Options) -> Results:
+    shared: dict[tuple[str, int], dict[Surveyed, Volume]] = defaultdict(dict)
+    for each, facts in survey.responding:
+        for one in filter(_space_severity, volumes_of(facts)):
+            severity = _space_severity(one)
+            if one.use == "backup":  # Members usually share this volume.
+                shared[severity, one.total_bytes][each] = one
+            else:
+                yield finding("disk_nearly_full", severity, each, use=one.use, **_space_values(one))
+    for (severity, _size), some in shared.items():
+        values = _space_values(min(some.values(), key=lambda one: one.free_bytes))
+        yield finding("backup_disk_nearly_full", severity, *some, members=names(some), **values)
+    yield from gaps(survey.members, lambda each, facts: each.disks.volumes)
+
+
+def _check_repairs(survey: Survey, options: Options) -> Results:
+    for each in survey.members:
+        repairs = each.disks.repairs
+        if repairs and options.now_s - repairs[-1].unix_s < REPAIR_REPORTED_S:
+            fault, date = repairs[-1].fault, _date(repairs[-1].unix_s)
+            yield finding(
+                "member_repaired", WARNING, each, fault=fault, date=date, count=len(repairs)
+            )
+        if each.disks.set_aside:
+            yield setup("data_set_aside", each, paths=", ".join(each.disks.set_aside))
+    yield from gaps(survey.members, lambda each, facts: facts.disks)
 
 
 def _check_network(survey: Survey, _: Options) -> Results:
     """Report the slowest link of each member, and each pair of members only once."""
-    peers = {each.member.ID: each for each, _ in _responding(survey)}
+    peers = {each.member.ID: each for each, _ in survey.responding}
     reported: set[tuple[int, int]] = set()
-    for each, facts in _responding(survey):
+    for each, facts in survey.responding:
         trips = [trip for trip in facts.round_trips if trip.ID in peers]
         trip = max(trips, key=lambda trip: trip.time_us, default=None)
         limit_ms = facts.election_ms / ROUND_TRIPS_PER_ELECTION_MIN
@@ -198,11 +145,11 @@ def _check_network(survey: Survey, _: Options) -> Results:
     def is_measured(each: Surveyed, facts: MemberFacts) -> bool:
         return peers.keys() <= {each.member.ID, *(trip.ID for trip in facts.round_trips)}
 
-    yield from _gaps(survey.members, is_measured, "not_measured")
+    yield from gaps(survey.members, is_measured, "not_measured")
 
 
 def _check_quota(survey: Survey, _: Options) -> Results:
-    for each, facts in _responding(survey):
+    for each, facts in survey.responding:
         status = facts.status
         if status is None or status.dbSizeQuota <= 0:  # A negative quota means no limit.
             continue
@@ -210,7 +157,7 @@ def _check_quota(survey: Survey, _: Options) -> Results:
         size = status.dbSizeInUse if facts.petcd_version else status.dbSize
         share = size / status.dbSizeQuota
         if share > QUOTA_WARNING_SHARE:
-            yield _finding(
+            yield finding(
                 "quota_nearly_full",
                 CRITICAL if share > QUOTA_CRITICAL_SHARE else WARNING,
                 each,
@@ -219,7 +166,7 @@ def _check_quota(survey: Survey, _: Options) -> Results:
                 in_use=format_size(status.dbSizeInUse),
                 quota=format_size(status.dbSizeQuota),
             )
-    yield from _gaps(survey.members, lambda each, facts: facts.status and facts.status.dbSizeQuota)
+    yield from gaps(survey.members, lambda each, facts: facts.status and facts.status.dbSizeQuota)
 
 
 def _check_alarms(survey: Survey, _: Options) -> Results:
@@ -232,7 +179,7 @@ def _check_alarms(survey: Survey, _: Options) -> Results:
     for member_id, kind in sorted({(int(one[1] or 0), one[2]) for one in matches if one}):
         each = by_id.get(member_id)
         name = f"{member_id:x}" if each is None else each.name
-        yield _finding(f"alarm_{kind.lower()}", CRITICAL, each, member=name)
+        yield finding(f"alarm_{kind.lower()}", CRITICAL, *([each] if each else []), member=name)
 
 
 def _check_hashes(survey: Survey, _: Options) -> Results:
@@ -246,10 +193,12 @@ def _check_hashes(survey: Survey, _: Options) -> Results:
     if len(by_hash) > 1:
         largest = max(by_hash.values(), key=len)
         trusted = largest if len(largest) >= survey.quorum else []
-        suspects = _names(each for each in hashes if each not in trusted)
+        suspects = [each for each in hashes if each not in trusted]
         revision = next(iter(hashes.values())).revision
-        yield _finding("hash_mismatch", CRITICAL, members=suspects, revision=revision)
-    yield from _gaps(
+        yield finding(
+            "hash_mismatch", CRITICAL, *suspects, members=names(suspects), revision=revision
+        )
+    yield from gaps(
         survey.voters, lambda each, facts: each in hashes or not hashes, "no_common_revision"
     )
 
@@ -259,35 +208,35 @@ def _is_encrypted(url: str) -> bool:
 
 
 def _check_certificates(survey: Survey, options: Options) -> Results:
-    for each, facts in _responding(survey):
+    for each, facts in survey.responding:
         for certificate in facts.certificates:
             left_s = certificate.unix_s - options.now_s
             if left_s < CERTIFICATE_WARNING_S:
-                yield _finding(
+                yield finding(
                     "certificate_expiring" if left_s > 0 else "certificate_expired",
                     CRITICAL if left_s < CERTIFICATE_CRITICAL_S else WARNING,
                     each,
                     use=f"--{certificate.use}",
-                    date=f"{_EPOCH + timedelta(seconds=certificate.unix_s):%Y-%m-%d %H:%M} UTC",
+                    date=_date(certificate.unix_s),
                 )
 
     def is_known(each: Surveyed, facts: MemberFacts) -> bool:
         urls = (*each.member.clientURLs, *each.member.peerURLs)
         return facts.is_complete or not any(map(_is_encrypted, urls))
 
-    yield from _gaps(survey.members, is_known, "hidden_certificates")
+    yield from gaps(survey.members, is_known, "hidden_certificates")
 
 
 def _check_auth(survey: Survey, _: Options) -> Results:
     if survey.has_auth is None:
         yield unchecked("failed" if survey.has_quorum else "no_leader")
     elif not survey.has_auth:
-        yield _finding("auth_disabled", WARNING)
-    for each, facts in _responding(survey):
+        yield setup("auth_disabled")
+    for each, facts in survey.responding:
         for name in facts.invalid_settings:
-            yield _finding("security_setting_invalid", WARNING, each, setting=f"--{name}")
-    if found := [each for each, facts in _responding(survey) if _has_open_peer_port(survey, facts)]:
-        yield _finding("peer_auth_disabled", WARNING, members=_names(found))
+            yield finding("security_setting_invalid", WARNING, each, setting=f"--{name}")
+    if found := [each for each, facts in survey.responding if _has_open_peer_port(survey, facts)]:
+        yield setup("peer_auth_disabled", *found, members=names(found))
 
 
 def _check_tls(survey: Survey, _: Options) -> Results:
@@ -295,9 +244,9 @@ def _check_tls(survey: Survey, _: Options) -> Results:
         return any(url.startswith("http:") for url in urls)
 
     if exposed := [each for each in survey.members if is_exposed(each.member.clientURLs)]:
-        yield _finding("client_tls_disabled", WARNING, members=_names(exposed))
+        yield setup("client_tls_disabled", *exposed, members=names(exposed))
     if exposed := [each for each in survey.members if is_exposed(each.member.peerURLs)]:
-        yield _finding("peer_tls_disabled", WARNING, members=_names(exposed))
+        yield setup("peer_tls_disabled", *exposed, members=names(exposed))
 
 
 def _has_open_peer_port(survey: Survey, facts: MemberFacts) -> bool:
@@ -310,53 +259,83 @@ def _has_open_peer_port(survey: Survey, facts: MemberFacts) -> bool:
 
 def _check_versions(survey: Survey, _: Options) -> Results:
     by_version: dict[str, list[Surveyed]] = defaultdict(list)
-    for each, facts in _responding(survey):
+    for each, facts in survey.responding:
         if facts.petcd_version:
             by_version[f"petcd {facts.petcd_version}"].append(each)
         elif facts.etcd_version:
             by_version[f"etcd {facts.etcd_version}"].append(each)
     if len(by_version) > 1:
-        versions = "; ".join(f"{name} ({_names(some)})" for name, some in by_version.items())
-        yield _finding("version_skew", WARNING, versions=versions)
+        versions = "; ".join(f"{name} ({names(some)})" for name, some in by_version.items())
+        yield setup("version_skew", versions=versions)
     affected = [each for name in _SWAPPING_RELEASES for each in by_version.get(name, ())]
     for ending in sorted({each.member.ID & 0xFFFF for each in affected if each.member.ID}):
         similar = [each for each in survey.members if ending == each.member.ID & 0xFFFF]
         if len(similar) > 1:
-            names = {"members": _names(similar), "old": _names(m for m in similar if m in affected)}
-            yield _finding("member_ids_collide", CRITICAL, None, ending=f"{ending:04x}", **names)
-    yield from _gaps(survey.members, lambda each, facts: facts.etcd_version)
+            old = [each for each in similar if each in affected]
+            yield finding(
+                "member_ids_collide",
+                CRITICAL,
+                *old,
+                ending=f"{ending:04x}",
+                members=names(similar),
+                old=names(old),
+            )
+    yield from gaps(survey.members, lambda each, facts: facts.etcd_version)
 
 
 def _check_backups(survey: Survey, options: Options) -> Results:
-    backups = [(each, facts.backup) for each, facts in _responding(survey) if facts.backup]
+    backups = [(each, facts.backup) for each, facts in survey.responding if facts.backup]
     for each, backup in backups:
         if backup.age_ms / 1000 > options.backup_age_max_s:
-            yield _finding("backup_stale", WARNING, each, age=_duration(backup.age_ms / 1000))
-        if backup.has_key_mismatch:
-            yield _finding("backup_key_mismatch", WARNING, each)
+            yield finding("backup_stale", WARNING, each, age=_duration(backup.age_ms / 1000))
         if backup.is_verification_failing:
-            yield _finding("backup_verification_failed", CRITICAL, each)
-    gaps = list(_gaps(survey.members, lambda each, facts: facts.is_complete or backups))
-    yield from gaps
-    if not backups and not gaps:
-        yield _finding("backup_missing", WARNING)
+            yield finding("backup_verification_failed", CRITICAL, each)
+    yield from _check_backup_directories(survey)
+    unknown = list(gaps(survey.members, lambda each, facts: facts.is_complete or backups))
+    yield from unknown
+    is_configured = backups or any("backup-dir" in each.settings for each in survey.members)
+    if survey.is_listed and not is_configured and not unknown:
+        yield setup("backup_missing")
+
+
+def _check_backup_directories(survey: Survey) -> Results:
+    by_problem: dict[str, list[Surveyed]] = defaultdict(list)
+    for each, facts in survey.responding:
+        problem = facts.backup_directory.problem if facts.backup_directory else ""
+        by_problem["key" if facts.backup and facts.backup.has_key_mismatch else problem] += [each]
+    for each in by_problem["key"]:
+        yield finding("backup_key_mismatch", WARNING, each)
+    if some := by_problem["unavailable"]:
+        yield finding("backup_unavailable", WARNING, *some, members=names(some))
+    for problem, reason in BACKUP_PROBLEMS.items():
+        if some := by_problem[problem]:
+            yield finding(
+                "backup_not_restorable", CRITICAL, *some, members=names(some), reason=reason
+            )
 
 
 def _check_scrub(survey: Survey, options: Options) -> Results:
-    for each, facts in _responding(survey):
+    for each, facts in survey.responding:
         if facts.scrub and facts.scrub.age_s > facts.scrub.interval_s + options.scrub_delay_max_s:
-            yield _finding("scrub_overdue", WARNING, each, age=_duration(facts.scrub.age_s))
-    yield from _gaps(survey.members, lambda each, facts: facts.scrub)
+            found = finding("scrub_overdue", WARNING, each, age=_duration(facts.scrub.age_s))
+            yield replace(found, is_setup=not facts.scrub.interval_s)
+    yield from gaps(survey.members, lambda each, facts: facts.scrub)
 
 
-LOCAL_CHECKS = frozenset(("disk", "network", "quota", "certificates", "auth", "versions", "scrub"))
+LOCAL_CHECKS = (
+    *("history", "disk", "space", "repairs", "network", "quota"),
+    *("certificates", "auth", "versions", "backups", "scrub"),
+)
 """The checks whose findings hold even if only some of the members are known."""
 
 CHECKS: dict[str, Callable[[Survey, Options], Results]] = {
-    "quorum": _check_quorum,
-    "members": _check_members,
+    "quorum": check_quorum,
+    "members": check_members,
+    "history": check_history,
     "lag": _check_lag,
     "disk": _check_disk,
+    "space": _check_space,
+    "repairs": _check_repairs,
     "network": _check_network,
     "quota": _check_quota,
     "alarms": _check_alarms,

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
 from petcd.api.doctor import pages
-from petcd.api.doctor.survey import KeyHash, NotCheckable, Survey, Surveyed
+from petcd.api.doctor.survey import KeyHash, NotCheckable, Survey, Surveyed, stored_members
 from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio.connection import Connection
@@ -58,11 +58,36 @@ class Contact:
 
     @property
     def member_id(self) -> int:
-        return _id_of(self.facts.status if self.facts else None)
+        seen = self.surveyed(Member())
+        return _id_of(seen.status) or seen.state.member_id
+
+    @property
+    def url(self) -> str:
+        text = self.endpoint.text
+        is_bare = "://" not in text and self.endpoint.network != "unix"
+        return f"{'https' if self.endpoint.tls else 'http'}://{text}" if is_bare else text
+
+    def surveyed(self, member: Member) -> Surveyed:
+        """Return `member` as it has responded here."""
+        return Surveyed(member, self.facts, self.error, self.url)
+
+    def is_starting_as(self, member: Member) -> bool:
+        """Whether a waiting process has the name or a URL of `member`, whatever its data says."""
+        seen = self.surveyed(member)
+        has_url = any(parse_endpoint(u).address == self.endpoint.address for u in member.clientURLs)
+        has_name = bool(member.name) and seen.settings.get("name") == member.name
+        has_peer_url = seen.settings.get("initial-advertise-peer-urls") in member.peerURLs
+        return seen.is_waiting and (has_url or has_name or has_peer_url)
 
 
 def _id_of(status: StatusResponse | None) -> int:
     return status.header.member_id if status and status.header else 0
+
+
+def _unlisted(contact: Contact) -> Surveyed:
+    each = contact.surveyed(Member(ID=contact.member_id))
+    each.member.name = each.settings.get("name") or contact.endpoint.text
+    return each
 
 
 class ClientSource:
@@ -71,7 +96,7 @@ class ClientSource:
     `tls` is for gRPC, and `page_tls` for HTTP/1.1. `metadata` is sent with every call, and may hold
     a token. With `login`, which is a user name and a password, the source gets a token itself.
     With `reports_outage`, a cluster without a leader, where no login can succeed, is surveyed from
-    its metrics. A console must not set it: its visitors may have no access to the metrics.
+    its open pages. A console must not set it: its visitors may have no access to those pages.
     """
 
     def __init__(
@@ -119,20 +144,45 @@ class ClientSource:
             facts = self._contacts[endpoint.address].facts
             if facts and facts.status and (header := facts.status.header) and header.cluster_id:
                 clusters.setdefault(header.cluster_id, []).append(endpoint.text)
-        if self._members:
-            return Survey([self._surveyed(member) for member in self._members], clusters=clusters)
-        found = [
-            Surveyed(Member(ID=each.member_id, name=each.endpoint.text), each.facts, each.error)
-            for each in self._contacts.values()
-        ]
-        survey = Survey(found, is_listed=False, clusters=clusters)
-        if self._rejection is not None and not (self._reports_outage and survey.is_leaderless):
+        if members := self._members or self._stored_members():
+            listed = [self._surveyed(member) for member in members]
+            survey = Survey(listed + self._applicants(listed, clusters), clusters=clusters)
+        else:
+            found = [_unlisted(each) for each in self._contacts.values()]
+            survey = Survey(found, is_listed=False, clusters=clusters)
+        if self._rejection and not (
+            self._members or (self._reports_outage and survey.is_leaderless)
+        ):
             raise self._rejection
         return survey
 
+    def _stored_members(self) -> list[Member]:
+        """Return the member list from the members' facts, unless it hides where a member is."""
+        members = stored_members(each.facts for each in self._contacts.values())
+        is_hidden = any(m.name and not m.clientURLs and not self.contact_of(m.ID) for m in members)
+        return [] if is_hidden else members
+
+    def _applicants(self, listed: list[Surveyed], clusters: dict[int, list[str]]) -> list[Surveyed]:
+        """Return the waiting processes that are not members. Add foreign ones to `clusters`."""
+        found = []
+        for contact in self._contacts.values():
+            each = _unlisted(contact)
+            if each.is_waiting and not any(
+                contact.member_id == m.member.ID or contact.is_starting_as(m.member) for m in listed
+            ):
+                if clusters and each.state.cluster_id not in (0, *clusters):
+                    clusters[each.state.cluster_id] = [contact.endpoint.text]
+                else:
+                    each.member.isLearner = True
+                    found.append(each)
+        return found
+
     def _surveyed(self, member: Member) -> Surveyed:
-        if (contact := self.contact_of(member.ID)) is not None:
-            return Surveyed(member, contact.facts)
+        starting = (one for one in self._contacts.values() if one.is_starting_as(member))
+        if (contact := self.contact_of(member.ID) or next(starting, None)) is not None:
+            each = contact.surveyed(member)
+            member.name = member.name or each.settings.get("name", "")
+            return each
         reasons = []
         for url in member.clientURLs:
             contact = self._contacts.get(parse_endpoint(url).address)
@@ -152,16 +202,30 @@ class ClientSource:
             contact = self._contacts[endpoint.address] = Contact(endpoint)
             self._visits.append(asyncio.create_task(self._visit(contact)))
 
-    async def _visit(self, contact: Contact) -> None:
+    async def _connect(self, contact: Contact) -> None:
         dial_s = self._timeouts.dial_s
         try:
             until = self._io.now() + dial_s
             contact.connection = await self._io.connect([contact.endpoint], until, lambda: True)
         except DialTimeout:
             contact.error = f"no response within {dial_s:g}s"
-            return
         except DialError as error:
             contact.error = str(error).rpartition(": connect: ")[2]
+
+    async def _state(self, contact: Contact, timeout_s: float) -> MemberFacts | None:
+        target = pages.state_target(each.address for each in self._endpoints)
+        page = await pages.fetch(contact.endpoint, self._page_tls, target, timeout_s)
+        return pages.facts_in_state(page.text)
+
+    async def _visit(self, contact: Contact) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            connecting = tasks.create_task(self._connect(contact))
+            facts = contact.facts = await self._state(contact, self._timeouts.dial_s)
+            if facts and facts.state and facts.status is None:
+                connecting.cancel()  # A member accepts gRPC connections only when it is ready.
+                contact.error = f"it is not ready ({facts.state.phase})"
+        self._add_members(stored_members([facts]))
+        if contact.connection is None:
             return
         try:
             await self._log_in(contact)
@@ -195,15 +259,23 @@ class ClientSource:
             contact, methods.MEMBER_LIST, MemberListRequest(), MemberListResponse
         )
         self._members = self._members or listed.members
+        self._add_members(self._members)
+
+    def _add_members(self, members: Sequence[Member]) -> None:
         # The token must not be sent in plaintext if the user has asked for TLS.
         schemes = {endpoint.tls for endpoint in self._endpoints}
-        for url in (url for member in self._members for url in member.clientURLs):
+        for url in (url for member in members for url in member.clientURLs):
             if (endpoint := parse_endpoint(url)).tls in schemes:
                 self._add(endpoint)
 
     async def _read_facts(self, contact: Contact) -> None:
-        status, version, text = await asyncio.gather(
-            self._status(contact), self.page(contact, "/version"), self.page(contact, "/metrics")
+        status = await self._status(contact)
+        contact.facts = contact.facts or await self._state(contact, self._timeouts.request_s)
+        # Behind a proxy or a load balancer, the page may be another member's.
+        if contact.facts and (status is None or _id_of(status) == contact.member_id):
+            return
+        version, text = await asyncio.gather(
+            self.page(contact, "/version"), self.page(contact, "/metrics")
         )
         metrics = pages.Metrics(text.text)
         derived = pages.status_of(metrics)
@@ -267,7 +339,10 @@ class ClientSource:
         contact, before = self.contact_of(each.member.ID), each.status
         if contact is None or before is None:
             return None
-        if before.raftTerm:
+        if each.state.phase and contact.status_error:
+            facts = await self._state(contact, self._timeouts.request_s)
+            status = facts.status if facts else None
+        elif before.raftTerm:
             status = await self._status(contact)
         else:
             status = pages.status_of(pages.Metrics((await self.page(contact, "/metrics")).text))

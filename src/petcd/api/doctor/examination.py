@@ -6,9 +6,22 @@ A member that seems to lag, and hashes that seem to differ, are therefore querie
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
-from petcd.api.doctor.checks import CHECKS, CRITICAL, LOCAL_CHECKS, WARNING, Options, unchecked
+from petcd.api.doctor.advice import Adviser
+from petcd.api.doctor.checks import CHECKS, LOCAL_CHECKS
+from petcd.api.doctor.copies import has_data
+from petcd.api.doctor.findings import (
+    CONSEQUENCE,
+    CRITICAL,
+    INCIDENT,
+    SETUP,
+    WARNING,
+    Found,
+    Options,
+    by_cause,
+    unchecked,
+)
 from petcd.api.doctor.survey import (
     HEALTHY,
     LAGGING,
@@ -18,8 +31,17 @@ from petcd.api.doctor.survey import (
     Source,
     Survey,
     Surveyed,
+    volumes_of,
 )
-from petcd.wire.doctor import DoctorResponse, Finding, MemberFacts, MemberHealth, Unchecked
+from petcd.wire.cluster import Member
+from petcd.wire.doctor import (
+    DoctorResponse,
+    Finding,
+    FindingParam,
+    MemberFacts,
+    MemberHealth,
+    Unchecked,
+)
 from petcd.wire.maintenance import StatusResponse
 
 CATCH_UP_S = 0.25
@@ -41,23 +63,31 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
     if survey.is_listed and not survey.has_quorum:
         # Members that do not respond here may still be reachable for the leader.
         survey.is_quorum_confirmed = await source.confirm_quorum()
-    complete = [each.facts for each in survey.members if each.facts and each.facts.is_complete]
+    complete = [
+        each.facts
+        for each in survey.members
+        if each.facts and each.facts.is_complete and (each.status or has_data(each))
+    ]
     if complete:
         survey.has_auth = all(facts.has_auth for facts in complete)
     elif survey.has_quorum and "auth" not in options.skipped:
         survey.has_auth = await source.has_auth()
-    # Hashing refreshes the statuses, which would hide a lag, so the other checks run first.
-    report = _begin_report(survey, options)
     if options.compares_hashes and survey.is_listed and "hashes" not in options.skipped:
         try:
-            survey.hashes = await compare_hashes(source, survey.voters)
+            survey.hashes = await _hashes_keeping_statuses(source, survey)
         except NotCheckable as error:
             survey.hashes = str(error)
-    _add_check(report, "hashes", survey, options)
-    report.findings.sort(key=lambda finding: finding.severity != CRITICAL)
-    severities = {finding.severity for finding in report.findings}
-    report.status = next((one for one in (CRITICAL, WARNING) if one in severities), HEALTHY)
-    return report
+    return report_of(survey, options)
+
+
+async def _hashes_keeping_statuses(source: Source, survey: Survey) -> dict[Surveyed, KeyHash]:
+    """Hashing refreshes the statuses, which would hide a lag."""
+    statuses = [(facts, facts.status) for _, facts in survey.responding]
+    try:
+        return await compare_hashes(source, survey.voters)
+    finally:
+        for facts, status in statuses:
+            facts.status = status
 
 
 async def _refresh(source: Source, members: Sequence[Surveyed]) -> None:
@@ -75,7 +105,7 @@ async def compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Surveye
 
     Hashes that differ are returned only if they differed in two rounds. Raises NotCheckable.
     """
-    responding = [each for each in voters if each.facts is not None]
+    responding = [each for each in voters if each.facts is not None and not each.is_waiting]
     if len(responding) < 2:
         return {}
     best: dict[Surveyed, KeyHash] = {}
@@ -127,39 +157,73 @@ async def _hash_round(
     return max(groups.values(), key=lambda group: (_differ(group), len(group)), default={})
 
 
-def _begin_report(survey: Survey, options: Options) -> DoctorResponse:
-    report = DoctorResponse(
+def report_of(survey: Survey, options: Options) -> DoctorResponse:
+    """Run the checks on the facts of a complete survey."""
+    by_check = {name: _run_check(name, survey, options) for name in CHECKS}
+    results = [result for some in by_check.values() for result in some]
+    found = [each for each in results if isinstance(each, Found)]
+    adviser = Adviser(survey, options)
+    return DoctorResponse(
+        status=_worst(found),
+        verdict=_worst(each for each in found if not each.is_setup),
         has_quorum=survey.has_quorum,
         voters=len(survey.voters),
+        responding_voters=sum(each.facts is not None for each in survey.voters),
         healthy_voters=survey.count_voters(HEALTHY),
         failure_tolerance=survey.failure_tolerance,
         members=[_member_health(survey, each) for each in survey.members],
+        findings=[each for group in by_cause(found) for each in _findings(group, adviser)],
+        unchecked=[each for each in results if isinstance(each, Unchecked)],
+        passed=[name for name, some in by_check.items() if not some],
     )
-    for name in CHECKS:
-        if name != "hashes":
-            _add_check(report, name, survey, options)
-    return report
 
 
-def _add_check(report: DoctorResponse, name: str, survey: Survey, options: Options) -> None:
-    results: list[Finding | Unchecked]
+def own_findings(facts: MemberFacts) -> set[tuple[str, str]]:
+    """Return the code and the severity of each incident that one member's own facts show."""
+    survey, options = Survey([Surveyed(Member(), facts)], is_listed=False), Options()
+    results = (each for name in LOCAL_CHECKS for each in CHECKS[name](survey, options))
+    return {(r.code, r.severity) for r in results if isinstance(r, Found) and not r.is_setup}
+
+
+def _worst(found: Iterable[Found]) -> str:
+    severities = {each.severity for each in found}
+    return next((one for one in (CRITICAL, WARNING) if one in severities), HEALTHY)
+
+
+def _run_check(name: str, survey: Survey, options: Options) -> list[Found | Unchecked]:
+    results: list[Found | Unchecked]
     if name in options.skipped:
         results = [unchecked("skipped")]
     elif survey.is_listed or name in ("quorum", "members"):
         results = list(CHECKS[name](survey, options))
-    elif name in LOCAL_CHECKS and any(each.facts for each in survey.members):
-        results = [each for each in CHECKS[name](survey, options) if isinstance(each, Finding)]
+    elif name in LOCAL_CHECKS and survey.responding:
+        results = [each for each in CHECKS[name](survey, options) if isinstance(each, Found)]
         results.append(unchecked("endpoints_only"))
     else:
         results = [unchecked("no_member_list")]
-    if not results:
-        report.passed.append(name)
     for result in results:
         result.check = name
-        if isinstance(result, Finding):
-            report.findings.append(result)
-        else:
-            report.unchecked.append(result)
+    return results
+
+
+def _findings(group: list[Found], adviser: Adviser) -> Iterator[Finding]:
+    """A consequence gets the commands of its cause, because its own could do harm."""
+    cause = group[0]
+    commands, fallback = adviser.commands(cause), adviser.fallback(cause)
+    for each in group:
+        yield Finding(
+            code=each.code,
+            check=each.check,
+            severity=each.severity,
+            member_id=each.about[0].member.ID if each.about and "member" in each.params else 0,
+            params=[FindingParam(name=name, value=value) for name, value in each.params.items()],
+            problem=each.problem,
+            advice=each.advice,
+            kind=SETUP if each.is_setup else INCIDENT if each is cause else CONSEQUENCE,
+            commands=commands,
+            fallback_if=fallback.condition if each is cause else "",
+            fallback=list(fallback.steps) if each is cause else [],
+        )
 
 
 def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
@@ -183,4 +247,7 @@ def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
         election_ms=facts.election_ms,
         backup=facts.backup,
         scrub=facts.scrub,
+        state=each.state.phase,
+        reason=each.state.reason,
+        volumes=volumes_of(facts),
     )

@@ -1,5 +1,9 @@
 """Reads a member's facts from the HTTP pages on its client URL, which need no login.
 
+    /petcd/state  all facts, also while the member starts; only the state in petcd 0.3.0
+
+The facts of etcd and of older petcd members come from these pages instead:
+
     /version      the etcd version, and the petcd version
     /metrics      timers, latencies, the quota, certificates and the backup
     /debug/vars   etcd's command line, which is the only place where etcd reveals its timers
@@ -9,15 +13,20 @@ the time since the member started.
 """
 
 import asyncio
+import base64
 import json
 import re
 from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from math import isfinite
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
+from urllib.parse import urlencode
 
+from petcd.api.doctor import gauges
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.tls import ClientTls
+from petcd.wire.codec import BOOL, DecodeError, Message
 from petcd.wire.doctor import (
     BackupFacts,
     CertificateExpiry,
@@ -25,9 +34,12 @@ from petcd.wire.doctor import (
     MemberFacts,
     RoundTrip,
     ScrubFacts,
+    StateFacts,
 )
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
+
+_Facts = TypeVar("_Facts", bound=Message)
 
 PAGE_BYTES_MAX = 16 << 20
 HEARTBEAT_MS_DEFAULT = 100
@@ -73,6 +85,15 @@ class Metrics:
     def integer(self, name: str, scale: int = 1) -> int:
         """Return a metric's value times `scale`, or 0 if the page lacks the metric."""
         return round((self.value(name) or 0) * scale)
+
+    def fill(self, message: _Facts, rows: Sequence[gauges.Gauge]) -> _Facts | None:
+        """Set the fields of `message` from their metrics. Return None if the first is missing."""
+        flags = {each.name for each in message.FIELDS if each.kind == BOOL}
+        for row in rows:
+            if self.value(row.name) is not None:
+                value = self.integer(row.name, row.scale)
+                setattr(message, row.field, bool(value) if row.field in flags else value)
+        return None if self.value(rows[0].name) is None else message
 
     def percentiles(self, name: str, label: str = "") -> dict[str, float]:
         """Return a lower bound for the `PERCENTILE` of a histogram, for each value of `label`."""
@@ -132,6 +153,29 @@ def _json_object(text: str) -> dict[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
+def state_target(addresses: Iterable[str] = ()) -> str:
+    """Return the request for a member's facts, from a caller that knows these client addresses."""
+    return "/petcd/state?" + urlencode({"facts": ",".join(addresses)}, errors="replace")
+
+
+def facts_in_state(text: str) -> MemberFacts | None:
+    """Return the facts in a response to `state_target`, or None if other pages must supply them."""
+    body = _json_object(text)
+    with suppress(DecodeError, ValueError, TypeError, KeyError):
+        if "facts" in body:
+            return MemberFacts.decode(base64.b64decode(body["facts"]))
+        if body["state"] != "ready":
+            state = StateFacts(
+                phase=str(body["state"]),
+                reason=str(body["reason"]),
+                member_id=int(body.get("member_id", "0")[:16], 16),
+                runs_raft=body.get("raft_running") is True,
+                has_leader=body.get("has_leader") is True,
+            )
+            return MemberFacts(state=state)
+    return None
+
+
 def versions_of(text: str) -> MemberFacts:
     """Return the facts in the response to `/version`, on the client port or the peer port."""
     fields = _json_object(text)
@@ -142,11 +186,10 @@ def versions_of(text: str) -> MemberFacts:
 def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
     """Return the facts in a member's pages, without its status."""
     facts = versions_of(version.text)
-    facts.is_complete = metrics.value("petcd_auth_enabled") is not None
+    facts.is_complete = metrics.fill(facts, gauges.MEMBER) is not None
     if facts.is_complete:
         _read_petcd_metrics(facts, metrics)
-        sync_s = metrics.value("petcd_wal_sync_recent_seconds")
-        recent = metrics.all("petcd_peer_round_trip_recent_seconds")
+        recent = metrics.all(gauges.ROUND_TRIP)
         trips = {labels.get("To", ""): value for labels, value in recent}
     else:
         facts.heartbeat_ms = _flag(variables, "heartbeat-interval") or HEARTBEAT_MS_DEFAULT
@@ -154,7 +197,7 @@ def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
         facts.certificates = _presented(version.certificate)
         sync_s = metrics.percentiles("etcd_disk_wal_fsync_duration_seconds").get("")
         trips = metrics.percentiles("etcd_network_peer_round_trip_time_seconds", "To")
-    facts.sync_us = None if sync_s is None else round(sync_s * 1e6)
+        facts.sync_us = None if sync_s is None else round(sync_s * 1e6)
     facts.round_trips = [
         RoundTrip(ID=int(peer, 16), time_us=round(time_s * 1e6))
         for peer, time_s in trips.items()
@@ -170,37 +213,21 @@ def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
 
 
 def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:
-    facts.has_auth = bool(metrics.value("petcd_auth_enabled"))
-    facts.has_open_peer_port = bool(metrics.value("petcd_peer_port_open"))
-    facts.heartbeat_ms = metrics.integer("petcd_heartbeat_interval_seconds", 1000)
-    facts.election_ms = metrics.integer("petcd_election_timeout_seconds", 1000)
     facts.certificates = [
         CertificateExpiry(use=labels.get("use", ""), unix_s=max(0, round(value)))
-        for labels, value in metrics.all("petcd_certificate_expiry_timestamp_seconds")
+        for labels, value in metrics.all(gauges.CERTIFICATE_EXPIRY)
     ]
     facts.backup = backup_of(metrics)
-    invalid = metrics.all("petcd_security_setting_invalid")
+    invalid = metrics.all(gauges.INVALID_SETTING)
     facts.invalid_settings = [labels.get("setting", "") for labels, _ in invalid]
-    for labels, _ in metrics.all("petcd_membership_waiting"):
+    for labels, _ in metrics.all(gauges.MEMBERSHIP_WAITING):
         facts.membership_waiting = labels.get("reason", "")
-    if metrics.value("petcd_scrub_age_seconds") is not None:
-        facts.scrub = ScrubFacts(
-            age_s=metrics.integer("petcd_scrub_age_seconds"),
-            interval_s=metrics.integer("petcd_scrub_interval_seconds"),
-        )
+    facts.scrub = metrics.fill(ScrubFacts(), gauges.SCRUB)
 
 
 def backup_of(metrics: Metrics) -> BackupFacts | None:
     """Return the state of a member's backup, or None if the member writes no backup."""
-    if metrics.value("petcd_backup_restorable_age_seconds") is None:
-        return None
-    return BackupFacts(
-        age_ms=metrics.integer("petcd_backup_restorable_age_seconds", 1000),
-        snapshot_unix_s=metrics.integer("petcd_backup_last_snapshot_timestamp_seconds"),
-        failures=metrics.integer("petcd_backup_failures_total"),
-        is_verification_failing=bool(metrics.value("petcd_backup_verification_failed")),
-        has_key_mismatch=bool(metrics.value("petcd_backup_key_mismatch")),
-    )
+    return metrics.fill(BackupFacts(), (*gauges.BACKUP, gauges.VERIFICATION))
 
 
 def arguments_of(variables: Page) -> list[str] | None:

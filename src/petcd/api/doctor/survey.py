@@ -1,27 +1,54 @@
 """The facts that the checks examine, and the interface that supplies the facts."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import combinations
 from typing import NamedTuple, Protocol
 
+from petcd.api.doctor.data_faults import fault_in
 from petcd.wire.cluster import Member
-from petcd.wire.doctor import MemberFacts
+from petcd.wire.doctor import DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
 from petcd.wire.maintenance import StatusResponse
 
 LAG_ENTRIES_MAX = 1000
 """A member lags if it has not applied more than this many committed entries."""
 
 HEALTHY, LAGGING, NO_LEADER = "healthy", "lagging", "no_leader"
-UNREACHABLE, NOT_STARTED = "unreachable", "not_started"
+WAITING, UNREACHABLE, NOT_STARTED = "waiting", "unreachable", "not_started"
+
+
+def volumes_of(facts: MemberFacts) -> list[Volume]:
+    """Return the volumes of a member's data, WAL and backup directories."""
+    return [one for part in (facts.disks, facts.backup_directory) if part for one in part.volumes]
+
+
+def stored_members(responses: Iterable[MemberFacts | None]) -> list[Member]:
+    """Return the member list of the member with the most recent data. It needs no quorum."""
+    states = [facts.state for facts in responses if facts and facts.state]
+    state = max(states, key=lambda one: (one.revision, one.last_index), default=StateFacts())
+    return [
+        Member(
+            ID=peer.ID,
+            name=peer.name or ([*peer.client_urls, f"{peer.ID:x}"][0] if peer.has_started else ""),
+            peerURLs=peer.peer_urls,
+            clientURLs=peer.client_urls,
+            isLearner=peer.is_learner,
+        )
+        for peer in state.peers
+    ]
 
 
 @dataclass(slots=True, eq=False)
 class Surveyed:
-    """One member. If the member did not respond, `facts` is None and `error` says why."""
+    """One member. If the member did not respond, `facts` is None and `error` says why.
+
+    `url` is the client URL at which the member has responded.
+    """
 
     member: Member
     facts: MemberFacts | None = None
     error: str = ""
+    url: str = ""
 
     @property
     def name(self) -> str:
@@ -33,10 +60,56 @@ class Surveyed:
         """The member's status, or None if the member did not reveal it."""
         return None if self.facts is None else self.facts.status
 
-    def is_disconnected_from(self, peer: "Surveyed") -> bool:
-        """Return whether this member reports its peer connections, and has none to `peer`."""
-        connected = None if self.facts is None else self.facts.connected
-        return connected is not None and peer.member.ID not in connected.IDs
+    @property
+    def client_url(self) -> str:
+        """A client URL of the member, or ""."""
+        return next(iter(self.member.clientURLs), self.url)
+
+    @property
+    def state(self) -> StateFacts:
+        """The member's startup state, which is empty if the member did not reveal it."""
+        return (self.facts and self.facts.state) or StateFacts()
+
+    @property
+    def disks(self) -> DiskFacts:
+        """The member's disks, which are empty if the member did not reveal them."""
+        return (self.facts and self.facts.disks) or DiskFacts()
+
+    @property
+    def settings(self) -> dict[str, str]:
+        """The values of the member's flags, by name. A value that is withheld is empty."""
+        return {setting.name: setting.value for setting in self.state.settings}
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the member responds, but does not serve clients yet."""
+        return self.state.phase not in ("", "ready")
+
+    @property
+    def runs_raft(self) -> bool:
+        """Whether the member responds, and takes part in elections and replication."""
+        return self.facts is not None and (not self.is_waiting or self.state.runs_raft)
+
+    @property
+    def has_leader(self) -> bool:
+        """Whether the member reports a leader."""
+        return bool(self.status.leader) if self.status else self.state.has_leader
+
+    @property
+    def has_tls_error(self) -> bool:
+        """Whether a process listens at the member's URL, but the TLS handshake fails."""
+        return self.facts is None and ("x509: " in self.error or "tls: " in self.error)
+
+    def link(self, peer: "Surveyed") -> PeerFacts:
+        """Return what this member knows about `peer`. The ID is 0 if it knows nothing."""
+        return next((one for one in self.state.peers if one.ID == peer.member.ID), PeerFacts())
+
+    def is_cut_off_from(self, peer: "Surveyed") -> bool:
+        """Return whether either member reports its peer connections, and has none to the other."""
+        return any(
+            a.facts and a.facts.connected and b.member.ID not in a.facts.connected.IDs
+            for a, b in ((self, peer), (peer, self))
+        )
 
 
 class KeyHash(NamedTuple):
@@ -75,6 +148,11 @@ class Survey:
         return [each for each in self.members if self.is_listed and not each.member.isLearner]
 
     @property
+    def responding(self) -> list[tuple[Surveyed, MemberFacts]]:
+        """The members that have responded, ready or not, with their facts."""
+        return [(each, each.facts) for each in self.members if each.facts is not None]
+
+    @property
     def quorum(self) -> int:
         """The number of voters that form a majority."""
         return len(self.voters) // 2 + 1
@@ -88,14 +166,15 @@ class Survey:
         named = {status.leader for status in statuses if status.raftTerm in (term, 0)}
         for each in self.members:
             has_resigned = each.status is not None and each.status.leader != each.member.ID
-            if each.facts is not None and each.member.ID in named and not has_resigned:
+            if each.runs_raft and each.member.ID in named - {0} and not has_resigned:
                 return each
         return None
 
     @property
     def is_leaderless(self) -> bool:
         """Whether members respond, and all of them report that they have no leader."""
-        return {self.health(each) for each in self.members if each.facts} == {NO_LEADER}
+        healths = {self.health(each) for each in self.members if each.facts}
+        return bool(healths) and healths <= {NO_LEADER, WAITING}
 
     @property
     def has_quorum(self) -> bool:
@@ -107,7 +186,29 @@ class Survey:
     def broken_links(self) -> list[tuple[Surveyed, Surveyed]]:
         """The pairs of healthy voters in which either voter is disconnected from the other."""
         pairs = combinations([each for each in self.voters if self.health(each) == HEALTHY], 2)
-        return [(a, b) for a, b in pairs if a.is_disconnected_from(b) or b.is_disconnected_from(a)]
+        return [(a, b) for a, b in pairs if a.is_cut_off_from(b)]
+
+    @property
+    def undialed(self) -> list[Surveyed]:
+        """The members that connect to their peers, but to whose own peer URL no peer connects."""
+        running = [each for each in self.members if each.state.runs_raft]
+        return [
+            each
+            for each in running
+            if any(each.link(peer).is_dialed and peer.link(each).ID for peer in running)
+            if not any(peer.link(each).is_dialed for peer in running)
+        ]
+
+    def fault(self, each: Surveyed) -> str:
+        """Return the `Fault` because of which a member waits or has exited, or ""."""
+        if each.facts is not None:
+            return fault_in(each.state.reason)
+        return max((peer.link(each).exit_fault for peer in self.members), default="")
+
+    def has_started(self, each: Surveyed) -> bool:
+        """Return whether the member list shows that a member has served this cluster before."""
+        known = (peer.link(each).has_started for peer in self.members if peer is not each)
+        return (self.is_listed and bool(each.member.clientURLs)) or any(known)
 
     @property
     def failure_tolerance(self) -> int:
@@ -138,9 +239,11 @@ class Survey:
         return None if status is None else max(0, self.committed_index - status.raftAppliedIndex)
 
     def health(self, each: Surveyed) -> str:
-        """Return HEALTHY, LAGGING, NO_LEADER, UNREACHABLE or NOT_STARTED."""
+        """Return HEALTHY, LAGGING, NO_LEADER, WAITING, UNREACHABLE or NOT_STARTED."""
         if each.facts is None:
             return UNREACHABLE if each.member.name else NOT_STARTED
+        if each.is_waiting:
+            return WAITING
         if each.status is not None and not each.status.leader:
             return NO_LEADER
         return LAGGING if (self.lag(each) or 0) > LAG_ENTRIES_MAX else HEALTHY

@@ -4,15 +4,115 @@ Codes and parameter names are stable, because scripts match them and the console
 """
 
 FINDINGS: dict[str, tuple[str, str]] = {
+    "different_clusters": (
+        "The endpoints belong to different clusters: {clusters}. This report covers only one.",
+        "Check --endpoints. If these members should form one cluster, stop the clients, and save a "
+        "snapshot of each cluster before you replace any member.",
+    ),
+    "other_history": (
+        "The data of {members} has another history than the data of {others} (revisions: "
+        "{revisions}).",
+        "Do not remove or erase any member. A member at revision 1 has started a new, empty "
+        "cluster: check its --data-dir, and mount its data volume. If both histories have writes, "
+        "save both before you choose one.",
+    ),
+    "backup_other_history": (
+        "The cluster is at revision {revision}, but its backup directory has another history up to "
+        "revision {backup_revision} (timeline {timeline}).",
+        "The members may have started a new cluster on empty disks. Stop the clients, check "
+        "--data-dir, and mount the data volumes. If the new cluster is intended, move that "
+        "timeline out of the backup directory.",
+    ),
+    "hash_mismatch": (
+        "The members store different data at revision {revision}. No majority shares the hash of: "
+        "{members}.",
+        "Stop each named member, keep a copy of its data directory, and replace the member. If all "
+        "members are named, restore the cluster from a backup or from the member that you trust.",
+    ),
+    "alarm_corrupt": (
+        "A CORRUPT alarm names member {member}, so the cluster rejects writes.",
+        "Save a snapshot of each member, and replace the member whose hash differs from the "
+        "majority's. Then run etcdctl alarm disarm.",
+    ),
+    "member_data_missing": (
+        "Member {member} has started without its data.",
+        "Check the member's --data-dir and --wal-dir, and mount its data volume. A member with "
+        "--join copies the data by itself once the other members have a quorum.",
+    ),
+    "member_data_corrupt": (
+        "The data of member {member} is corrupt.",
+        "Check the member's disk. The member repairs a corrupt database by itself once it reaches "
+        "an intact member. With a corrupt WAL, it must join with a new ID.",
+    ),
+    "member_data_outdated": (
+        "Member {member} has started with an outdated copy of its data.",
+        "Check that the current data volume is attached. Otherwise the member must join with a new "
+        "ID, which a member with --join does by itself once the other members have a quorum.",
+    ),
+    "member_disk_full": (
+        "Member {member} has exited because its disk is full.",
+        "Enlarge the volume, or free space outside the data and WAL directories. Then start the "
+        "member.",
+    ),
+    "member_disk_failed": (
+        "Member {member} has exited because a write to its disk failed.",
+        "Check the disk and its free space. Then start the member.",
+    ),
+    "certificate_expired": (
+        "The {use} certificate of member {member} expired on {date}, so new connections fail.",
+        "Renew the certificate now, and replace the file on the member.",
+    ),
+    "member_tls_failed": (
+        "The TLS handshake with member {member} fails ({reason}).",
+        "Renew or correct the member's certificate, which the member reloads without a restart. If "
+        "the certificate is right, check the certificate and the CA of this client.",
+    ),
+    "peer_tls_failed": (
+        "The TLS handshake between member {member} and {peer} fails.",
+        "Correct --peer-cert-file, --peer-key-file or --peer-trusted-ca-file. The members' logs "
+        "name the rejected certificate.",
+    ),
+    "peer_url_unreachable": (
+        "Member {member} reaches the other members, but none of them reaches its peer URL.",
+        "Make the member's --listen-peer-urls and firewall rules match its advertised peer URL.",
+    ),
     "cluster_unreachable": (
         "No endpoint responds ({reason}).",
         "Check that the members are running, and check --endpoints and the TLS flags.",
     ),
+    "member_unreachable": (
+        "Member {member} does not respond ({reason}).",
+        "Check the member's log and network, and start the member if it is not running.",
+    ),
+    "member_not_started": (
+        "Member {member} was added to the cluster, but has never started.",
+        "Start the member. If it is running, add its client URL to --endpoints to see what it "
+        "waits for.",
+    ),
+    "member_without_leader": (
+        "Member {member} is not connected to the leader, and serves only stale data.",
+        "Check the network and the TLS settings between this member and the other peer URLs.",
+    ),
+    "link_broken": (
+        "Members {member} and {peer} have no working peer connection to each other.",
+        "Check both members' peer URLs, firewall rules and peer certificates before you stop any "
+        "member.",
+    ),
+    "member_repaired": (
+        "Member {member} replaced its {fault} data with a copy from another member on {date} "
+        "(self-repairs: {count}).",
+        "Check the member's disk, memory and --data-dir, and that its data volume is mounted. Then "
+        "delete the record of the repairs, or let this finding expire after a day.",
+    ),
+    "member_starting": (
+        "Member {member} responds, but does not serve clients yet ({reason}).",
+        "The member continues by itself. Resolve the named cause if it persists.",
+    ),
     "no_quorum": (
-        "The cluster has no quorum: {responding} of {voters} voters respond, and {needed} are "
+        "The cluster has no quorum: {responding} of {voters} voters can vote, and {needed} are "
         "needed. Writes and linearizable reads fail.",
-        "Start or reconnect the unreachable members. If they are lost for good, run `petcd "
-        "recover` on a surviving member.",
+        "Bring the other members back with their data. Only if that data is lost for good, run "
+        "petcd recover on the member with the most recent log.",
     ),
     "quorum_lost": (
         "Quorum is lost at these endpoints: they reach only {reached} of the {total} members, "
@@ -21,48 +121,63 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "members are down, and whether the others have a quorum of their own.",
     ),
     "no_leader": (
-        "The cluster has no working leader. Writes, logins and linearizable reads fail.",
+        "No responding member has a working leader. Writes, logins and linearizable reads fail "
+        "there.",
         "An election takes a few seconds. If the problem persists, check that a majority of the "
-        "members is running, and that the members can reach each other's peer URLs. Without a "
-        "majority, quorum is lost: start the other members, or run `petcd recover` on a surviving "
-        "member if they are lost for good.",
+        "members is running, and that the members can reach each other's peer URLs.",
     ),
-    "no_failure_tolerance": (
-        "The cluster cannot tolerate the failure of a member (healthy voters: {healthy} of "
-        "{voters}).",
-        "Repair the unhealthy members first. If the cluster has fewer than three voters, add "
-        "members.",
+    "member_waiting": (
+        "Member {member} responds, and waits for a quorum.",
+        "Keep this member and its data. It continues by itself once it reaches a majority of the "
+        "voters.",
     ),
-    "different_clusters": (
-        "The endpoints belong to different clusters: {clusters}. This report covers only one.",
-        "Check --endpoints. If these members should form one cluster, stop the clients, and save a "
-        "snapshot of each cluster before you replace any member.",
+    "alarm_nospace": (
+        "Member {member} has raised a NOSPACE alarm, so the cluster rejects writes that add data.",
+        "Delete keys, compact the history and defragment, or raise --quota-backend-bytes. Then "
+        "disarm the alarm.",
     ),
-    "link_broken": (
-        "Members {member} and {peer} have no working peer connection to each other.",
-        "Check both members' peer URLs, firewall rules and peer certificates before you stop any "
-        "member.",
+    "disk_nearly_full": (
+        "The {use} volume of member {member} has {free} of {size} left (time until full: {left}). "
+        "A member exits when its disk is full.",
+        "Enlarge the volume, or free space outside the data and WAL directories.",
     ),
-    "membership_waiting": (
-        "The leader is waiting before it changes the membership ({reason}).",
-        "Resolve the named cause if it persists. The leader then continues by itself.",
+    "quota_nearly_full": (
+        "The database of member {member} uses {percent}% of its quota ({size} of {quota}, with "
+        "{in_use} in use). At the quota, the cluster rejects writes.",
+        "Find the largest prefixes. Delete keys, compact the history and defragment, or raise "
+        "--quota-backend-bytes.",
     ),
-    "member_unreachable": (
-        "Member {member} does not respond ({reason}).",
-        "Check the member's process, log and network. If the member is lost for good, replace it.",
+    "member_ids_collide": (
+        "The IDs of the members {members} all end in {ending}. With such IDs, petcd 0.2.0 and "
+        "0.3.0 can give a client the result of another client's write.",
+        "Upgrade {old} to petcd 0.4.0 or later now.",
     ),
-    "member_not_started": (
-        "Member {member} was added to the cluster, but has never started.",
-        "Start the member, or remove it with `etcdctl member remove {member}`.",
+    "backup_disk_nearly_full": (
+        "The backup volume of {members} has {free} of {size} left (time until full: {left}).",
+        "Enlarge the volume, free space outside the backup directory, or shorten "
+        "--backup-retention.",
     ),
-    "member_without_leader": (
-        "Member {member} is not connected to the leader, and serves only stale data.",
-        "Check the network and the TLS settings between this member and the other peer URLs.",
+    "backup_unavailable": (
+        "The backup directory of {members} is missing or unreadable.",
+        "Mount the backup volume, or correct --backup-dir.",
     ),
-    "member_lagging": (
-        "Member {member} is {entries} entries behind the cluster.",
-        "A member that has just started catches up by itself. Otherwise, check the member's CPU, "
-        "disk and network.",
+    "backup_key_mismatch": (
+        "Member {member} lacks a key with which its backup directory is encrypted.",
+        "Give all members the same --backup-key-file, with the old key on the second line after a "
+        "rotation, and restart them. The member's log tells whether the member still writes files.",
+    ),
+    "backup_not_restorable": (
+        "The backup directory of {members} does not restore as a whole: {reason}.",
+        "Save a snapshot now. Then verify the backup to list the histories or the missing files.",
+    ),
+    "backup_verification_failed": (
+        "The backup of member {member} failed its last verification, and may not be restorable.",
+        "Save a snapshot now. Then verify the backup to find the corrupt file.",
+    ),
+    "security_setting_invalid": (
+        "The security setting {setting} of member {member} is blank, misspelled or contradictory, "
+        "so it is not in effect as written.",
+        "Find the error in the member's startup log, correct the setting, and restart the member.",
     ),
     "slow_disk": (
         "WAL syncs on member {member} take {latency}, which is longer than the heartbeat interval "
@@ -77,72 +192,56 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "--heartbeat-interval to the round-trip time and --election-timeout to at least ten times "
         "that, on all members.",
     ),
-    "quota_nearly_full": (
-        "The database of member {member} uses {percent}% of its quota ({size} of {quota}, with "
-        "{in_use} in use). At the quota, the cluster rejects writes.",
-        "Find the largest prefixes with `petcd usage`. Delete keys, compact the history and "
-        "defragment, or raise --quota-backend-bytes.",
+    "member_lagging": (
+        "Member {member} is {entries} entries behind the cluster.",
+        "A member that has just started catches up by itself. Otherwise, check the member's CPU, "
+        "disk and network.",
     ),
-    "alarm_nospace": (
-        "Member {member} has raised a NOSPACE alarm, so the cluster rejects writes that add data.",
-        "Delete keys, compact the history and defragment, or raise --quota-backend-bytes. Then run "
-        "`etcdctl alarm disarm`.",
+    "no_failure_tolerance": (
+        "The cluster cannot tolerate the failure of a member (healthy voters: {healthy} of "
+        "{voters}).",
+        "Repair the unhealthy members first. If the cluster has fewer than three voters, add "
+        "members.",
     ),
-    "alarm_corrupt": (
-        "A CORRUPT alarm names member {member}, so the cluster rejects writes.",
-        "Replace the member, so that it receives the data of the other members. Then run `etcdctl "
-        "alarm disarm`.",
+    "membership_waiting": (
+        "The leader is waiting before it changes the membership ({reason}).",
+        "Resolve the named cause if it persists. The leader then continues by itself.",
     ),
-    "hash_mismatch": (
-        "The members store different data at revision {revision}. No majority shares the hash of: "
-        "{members}.",
-        "Stop each named member, keep a copy of its data directory, and replace the member. If all "
-        "members are named, restore the cluster from a backup or from the member that you trust.",
+    "backup_stale": (
+        "The backup of member {member} has not advanced for {age}.",
+        "Check that the member's backup directory is mounted, writable and not full. The member's "
+        "log names the cause.",
     ),
     "certificate_expiring": (
         "The {use} certificate of member {member} expires on {date}.",
         "Renew the certificate before that date, and replace the file on the member.",
     ),
-    "certificate_expired": (
-        "The {use} certificate of member {member} expired on {date}, so new connections fail.",
-        "Renew the certificate now, and replace the file on the member.",
-    ),
     "auth_disabled": (
         "Authentication is disabled, so every client that can connect may read and write all keys.",
-        "Create the user root with `etcdctl user add root`, create users and roles for your "
-        "applications, and run `etcdctl auth enable`.",
-    ),
-    "security_setting_invalid": (
-        "The security setting {setting} of member {member} is blank, misspelled or contradictory, "
-        "so it is not in effect as written.",
-        "Find the error in the member's startup log, correct the setting, and restart the member.",
+        "Create the user root, and users and roles for your applications. Then enable "
+        "authentication.",
     ),
     "peer_auth_disabled": (
         "Clients must authenticate, but the peer port accepts any caller on: {members}. Anyone who "
         "can reach a peer port can impersonate a member, and read and change the data.",
         "Set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file instead of "
-        "--peer-auto-tls, and listen only on https:// peer URLs. `petcd init` generates "
+        "--peer-auto-tls, and listen only on https:// peer URLs. petcd init generates "
         "certificates.",
     ),
     "client_tls_disabled": (
         "Clients connect without TLS to: {members}. Keys and passwords are sent in plaintext.",
-        "Set --cert-file and --key-file, and use https:// client URLs. `petcd init` generates "
+        "Set --cert-file and --key-file, and use https:// client URLs. petcd init generates "
         "certificates.",
     ),
     "peer_tls_disabled": (
         "Peers connect without TLS to: {members}. Anyone who can reach a peer port can read and "
         "change the data.",
         "Set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and use https:// peer "
-        "URLs. `petcd init` generates certificates.",
+        "URLs. petcd init generates certificates.",
     ),
     "version_skew": (
         "The members run different versions: {versions}.",
         "Finish the upgrade or migration, one member at a time.",
-    ),
-    "member_ids_collide": (
-        "The IDs of the members {members} all end in {ending}. With such IDs, petcd 0.2.0 and "
-        "0.3.0 can give a client the result of another client's write.",
-        "Upgrade {old} to petcd 0.4.0 or later now.",
     ),
     "scrub_overdue": (
         "Member {member} has not verified its whole database for {age}.",
@@ -150,29 +249,24 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "backup_missing": (
         "No member writes a continuous backup.",
-        "Set --backup-dir on at least two members. If you back up in another way, run `petcd "
-        "doctor` with --skip backups.",
+        "Set --backup-dir on at least two members. If you back up in another way, run petcd doctor "
+        "with --skip backups.",
     ),
-    "backup_stale": (
-        "The backup of member {member} has not advanced for {age}.",
-        "Check that the member's backup directory is mounted, writable and not full. The member's "
-        "log names the cause.",
-    ),
-    "backup_key_mismatch": (
-        "Member {member} lacks a key with which its backup directory is encrypted.",
-        "Give all members the same --backup-key-file, with the old key on the second line after a "
-        "rotation, and restart them. The member's log tells whether the member still writes files.",
-    ),
-    "backup_verification_failed": (
-        "The backup of member {member} failed its last verification, and may not be restorable.",
-        "Save a snapshot with `etcdctl snapshot save` now. Then run `petcd backup verify` on the "
-        "backup directory to find the corrupt file.",
+    "data_set_aside": (
+        "Member {member} keeps old data in its data directory: {paths}.",
+        "Keep that data until the cluster is healthy and you have verified its contents.",
     ),
 }
-"""Maps each code to the templates of the problem and the advice."""
+"""The templates of each code's problem and advice. Findings of equal severity have this order."""
+
+BACKUP_PROBLEMS: dict[str, str] = {
+    "ambiguous": "it has several histories, and none of them continues all the others",
+    "incomplete": "a file that the latest state needs is missing or unreadable",
+}
 
 REASONS: dict[str, str] = {
     "unreachable": "the member does not respond",
+    "not_ready": "the member does not serve clients yet",
     "not_reported": "the member does not report this information",
     "not_measured": "the member has no measurement yet, or does not report it",
     "hidden_certificates": "the member does not report its peer and CA certificates",

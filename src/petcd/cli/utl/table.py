@@ -35,6 +35,7 @@ ROOT = Group(
             "Convert a data directory back for petcd 0.2.0",
             _HERE + "checksums:REMOVE",
         ),
+        Entry("set-aside", "Move a stopped member's data aside", _HERE + "set_aside:SET_ASIDE"),
         Group(
             "snapshot",
             "Save, verify and restore snapshot files.",

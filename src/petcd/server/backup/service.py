@@ -9,6 +9,7 @@ import time
 from functools import partial
 from random import random
 
+from petcd.api.doctor import gauges
 from petcd.base.prometheus import Family, counter, gauge
 from petcd.core.cluster import format_id
 from petcd.server.backup.batches import Base
@@ -231,6 +232,12 @@ class BackupService:
     def _has_key_mismatch(self) -> bool:
         return self._is_key_rejected or self._housekeeper.has_key_mismatch
 
+    def written_timeline(self) -> str | None:
+        """Return the timeline in use, "" after a failure, or None until then. Thread-safe."""
+        return self._restorable_timeline() or (
+            "" if self._is_interrupted and self._failures else None
+        )
+
     def facts(self) -> BackupFacts:
         """Return the backup's state, for `petcd doctor`."""
         self._note_progress()
@@ -244,27 +251,8 @@ class BackupService:
 
     def families(self) -> list[Family]:
         """Return the backup's metrics."""
-        self._note_progress()
-        families = [
-            _family(
-                "restorable_age_seconds",
-                "The age of the newest state that the backup can restore. While a needed file is "
-                "missing or corrupt, the time since the member started.",
-                self._age_s(),
-            ),
-            _family(
-                "last_snapshot_timestamp_seconds",
-                "The Unix time of the newest backup snapshot, or 0 if it is unknown.",
-                self._snapshot_unix_s(),
-            ),
-            _family("failures_total", "The total number of failed backup writes.", self._failures),
-            _family(
-                "key_mismatch",
-                "1 if the member's key file cannot decrypt the backup, or the files that another "
-                "member is adding to the backup, and 0 otherwise.",
-                int(self._has_key_mismatch()),
-            ),
-        ]
+        facts = self.facts()
+        families = gauges.families_of(gauges.BACKUP, facts)
         if (hook := self._hook) is not None:
             families += [
                 _family("hook_failures_total", "The total number of failed hooks.", hook.failures),
@@ -277,11 +265,7 @@ class BackupService:
                     "The Unix time of the last successful verification, or 0 if there was none.",
                     verifier.verified_s,
                 ),
-                _family(
-                    "verification_failed",
-                    "1 if the last verification failed, and 0 otherwise.",
-                    int(verifier.is_failing),
-                ),
+                *gauges.families_of([gauges.VERIFICATION], facts),
             ]
         return families
 

@@ -1,4 +1,4 @@
-"""Periodic verification: runs `petcd backup verify` for the member's current timeline.
+"""Periodic verification: runs `petcd backup verify` on the whole backup directory.
 
 The command runs as a separate process with low priority. In a thread, its restore would compete
 with the event loop for the GIL, and its memory would count against the member's memory budget.
@@ -27,7 +27,7 @@ RETRY_S = 30.0
 class Verifier:
     """Verifies the backup on its own thread until `close`.
 
-    `timeline` returns the name of the timeline to verify, or "" if none is restorable. `failed` is
+    `timeline` returns the member's timeline, or "" while it is not restorable yet. `failed` is
     called after each failed attempt.
     `verified_s` is the Unix time of the last success, or 0. `is_failing` tells the last result.
     """
@@ -59,21 +59,22 @@ class Verifier:
         while not self._closed.wait(pause_s):
             if timeline := self._timeline():
                 pause_s = self._config.verify_interval_s
-                failure = self._verify(timeline)
+                failure = self._verify()
                 if failure is not None:
+                    pause_s = min(pause_s, FIRST_S_MAX)  # to notice a repair soon
                     self._failed()
                     if not self._closed.wait(min(pause_s, RETRY_S)):
-                        failure = self._verify(timeline)
+                        failure = self._verify()
                 if not self._closed.is_set():
                     self._report(timeline, failure)
 
-    def _verify(self, timeline: str) -> str | None:
+    def _verify(self) -> str | None:
         """Return why the verification failed, or None if it succeeded."""
         try:
             # The member removes the scratch directory, because a killed command cannot.
             parent = self._config.verify_directory or None
             with TemporaryDirectory(prefix="petcd-verify-", dir=parent) as scratch:
-                command = self._command(timeline, scratch)
+                command = self._command(scratch)
                 return run_command(command, timeout_s=TIMEOUT_S, cancelled=self._closed)
         except OSError as error:
             return f"cannot use the scratch directory: {error}"
@@ -86,13 +87,13 @@ class Verifier:
         else:
             self._log.error("backup verification failed", timeline=timeline, error=failure)
 
-    def _command(self, timeline: str, scratch: str) -> list[str]:
+    def _command(self, scratch: str) -> list[str]:
         config = self._config
         nice = shutil.which("nice")
         return [
             *([nice] if nice else []),
             *(sys.executable, "-P", "-m", "petcd.cli.petcd", "backup", "verify"),
-            *(f"--timeline={timeline}", f"--scratch-dir={scratch}"),
+            f"--scratch-dir={scratch}",
             *([f"--key-file={config.key_file}"] if config.key_file else []),
             os.path.abspath(config.directory),
         ]

@@ -11,7 +11,8 @@ from petcd.api import http
 from petcd.api.usage.top import TOP_PATH
 from petcd.core.cluster import format_id
 from petcd.server.engine import Engine
-from petcd.server.hosting.member_facts import FACTS_PATH, OwnFacts
+from petcd.server.health.exit_notices import EXIT_PATH
+from petcd.server.health.member_facts import FACTS_PATH, OwnFacts
 from petcd.server.integrity.peer_hashes import hash_kv_handler
 from petcd.server.integrity.state_for_repair import StateForRepair
 from petcd.server.peer_requests import PATHS, Respond
@@ -39,6 +40,7 @@ class PeerRoutes:
         engine: Engine,
         calls: PeerCalls,
         facts: OwnFacts,
+        serve_exit: HttpHandler,
         serve_state: HttpHandler,
         serve_top: Callable[[bytes, Respond], None],
     ) -> None:
@@ -64,6 +66,7 @@ class PeerRoutes:
             STATE_PATH: repair.handle,
             LOG_POSITION_PATH: partial(serve_log_position, member),
             FACTS_PATH: self._facts,
+            EXIT_PATH: serve_exit,
             TOP_PATH: self._top,
             **dict.fromkeys(PATHS, self._peer_request),
         }
@@ -78,7 +81,8 @@ class PeerRoutes:
         respond.send(200, [self._cluster, (b"content-type", b"text/plain")], body)
 
     def _facts(self, request: HttpRequest, respond: HttpResponder) -> None:
-        self._send(respond, _PROTOBUF, 200, self._own_facts.message().encode())
+        facts = self._own_facts.shown_to(is_trusted=authenticates_peers(self._config))
+        self._send(respond, _PROTOBUF, 200, facts.encode())
 
     def _top(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Report the recent requests. Not every client may see their keys and user names."""

@@ -17,7 +17,6 @@ from petcd.server.metrics.store_samples import (
     store_gauges,
     v2_families,
 )
-from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.rafthttp.counters import NetworkCounters
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
@@ -25,9 +24,9 @@ from petcd.transport.router import Router
 EXTENSIVE = "extensive"
 
 
-def render_without_member(state: MemberState) -> bytes:
+def render_without_member(families: list[Family]) -> bytes:
     """Return the metrics of a process that has not loaded or created its data yet."""
-    return text_of([gauge(*HAS_LEADER, 0), *state.families()])
+    return text_of([gauge(*HAS_LEADER, 0), *families])
 
 
 def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:

@@ -19,6 +19,7 @@ from petcd.core.cluster.joining import Applicant
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
+from petcd.wire.doctor import StateFacts
 
 
 class Phase(StrEnum):
@@ -43,10 +44,12 @@ class MemberState:
 
     Attributes:
         member: Set once the data is loaded.
+        repaired: The `Fault` because of which this start has replaced the member's data, or "".
     """
 
     def __init__(self) -> None:
         self.member: Member | None = None
+        self.repaired = ""
         self.is_empty = False
         self.candidate: Candidate | None = None
         self.sees: tuple[str, ...] = ()
@@ -82,6 +85,26 @@ class MemberState:
             if network.active_since_s(peer.id) is None
         ]
         return "no leader" + (f"; not connected to {', '.join(missing)}" if missing else "")
+
+    def facts(self) -> StateFacts:
+        """Return the state, without the peers and the settings."""
+        reason = self.reason().encode(errors="replace").decode()
+        if (member := self.member) is None:
+            return StateFacts(phase=str(self._phase), reason=reason)
+        log = member.node.raft.log
+        return StateFacts(
+            phase=str(self._phase),
+            reason=reason,
+            member_id=member.id,
+            cluster_id=member.membership.cluster_id,
+            timeline_id=member.timeline_id,
+            timeline_claim=member.applier.timeline.claim(),
+            last_term=log.last_term(),
+            last_index=log.last_index(),
+            revision=member.store.revision,
+            runs_raft=self._network is not None,
+            has_leader=bool(member.leader_id),
+        )
 
     def describe(self, query: Mapping[str, Sequence[str]]) -> dict[str, object]:
         """Return the JSON response. Raises ValueError if the parameter `member` is not an ID."""

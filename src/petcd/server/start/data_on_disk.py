@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 
+from petcd.api.doctor.data_faults import Fault, fault_in
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
@@ -31,7 +32,7 @@ from petcd.server.start.restarting import Restart, closed_by, in_thread
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
-from petcd.storage.old_data import begin_setting_aside, finish_setting_aside
+from petcd.storage.old_data import begin_setting_aside, finish_setting_aside, has_old_data
 from petcd.transport.http1.client import HttpClient
 
 
@@ -85,6 +86,11 @@ class DataOnDisk:
                 await peers.close()
             files.pop_all()  # The caller closes the files from here on.
         record = read_record(config) if config.join.urls else None
+        has_new_id = (
+            bool(existing) and record is not None and record.old_id not in (0, opened.member.id)
+        )
+        if has_new_id and not has_old_data(config.data_dir):
+            state.repaired = Fault.MISSING
         wants_vote = record is not None and record.wants_vote
         return config, replace(opened, directory=data_dir, wants_vote=wants_vote), existing
 
@@ -94,6 +100,7 @@ class DataOnDisk:
             return await restart.run()
         except MustRejoin as rejoin:
             self._log.warn("joining the cluster with a new member ID", reason=rejoin.why)
+            restart.state.repaired = fault_in(rejoin.why)
         restart.files.close()
         begin_setting_aside(restart.data_dir)
         return None

@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
+from petcd.api.doctor.data_faults import Fault
 from petcd.core.cluster import format_id
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
@@ -127,6 +128,7 @@ class Restart:
 
         state.enter(Phase.LOADING, "repairing the corrupt database")
         repaired = await repair.run(self.listen, report)
+        state.repaired = Fault.CORRUPT
         state.enter(Phase.LOADING)
         log.warn(
             "replaced the corrupt database with a copy from another member",

@@ -32,7 +32,7 @@ from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
 from petcd.storage.bbolt.reader import BoltFile
-from petcd.storage.datadir import UNFINISHED
+from petcd.storage.datadir import OLD_PREFIX, UNFINISHED
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError
 from petcd.storage.journal import STATE_BUCKETS
@@ -40,6 +40,8 @@ from petcd.storage.lmdb.pages import is_lmdb
 from petcd.storage.snapshots.database_copy import read_database_copy
 from petcd.storage.snapshots.file import Bucket, check_digest, read_buckets
 from petcd.wire.internal import Metadata
+
+_NOT_IN_USE = (UNFINISHED, OLD_PREFIX, "member.before-recover-", "lost+found")
 
 
 class RestoreRejected(Exception):
@@ -195,8 +197,8 @@ def _is_new(wal_dir: str) -> bool:
 
 
 def _is_empty(path: str) -> bool:
-    """Return whether the directory is empty, ignoring leftovers from a killed restore."""
+    """Return whether the directory is empty, ignoring old data and a killed restore's files."""
     try:
-        return all(name.startswith(UNFINISHED) for name in os.listdir(path))
+        return all(name.startswith(_NOT_IN_USE) for name in os.listdir(path))
     except OSError:
         return False

@@ -38,13 +38,18 @@ def choose_lineage(directory: str, keys: Keys | None, label: str = "") -> list[T
     since they were restored from. Also raises BackupError and OSError.
     """
     branches = read_branches(directory, keys, label)
-    heads = [one for one in branches if not any(_replaces(child, one) for child in branches)]
+    heads = heads_of(branches)
     if len(heads) != 1:
         raise Ambiguous(
             f"{directory} has several histories, and none of them continues all the others",
             [Candidate(one.label) for one in heads or branches],
         )
     return heads + [one for one in reversed(branches) if one is not heads[0]]
+
+
+def heads_of(branches: list[Timeline]) -> list[Timeline]:
+    """Return the branches that no other branch continues."""
+    return [one for one in branches if not any(_replaces(child, one) for child in branches)]
 
 
 def read_branches(directory: str, keys: Keys | None, label: str = "") -> list[Timeline]:

@@ -182,6 +182,11 @@ class PeerNetwork:
         times = {peer_id: peer.prober.round_trip_s for peer_id, peer in self._peers.items()}
         return {peer_id: time_s for peer_id, time_s in times.items() if time_s}
 
+    def has_tls_error(self, member_id: int) -> bool:
+        """Return whether the last probe of the peer failed the TLS handshake."""
+        peer = self._peers.get(member_id)
+        return peer is not None and peer.prober.has_tls_error
+
     def is_streaming_from(self, member_id: int, url: str) -> bool:
         """Return whether this member is reading a Raft message stream from the peer over a
         connection that this member opened to `url`."""

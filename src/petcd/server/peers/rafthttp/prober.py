@@ -16,6 +16,7 @@ from petcd.core.cluster import format_id
 from petcd.server.peers.rafthttp.context import Context
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
+from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.http1.response import ExchangeFailed
 
 SKEW_MAX_S = 1.0
@@ -41,6 +42,8 @@ class Prober:
         """The smoothed round-trip time, or 0 before the first probe."""
         self.skew_s = 0.0
         """How far the peer's clock is ahead of the local clock."""
+        self.has_tls_error = False
+        """Whether the last probe reached the peer, but failed the TLS handshake."""
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def stop(self) -> None:
@@ -61,6 +64,7 @@ class Prober:
             )
             their_unix_s = parse_probe(response.status, response.body)
         except (ExchangeFailed, OSError, ValueError, RecursionError) as error:
+            self.has_tls_error = isinstance(error, TlsFailed)
             self._context.log.warn(
                 "prober detected unhealthy status",
                 remote_peer_id=self._peer_id,
@@ -69,6 +73,7 @@ class Prober:
                 error=str(error),
             )
             return
+        self.has_tls_error = False
         self._record(response.duration_s, their_unix_s)
 
     def _record(self, round_trip_s: float, their_unix_s: float) -> None:

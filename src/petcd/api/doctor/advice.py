@@ -1,0 +1,320 @@
+"""The shell commands for each finding. This module does no I/O.
+
+Invariants:
+
+* The `commands` of a finding never move or delete a member's data or a backup file.
+* The `fallback` may rename data, but never deletes any. It has a condition that only the operator
+  can judge, such as whether a disk is lost for good.
+* A member's data is replaced only from the most recent copy that is known (`copies`). If that copy
+  is in doubt, there is no fallback.
+* Every name, path and URL is quoted for the shell. A setting that the member has not revealed
+  appears as its ETCD_* variable.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from datetime import UTC, datetime
+from shlex import quote
+from typing import NamedTuple
+
+from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies
+from petcd.api.doctor.data_faults import Fault
+from petcd.api.doctor.findings import Found, Options, names
+from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.wire.doctor import Step
+
+START = "systemctl start --no-block etcd"  # A blocking start would wait for a quorum.
+RESTART = "systemctl restart --no-block etcd"
+STOP = "systemctl stop etcd"
+LOG = "journalctl -u etcd -n 30 --no-pager"
+CONFIG_FILE = "/etc/etcd/etcd.conf"
+EDIT = f"sudoedit {CONFIG_FILE}"
+REPAIRS_FILE = "member/repairs"
+_RECOVER_FLAGS = (
+    *("data-dir", "wal-dir", "backup-dir", "backup-key-file"),
+    *("peer-cert-file", "peer-key-file", "peer-trusted-ca-file"),
+)
+
+
+class Fallback(NamedTuple):
+    """Steps that apply only if `condition` holds."""
+
+    condition: str = ""
+    steps: Sequence[Step] = ()
+
+
+def _on(members: Iterable[Surveyed], *commands: str) -> list[Step]:
+    return [Step(host=each.name, command=command) for each in members for command in commands]
+
+
+def _value(each: Surveyed, flag: str) -> str:
+    """Return a member's setting as a shell word."""
+    value, variable = each.settings.get(flag), "ETCD_" + flag.upper().replace("-", "_")
+    if not variable.isidentifier():  # The name of a certificate or a volume comes from the member.
+        return quote(flag)
+    return quote(value) if value else f'"${{{variable}:?}}"'
+
+
+def _flags(each: Surveyed, *flags: str) -> str:
+    return "".join(f" --{flag}={_value(each, flag)}" for flag in flags if flag in each.settings)
+
+
+def _backup_words(each: Surveyed) -> str:
+    key = _flags(each, "backup-key-file").replace("--backup-", "--", 1)
+    return _value(each, "backup-dir") + key
+
+
+def _set_aside(each: Surveyed) -> str:
+    unknown = f' --data-dir={_value(each, "data-dir")} --wal-dir="$ETCD_WAL_DIR"'
+    return "etcdutl set-aside" + (_flags(each, "data-dir", "wal-dir") or unknown)
+
+
+def _remount(members: Sequence[Surveyed]) -> list[Step]:
+    return _on(members, STOP, "mount -a") + _on(members, START)
+
+
+_ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
+    "member_data_outdated": lambda m, _: [f"findmnt -T {_value(m, 'data-dir')}"],
+    "member_disk_full": lambda m, _: [f"df -h {_value(m, 'data-dir')}", START],
+    "member_disk_failed": lambda m, _: [LOG, f"df -h {_value(m, 'data-dir')}", START],
+    "member_not_started": lambda m, _: [START],
+    "member_tls_failed": lambda m, _: [_show_certificate(m, "cert-file")],
+    "member_repaired": lambda m, _: [
+        "journalctl -k -p warning --no-pager",
+        f"findmnt -T {_value(m, 'data-dir')}",
+        f"rm -f {_value(m, 'data-dir')}/{REPAIRS_FILE}",
+    ],
+    "peer_tls_failed": lambda m, _: [LOG, _show_certificate(m, "peer-cert-file")],
+    "peer_url_unreachable": lambda m, _: ["ss -ltnp", EDIT, RESTART],
+    "disk_nearly_full": lambda m, f: [f"df -h {_value(m, f.params['use'] + '-dir')}"],
+    "backup_disk_nearly_full": lambda m, _: [f"df -h {_value(m, 'backup-dir')}"],
+    "backup_unavailable": lambda m, _: ["mount -a", f"ls -ld {_value(m, 'backup-dir')}"],
+    "backup_key_mismatch": lambda m, _: [EDIT, RESTART],
+    "security_setting_invalid": lambda m, _: [EDIT, RESTART],
+    "slow_disk": lambda m, _: ["iostat -dx 1 5"],
+    "data_set_aside": lambda m, _: [
+        f"du -sh {_value(m, 'data-dir')}/{quote(path)}" for path in m.disks.set_aside
+    ],
+    "member_ids_collide": lambda m, _: ["petcd version"],
+    "version_skew": lambda m, _: ["etcd --version"],
+    **dict.fromkeys(
+        ("backup_missing", "peer_auth_disabled", "client_tls_disabled", "peer_tls_disabled"),
+        lambda m, _: [EDIT],
+    ),
+}
+
+
+def _show_certificate(each: Surveyed, flag: str) -> str:
+    return f"openssl x509 -noout -issuer -dates -in {_value(each, flag)}"
+
+
+class Adviser:
+    """Gives the commands for the findings of one survey."""
+
+    def __init__(self, survey: Survey, options: Options) -> None:
+        self._survey, self._options, self._copies = survey, options, Copies(survey)
+        self._stamp = f"{datetime.fromtimestamp(options.now_s, UTC):%Y%m%dT%H%M%SZ}"
+
+    def commands(self, found: Found) -> list[Step]:
+        """Return the next steps, which are safe whatever the cause turns out to be."""
+        about, copies = found.about or self._survey.members, self._copies
+        if found.code in _ON_EACH_HOST:
+            return [step for m in about for step in _on([m], *_ON_EACH_HOST[found.code](m, found))]
+        match found.code:
+            case "member_unreachable" | "cluster_unreachable":
+                return [step for each in about for step in self._revive(each)]
+            case "quorum_lost":
+                return self._start_unlisted() or _on(about, LOG)
+            case "member_data_missing":
+                return _remount(about)
+            case "other_history" | "backup_other_history":
+                empty = [m for m in copies.holders if m.state.revision <= EMPTY_REVISION]
+                return _remount(empty) or self._snapshots(self._survey.members) or _on(about, LOG)
+            case "member_without_leader" | "link_broken" | "slow_network":
+                peers = about[1:] or [m for m in self._survey.members if m is not about[0]]
+                urls = [url for peer in peers for url in peer.member.peerURLs]
+                return _on(about[:1], LOG, *map(_probe, urls))
+            case "certificate_expired" | "certificate_expiring":
+                shown = _show_certificate(about[0], found.params["use"].removeprefix("--"))
+                return [*_on(about, shown), Step(command="petcd init --renew")]
+            case "backup_not_restorable" | "backup_verification_failed":
+                verify = _on(about[:1], f"petcd backup verify {_backup_words(about[0])}")
+                return self._snapshots(about)[:1] + verify
+            case "hash_mismatch" | "alarm_corrupt" | "different_clusters":
+                return self._snapshots(self._survey.members) or _on(about, LOG)
+            case "quota_nearly_full":
+                return self._call(about[0], "petcd usage")
+            case "alarm_nospace":
+                return self._call(about[0], "petcd usage", "etcdctl defrag", "etcdctl alarm disarm")
+            case "auth_disabled":
+                return self._call(about[0], "etcdctl user add root", "etcdctl auth enable")
+            case "no_failure_tolerance" if found.is_setup:
+                return [Step(host="a new member", command=c) for c in (self._join(), START)]
+        return _on(about, LOG)
+
+    def fallback(self, found: Found) -> Fallback:
+        """Return the steps for the case that `commands` cannot help."""
+        about, copies = found.about, self._copies
+        match found.code:
+            case "member_unreachable" if not self._is_down(about[0]):
+                pass
+            case (
+                "member_unreachable"
+                | "member_disk_failed"
+                | "member_data_missing"
+                | "member_data_corrupt"
+                | "member_data_outdated"
+            ):
+                if not copies.is_best_served:
+                    return self._rebuild()
+                # A member that has never run in this cluster may hold another history.
+                if about[0].facts is None and self._survey.has_started(about[0]):
+                    return self._replace(about)
+            case "other_history" | "backup_other_history":
+                return self._replace(copies.rivals) if copies.is_best_served else self._rebuild()
+            case "hash_mismatch" if copies.is_best_served:
+                if len(self._survey.voters) - len(about) >= self._survey.quorum:
+                    return self._replace(about)
+            case "member_not_started" if copies.is_best_served:
+                remove = f"etcdctl member remove {about[0].member.ID:x}"
+                steps = self._call(self._survey.leader or about[0], remove)
+                return Fallback("If the member was added by mistake", steps)
+            case "backup_not_restorable" | "backup_verification_failed" if copies.is_best_served:
+                return self._restart_backup(about[0])
+        return Fallback()
+
+    def _call(self, at: Surveyed, *commands: str) -> list[Step]:
+        """Pass the settings as variables, because a flag fails if its variable is also set."""
+        variables = (("ETCDCTL_ENDPOINTS", at.client_url), *self._options.variables)
+        prefix = "".join(f"{name}={quote(value)} " for name, value in variables if value)
+        return [Step(command=prefix + command) for command in commands]
+
+    def _snapshots(self, members: Sequence[Surveyed]) -> list[Step]:
+        return [
+            step
+            for m in members
+            if m.status and not m.member.isLearner
+            for step in self._call(m, f"etcdctl snapshot save {m.member.ID:x}-{self._stamp}.db")
+        ]
+
+    def _is_down(self, each: Surveyed) -> bool:
+        """Whether neither this survey nor any member reaches the member."""
+        links = [facts.connected for _, facts in self._survey.responding if facts.connected]
+        is_connected = any(each.member.ID in one.IDs for one in links)
+        return each.facts is None and not (is_connected or each.has_tls_error)
+
+    def _revive(self, each: Surveyed) -> list[Step]:
+        if not self._is_down(each):
+            return [Step(command=_probe(each.client_url)), *_on([each], LOG)]
+        if "no response" not in each.error:
+            return _on([each], LOG, START)
+        if self._survey.has_quorum:
+            return _on([each], LOG, RESTART)
+        # The member may only be cut off from here, and would not serve again without a quorum.
+        return _on([each], LOG, START, "systemctl kill --signal=CONT etcd")
+
+    def _start_unlisted(self) -> list[Step]:
+        members = self._survey.members
+        known = {peer.ID for each in members for peer in each.state.peers}
+        missing = sorted(known - {each.member.ID for each in members})
+        return [Step(host=f"{member_id:x}", command=START) for member_id in missing]
+
+    def _join(self) -> str:
+        urls = ",".join(each.client_url for each in self._survey.members if each.client_url)
+        return f"echo {quote(f'ETCD_JOIN={urls}')} >> {CONFIG_FILE}"
+
+    def _rejoin(self, each: Surveyed) -> list[Step]:
+        join = [] if "join" in each.settings else [self._join()]
+        return _on([each], _set_aside(each), *join, START)
+
+    def _replace(self, members: Sequence[Surveyed]) -> Fallback:
+        steps = [step for each in members for step in _on([each], STOP) + self._rejoin(each)]
+        return Fallback(f"If the data of {names(members)} is lost or unwanted", steps)
+
+    def _rebuild(self) -> Fallback:
+        """Make a new cluster from the most recent copy."""
+        survey, copies = self._survey, self._copies
+        members, best, backup = survey.members, copies.best, copies.newer_backup
+        survivors = [m for m in copies.holders if m not in copies.rivals]
+        corrupt = [m for m in members if m.is_waiting and survey.fault(m) == Fault.CORRUPT]
+        if not self._knows_all_copies():
+            return Fallback()
+        # The log of these members is unknown. `petcd recover` reads it, and compares the backup.
+        if unknown := copies.unread or ([] if best else corrupt):
+            best, backup, survivors = unknown[0], None, []
+        elif backup and corrupt:
+            return Fallback()
+        voting = [m for m in survivors if m.runs_raft and not m.member.isLearner]
+        if len(voting) + len(corrupt) * bool(voting) >= survey.quorum and not copies.foreign_backup:
+            return Fallback()
+        if backup is not None:
+            first, source, steps = backup.holder, "the backup", _on(members, STOP)
+            steps += self._restore(backup)
+        elif best is not None:
+            # The other survivors keep running, so that `petcd recover` compares their logs again.
+            running = [m for m in (*survivors, *corrupt) if m is not best and _serves_peers(m)]
+            first, source = best, best.name
+            steps = _on([m for m in members if m not in running], STOP)
+            steps += _on([best], self._recover(best)) + _on(running, STOP)
+        else:
+            return Fallback()
+        steps += _on([first], START)
+        steps += [step for each in members if each is not first for step in self._rejoin(each)]
+        return Fallback(
+            f"If {source} has the best data that is left, and no lost disk can return", steps
+        )
+
+    def _knows_all_copies(self) -> bool:
+        survey, copies = self._survey, self._copies
+        if len(survey.clusters) > 1 or (copies.holders and not survey.is_listed):
+            return False
+        if copies.unread and copies.revision > EMPTY_REVISION:
+            return False
+        return all(
+            self._is_down(each) or (each.state.settings and each.state.phase != "loading")
+            for each in survey.members
+        )
+
+    def _recover(self, each: Surveyed) -> str:
+        copies = self._copies
+        flags = _flags(each, *_RECOVER_FLAGS) or f" --data-dir={_value(each, 'data-dir')}"
+        if "peer-auto-tls" in each.settings:
+            flags += " --peer-auto-tls"
+        if backup := copies.own_backup(each) or copies.foreign_backup:
+            flags += f" --timeline={quote(backup.history.label)}"
+        return "petcd recover" + flags
+
+    def _restore(self, backup: Backup) -> list[Step]:
+        each = backup.holder
+        name, url = _value(each, "name"), _value(each, "initial-advertise-peer-urls")
+        restore = (
+            f"petcd backup restore {_backup_words(each)} --timeline={quote(backup.history.label)}"
+            + _flags(each, "name", "data-dir", "wal-dir", "initial-advertise-peer-urls")
+            + f" --initial-cluster={name}={url} --initial-cluster-token=restored-{self._stamp}"
+        )
+        paths = [_value(each, flag) for flag in ("data-dir", "wal-dir") if flag in each.settings]
+        chown = f"chown -R --reference={_value(each, 'data-dir')} {' '.join(paths)}"
+        return _on([each], _set_aside(each), restore, chown)
+
+    def _restart_backup(self, each: Surveyed) -> Fallback:
+        """Rename the foreign timelines, or else the member's own, which it then starts anew."""
+        own, directory = self._copies.own_backup(each), _value(each, "backup-dir")
+        found = [one for one in self._copies.backups if one.holder is each]
+        moved = {
+            one.history.label.partition("@")[0]
+            for one in found
+            if one is not own or len(found) == 1
+        }
+        moves = [
+            f"mv {directory}/{quote(name)} {directory}/{quote(f'{name}.old-{self._stamp}')}"
+            for name in sorted(moved)
+        ]
+        condition = "If the running cluster has the right data, and the backup cannot be repaired"
+        return Fallback(condition, _on([each], *moves)) if moves else Fallback()
+
+
+def _serves_peers(each: Surveyed) -> bool:
+    return each.runs_raft or not each.state.member_id
+
+
+def _probe(url: str) -> str:
+    return f"curl -sS --max-time 3 --url {quote(url + '/version')}"

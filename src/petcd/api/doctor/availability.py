@@ -1,0 +1,147 @@
+"""The checks of whether the members serve, and whether they serve the right data. No I/O."""
+
+from collections import Counter
+from itertools import combinations
+
+from petcd.api.doctor.copies import Copies
+from petcd.api.doctor.data_faults import Fault
+from petcd.api.doctor.findings import (
+    CRITICAL,
+    WARNING,
+    Options,
+    Results,
+    finding,
+    gaps,
+    names,
+    setup,
+    unchecked,
+)
+from petcd.api.doctor.survey import HEALTHY, LAGGING, NO_LEADER, NOT_STARTED, Survey, Surveyed
+from petcd.base.member_names import with_names
+
+_FAULT_CODES: dict[str, str] = {
+    Fault.MISSING: "member_data_missing",
+    Fault.CORRUPT: "member_data_corrupt",
+    Fault.OUTDATED: "member_data_outdated",
+    Fault.DISK_FULL: "member_disk_full",
+    Fault.DISK_FAILED: "member_disk_failed",
+}
+
+
+def check_quorum(survey: Survey, _: Options) -> Results:
+    """Report whether the cluster as a whole accepts writes, and can lose a member."""
+    voters, healthy = len(survey.voters), survey.count_voters(HEALTHY)
+    voting = sum(each.runs_raft for each in survey.voters)
+    if not survey.is_listed and not survey.responding:
+        reasons = "; ".join(f"{each.name}: {each.error}" for each in survey.members)
+        yield finding("cluster_unreachable", CRITICAL, reason=reasons)
+    elif len(survey.clusters) > 1:
+        listed = (f"{each:x} ({', '.join(urls)})" for each, urls in survey.clusters.items())
+        yield finding("different_clusters", CRITICAL, clusters="; ".join(listed))
+    elif survey.has_quorum:
+        if not survey.is_listed:
+            yield unchecked("no_member_list")
+        elif healthy == voters < 3:
+            yield setup("no_failure_tolerance", healthy=healthy, voters=voters)
+        elif not survey.failure_tolerance:
+            yield finding("no_failure_tolerance", WARNING, healthy=healthy, voters=voters)
+    elif survey.is_listed and voting < survey.quorum:
+        yield finding("no_quorum", CRITICAL, responding=voting, voters=voters, needed=survey.quorum)
+    elif survey.is_listed:
+        yield finding("no_leader", CRITICAL)
+    else:
+        yield from _quorum_by_links(survey)
+
+
+def _quorum_by_links(survey: Survey) -> Results:
+    """Recognize a lost quorum without a member list."""
+    links = [facts.connected for _, facts in survey.responding if facts.connected]
+    if links and survey.is_leaderless:
+        reached = 1 + max(len(each.IDs) for each in links)
+        members = 1 + max(each.known for each in links)
+        if reached <= members // 2:
+            yield finding("quorum_lost", CRITICAL, reached=reached, total=members)
+    yield finding("no_leader", CRITICAL)
+
+
+def check_members(survey: Survey, _: Options) -> Results:
+    """Report each member that does not serve, with the cause if that is known."""
+    if not survey.is_listed:
+        yield unchecked("no_member_list")
+    copies = Copies(survey)
+    for each in survey.members:
+        fault = survey.fault(each) or (Fault.MISSING if copies.has_lost_data(each) else "")
+        if fault in _FAULT_CODES:
+            yield finding(_FAULT_CODES[fault], WARNING, each)
+        yield from _check_member(survey, each, has_fault=bool(fault))
+    yield from _check_links(survey)
+    if (leader := survey.leader) and leader.facts and leader.facts.membership_waiting:
+        members = [(each.member.ID, each.name, each.member.peerURLs) for each in survey.members]
+        reason = leader.facts.membership_waiting
+        # petcd 0.3.0 gives this reason for every voter that is down, without a pending change.
+        if reason not in (f"{m.member.ID:x}: the member does not respond" for m in survey.voters):
+            yield finding("membership_waiting", WARNING, reason=with_names(reason, members))
+    if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
+        yield unchecked("no_leader")
+
+
+def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results:
+    health, state = survey.health(each), each.state
+    if health == NOT_STARTED:
+        yield finding("member_not_started", WARNING, each)
+    elif each.facts is None:
+        if each.has_tls_error:
+            yield finding("member_tls_failed", WARNING, each, reason=each.error)
+        if survey.responding:
+            yield finding("member_unreachable", WARNING, each, reason=each.error)
+    elif each.is_waiting and (has_fault or each.has_leader or not each.runs_raft):
+        reason = ": ".join(filter(None, (state.phase, state.reason)))
+        yield finding("member_starting", WARNING, each, reason=reason)
+    elif health not in (HEALTHY, LAGGING) and survey.has_quorum:
+        yield finding("member_without_leader", WARNING, each)
+    elif each.is_waiting:
+        yield finding("member_waiting", WARNING, each)
+
+
+def _check_links(survey: Survey) -> Results:
+    running = [each for each in survey.members if each.runs_raft and each.member.ID]
+    pairs = list(combinations(running, 2))
+    rejected = [(a, b) for a, b in pairs if a.link(b).has_tls_error or b.link(a).has_tls_error]
+    while rejected:  # Name the member that the most failures have in common.
+        (each, count), *_ = Counter(one for pair in rejected for one in pair).most_common()
+        peers = [b if a is each else a for a, b in rejected if each in (a, b)]
+        suspects = [each] if count > 1 else [each, *peers]
+        yield finding("peer_tls_failed", WARNING, *suspects, peer=names(peers))
+        rejected = [pair for pair in rejected if each not in pair]
+    for each in survey.undialed:
+        yield finding("peer_url_unreachable", WARNING, each)
+    for a, b in pairs:
+        if not (a.member.isLearner or b.member.isLearner) and a.is_cut_off_from(b):
+            yield finding("link_broken", WARNING, a, b, peer=b.name)
+
+
+def check_history(survey: Survey, _: Options) -> Results:
+    """Report a disk or a backup that holds another history than the other members."""
+    copies = Copies(survey)
+    if len(survey.clusters) > 1:
+        yield unchecked("no_member_list")
+    elif copies.best and (copies.rivals or copies.unread):
+        about = [*copies.unread, *copies.holders]
+        odd = copies.unread or copies.rivals
+        yield finding(
+            "other_history",
+            CRITICAL,
+            *about,
+            members=names(odd),
+            others=names(each for each in about if each not in odd),
+            revisions=", ".join(f"{m.name}: {m.state.revision or 'unknown'}" for m in about),
+        )
+    elif copies.best and (backup := copies.foreign_backup):
+        yield finding(
+            "backup_other_history",
+            CRITICAL,
+            timeline=backup.history.label,
+            backup_revision=backup.history.revision,
+            revision=copies.revision,
+        )
+    yield from gaps(survey.members, lambda each, facts: each.state.revision)

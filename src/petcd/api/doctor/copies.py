@@ -1,0 +1,111 @@
+"""Compares the copies of a cluster's data: the members' disks and the backups.
+
+A quorum does not prove that a cluster has the right data, because members with empty disks can
+bootstrap a new cluster. Of two histories, the one with the higher revision counts as the better
+one: a new cluster starts at revision 1, and a recovery raises the revision above its source's.
+"""
+
+from typing import NamedTuple
+
+from petcd.api.doctor.data_faults import Fault
+from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.core.member.timeline import are_conflicting
+from petcd.wire.doctor import BackupHistory
+
+EMPTY_REVISION = 1
+
+
+class Backup(NamedTuple):
+    """A history in the backup directory of `holder`."""
+
+    holder: Surveyed
+    history: BackupHistory
+
+
+class Copies:
+    """What a survey shows about the copies.
+
+    Attributes:
+        best: The member with the most recent log of the better history, if any has loaded data.
+        rivals: The members that have loaded another history than `best`.
+        unread: The members that have another history than `best`, but could not load it.
+    """
+
+    def __init__(self, survey: Survey) -> None:
+        self._survey = survey
+        self.holders = holders = [each for each in survey.members if has_data(each)]
+        top = max(holders, key=lambda each: each.state.revision, default=None)
+        shared = [each for each in holders if top and _share_history(each, top)]
+        self.best = max(shared, key=lambda m: (m.state.last_term, m.state.last_index), default=None)
+        self.revision = top.state.revision if top else 0
+        self.rivals = [each for each in holders if each not in shared]
+        self.unread = [each for each in survey.members if holders and self._is_unread(each)]
+        self.backups = [
+            Backup(each, history)
+            for each in survey.members
+            if each.facts and each.facts.backup_directory
+            for history in each.facts.backup_directory.histories
+        ]
+
+    def _is_unread(self, each: Surveyed) -> bool:
+        fault = self._survey.fault(each)
+        # A member that has never run in this cluster got its data elsewhere.
+        is_new = self._survey.has_quorum and not self._survey.has_started(each)
+        return fault == Fault.OTHER_HISTORY or (fault == Fault.CORRUPT and is_new)
+
+    def own_backup(self, member: Surveyed) -> Backup | None:
+        """Return the history in a member's backup directory that has the member's timeline."""
+        own = (one for one in self.backups if one.holder is member and _is_of(one, member))
+        return max(own, key=lambda one: one.history.revision, default=None)
+
+    @property
+    def foreign_backup(self) -> Backup | None:
+        """The backup of a better history than any member has loaded, if there is one."""
+        found = [
+            one
+            for one in self.backups
+            if one.history.revision > max(self.revision, EMPTY_REVISION)
+            if self.best is None or not _is_of(one, self.best)
+        ]
+        return max(found, key=lambda one: one.history.revision, default=None)
+
+    @property
+    def newer_backup(self) -> Backup | None:
+        """The backup with writes that no member has. Valid only while no leader adds writes."""
+        best = self.best
+        own = [one for one in self.backups if best and _is_of(one, best)]
+        ahead = [one for one in own if best and one.history.index > best.state.last_index]
+        return self.foreign_backup or max(ahead, key=lambda one: one.history.index, default=None)
+
+    @property
+    def is_best_served(self) -> bool:
+        """Whether a quorum serves the better history, so that no other copy is needed."""
+        survey = self._survey
+        is_doubtful = self.unread or self.foreign_backup or len(survey.clusters) > 1
+        is_led = any(each.has_leader for each in self.holders if each not in self.rivals)
+        return survey.has_quorum and is_led and not is_doubtful
+
+    def has_lost_data(self, each: Surveyed) -> bool:
+        """Whether a waiting member has no data, although it is not new."""
+        if has_data(each) or not each.is_waiting or each.state.phase == "loading":
+            return False
+        if not each.settings:  # petcd 0.3.0 does not describe its data.
+            return False
+        if self._survey.is_listed and self.holders:
+            return self._survey.has_started(each)
+        return bool(self.holders or self.foreign_backup)
+
+
+def has_data(each: Surveyed) -> bool:
+    """Whether a member has loaded the data of a cluster that has run."""
+    return bool(each.state.timeline_id) or each.state.revision > EMPTY_REVISION
+
+
+def _share_history(one: Surveyed, other: Surveyed) -> bool:
+    a, b = one.state, other.state
+    return a.cluster_id == b.cluster_id and not are_conflicting(a.timeline_claim, b.timeline_claim)
+
+
+def _is_of(backup: Backup, member: Surveyed) -> bool:
+    history, state = backup.history, member.state
+    return history.timeline_id == state.timeline_id or history.cluster_id == state.cluster_id

@@ -1,0 +1,164 @@
+"""The results of the checks, and their order in a report: each cause, and then its consequences."""
+
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from petcd.api.doctor.survey import Surveyed
+from petcd.api.doctor.texts import FINDINGS, REASONS
+from petcd.wire.doctor import MemberFacts, Unchecked
+
+WARNING, CRITICAL = "warning", "critical"
+INCIDENT, CONSEQUENCE, SETUP = "incident", "consequence", "setup"
+
+BACKUP_AGE_MAX_S = 60.0
+SCRUB_DELAY_MAX_S = 86_400.0
+
+_DATA = (
+    *("other_history", "member_disk_full", "member_disk_failed"),
+    *("member_data_missing", "member_data_corrupt", "member_data_outdated"),
+)
+_CUT_OFF = (*_DATA, "peer_tls_failed", "peer_url_unreachable")
+_ABSENT = (
+    *("member_unreachable", "member_not_started", "member_starting"),
+    *("member_without_leader", "link_broken", "other_history"),
+)
+_OUTAGE = ("no_quorum", "quorum_lost", "no_leader")
+
+CAUSES: dict[str, tuple[str, ...]] = {
+    "peer_tls_failed": ("certificate_expired",),
+    "peer_url_unreachable": ("peer_tls_failed",),
+    "member_unreachable": (*_DATA, "member_tls_failed", "cluster_unreachable"),
+    "member_not_started": _DATA,
+    "member_starting": (*_DATA, "member_repaired", "certificate_expired"),
+    "member_without_leader": _CUT_OFF,
+    "link_broken": (*_CUT_OFF, "member_without_leader"),
+    "member_lagging": (*_DATA, "slow_disk", "link_broken"),
+    "cluster_unreachable": ("member_tls_failed",),
+    "no_quorum": _ABSENT,
+    "quorum_lost": _ABSENT,
+    "no_leader": ("quorum_lost", *_ABSENT, "slow_disk"),
+    "no_failure_tolerance": (*_ABSENT, "member_lagging"),
+    "membership_waiting": _ABSENT,
+    "member_waiting": ("other_history", *_OUTAGE),
+    "hash_mismatch": ("other_history",),
+    "quota_nearly_full": ("alarm_nospace",),
+    "alarm_corrupt": ("hash_mismatch",),
+    "backup_not_restorable": ("other_history", "backup_other_history"),
+    "backup_verification_failed": ("backup_key_mismatch", "backup_not_restorable"),
+    "backup_stale": (
+        *("backup_key_mismatch", "backup_disk_nearly_full", "backup_unavailable"),
+        *("backup_not_restorable", "member_without_leader", *_OUTAGE),
+    ),
+}
+"""The findings that explain a finding about the same member, the most likely first. No cycles."""
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """Which checks run, and the limits that a user can change. `now_s` is the Unix time.
+
+    `variables` are the names and values of the variables with which `etcdctl` reaches the cluster.
+    """
+
+    compares_hashes: bool = False
+    skipped: frozenset[str] = frozenset()
+    backup_age_max_s: float = BACKUP_AGE_MAX_S
+    scrub_delay_max_s: float = SCRUB_DELAY_MAX_S
+    variables: tuple[tuple[str, str], ...] = ()
+    now_s: float = field(default_factory=time.time)
+
+
+@dataclass(slots=True, eq=False)
+class Found:
+    """A problem of the members `about`, or of the whole cluster if there are none."""
+
+    code: str
+    severity: str
+    about: Sequence[Surveyed]
+    params: dict[str, str]
+    is_setup: bool = False
+    check: str = ""
+
+    @property
+    def problem(self) -> str:
+        """What is wrong, in English."""
+        return FINDINGS[self.code][0].format_map(self.params)
+
+    @property
+    def advice(self) -> str:
+        """What to do, in English."""
+        return FINDINGS[self.code][1].format_map(self.params)
+
+
+Results = Iterator[Found | Unchecked]
+
+
+def finding(code: str, severity: str, *about: Surveyed, **values: object) -> Found:
+    """Return an incident. Unless there is a value `members`, `member` names the first member."""
+    params = {"member": about[0].name} if about and "members" not in values else {}
+    return Found(code, severity, about, params | {name: str(v) for name, v in values.items()})
+
+
+def setup(code: str, *about: Surveyed, **values: object) -> Found:
+    """Return advice about a cluster that works as it was configured."""
+    return Found(code, WARNING, about, finding(code, WARNING, *about, **values).params, True)
+
+
+def names(members: Iterable[Surveyed]) -> str:
+    """Return the members' names as a list for a text."""
+    return ", ".join(each.name for each in members)
+
+
+def unchecked(reason: str, members: Iterable[Surveyed] = ()) -> Unchecked:
+    """Return the result of a check that could not run on `members`, or at all."""
+    return Unchecked(reason=reason, members=[each.name for each in members], text=REASONS[reason])
+
+
+def gaps(
+    members: Sequence[Surveyed],
+    is_known: Callable[[Surveyed, MemberFacts], object],
+    reason: str = "not_reported",
+) -> Iterator[Unchecked]:
+    """Yield the members that do not respond, and the members whose facts fail `is_known`."""
+    unknown = [each for each in members if each.facts and not is_known(each, each.facts)]
+    groups = {
+        "unreachable": [each for each in members if each.facts is None],
+        "not_ready": [each for each in unknown if each.is_waiting],
+        reason: [each for each in unknown if not each.is_waiting],
+    }
+    return (unchecked(why, some) for why, some in groups.items() if some)
+
+
+def by_cause(found: Sequence[Found]) -> list[list[Found]]:
+    """Group the findings, each cause before its consequences, and the most urgent group first."""
+    rank = list(FINDINGS).index
+    ordered = sorted(found, key=lambda each: rank(each.code))
+    groups: dict[Found, list[Found]] = {}
+    for each in ordered:
+        root = each
+        while cause := _cause_of(root, ordered):
+            root = cause
+        group = groups.setdefault(root, [root])
+        if each is not root:
+            group.append(each)
+
+    def urgency(group: list[Found]) -> tuple[bool, bool, int]:
+        is_critical = any(each.severity == CRITICAL for each in group)
+        return group[0].is_setup, not is_critical, rank(group[0].code)
+
+    return sorted(groups.values(), key=urgency)
+
+
+def _cause_of(effect: Found, found: Sequence[Found]) -> Found | None:
+    codes = () if effect.is_setup else CAUSES.get(effect.code, ())
+    causes = (each for code in codes for each in found if each.code == code)
+    return next((each for each in causes if _concerns(each, effect)), None)
+
+
+def _concerns(cause: Found, effect: Found) -> bool:
+    if not cause.about or effect.code == "membership_waiting":
+        return True
+    if not effect.about:
+        return not all(each.member.isLearner for each in cause.about)
+    return not set(cause.about).isdisjoint(effect.about)

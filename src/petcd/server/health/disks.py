@@ -1,0 +1,137 @@
+"""The facts about a member's volumes and data directory.
+
+A disk or a network file system can hang, so threads take the samples, and the event loop reads only
+the latest result.
+"""
+
+import os
+import shutil
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from glob import glob
+from typing import Generic, TypeVar
+
+from petcd.api.doctor.advice import REPAIRS_FILE
+from petcd.api.doctor.data_faults import Fault
+from petcd.storage.datadir import OLD_PREFIX
+from petcd.storage.files import replace_file
+from petcd.wire.doctor import DiskFacts, SelfRepair, Volume
+
+SampleT = TypeVar("SampleT")
+
+PAUSE_S_MIN = 2.0
+PAUSE_S_MAX = 120.0
+CPU_SHARE = 0.005
+# The rate at which a volume fills comes from one sample per minute, over 20 to 60 minutes.
+TREND_STEP_S = 60.0
+TREND_SAMPLES_MIN = 21
+TREND_SAMPLES_MAX = 61
+RECORDS_MAX = 20
+"""The most repairs, and the most old copies, that a member reports."""
+_SET_ASIDE = (
+    OLD_PREFIX + "*",
+    "member.before-recover-*",
+    ".member.replaced-*",
+    "member/snap/db.damaged-*",
+)
+
+
+class Sampler(Generic[SampleT]):
+    """Sets `latest` to `sample()` on a thread until `close`, less often if that is costly."""
+
+    def __init__(self, sample: Callable[[], SampleT]) -> None:
+        self.latest: SampleT | None = None
+        self._closed = threading.Event()
+        self._thread = threading.Thread(
+            target=self._run, args=(sample,), name="health", daemon=True
+        )
+        self._thread.start()
+
+    def _run(self, sample: Callable[[], SampleT]) -> None:
+        pause_s = 0.0
+        while not self._closed.wait(pause_s):
+            began_s = time.thread_time()
+            self.latest = sample()
+            pause_s = min(max(PAUSE_S_MIN, (time.thread_time() - began_s) / CPU_SHARE), PAUSE_S_MAX)
+
+    def close(self) -> None:
+        """Stop the thread, and wait briefly for that."""
+        self._closed.set()
+        self._thread.join(0.2)
+
+
+class Trend:
+    """Estimates when a volume will be full."""
+
+    def __init__(self) -> None:
+        self._samples: deque[tuple[float, int]] = deque(maxlen=TREND_SAMPLES_MAX)
+
+    def full_in_s(self, now_s: float, free_bytes: int) -> int:
+        """Record a sample, and return the time left, or 0 unless the volume fills steadily.
+
+        The slower half of the period counts, so that one large file is not taken for a trend.
+        """
+        samples = self._samples
+        if not samples or now_s - samples[-1][0] >= TREND_STEP_S:
+            samples.append((now_s, free_bytes))
+        if len(samples) < TREND_SAMPLES_MIN:
+            return 0
+        (first_s, first), (middle_s, middle) = samples[0], samples[len(samples) // 2]
+        rate = min(
+            (first - middle) / (middle_s - first_s), (middle - free_bytes) / (now_s - middle_s)
+        )
+        return max(1, round(free_bytes / rate)) if rate >= 1 else 0
+
+
+class Volumes:
+    """Measures the volumes of the directories in `paths`, whose keys name their use."""
+
+    def __init__(self, **paths: str) -> None:
+        self._watched = [(use, path, Trend()) for use, path in paths.items() if path]
+
+    def measure(self) -> list[Volume]:
+        """Return the volumes that exist and have a size. Blocks."""
+        volumes = []
+        for use, path, trend in self._watched:
+            with suppress(OSError):
+                total, _, free = shutil.disk_usage(path)
+                if 0 < total < 1 << 63:  # Some FUSE file systems report no size, or the largest.
+                    left_s = trend.full_in_s(time.monotonic(), free)
+                    volumes.append(
+                        Volume(use=use, free_bytes=free, total_bytes=total, full_in_s=left_s)
+                    )
+        return volumes
+
+
+def read_disks(data_dir: str, volumes: Volumes) -> DiskFacts:
+    """Return the current facts. Blocks."""
+    old = sorted(path for pattern in _SET_ASIDE for path in glob(pattern, root_dir=data_dir))
+    return DiskFacts(
+        volumes=volumes.measure(),
+        repairs=_read_repairs(data_dir),
+        set_aside=[printable(path) for path in old[:RECORDS_MAX]],
+    )
+
+
+def printable(text: str) -> str:
+    """Return a path or a flag's value as valid Unicode, which a message requires."""
+    return text.encode(errors="replace").decode()
+
+
+def record_repair(data_dir: str, fault: str) -> None:
+    """Record a self-repair in a file, because a repair restarts the process. Blocks."""
+    repairs = [*_read_repairs(data_dir), SelfRepair(fault=fault, unix_s=int(time.time()))]
+    text = "".join(f"{each.unix_s} {each.fault}\n" for each in repairs[-RECORDS_MAX:])
+    with suppress(OSError):
+        replace_file(os.path.join(data_dir, REPAIRS_FILE), text.encode())
+
+
+def _read_repairs(data_dir: str) -> list[SelfRepair]:
+    repairs = []
+    with suppress(OSError, ValueError), open(os.path.join(data_dir, REPAIRS_FILE)) as file:
+        for moment, fault in map(str.split, file.read(64 * RECORDS_MAX).splitlines()):
+            repairs.append(SelfRepair(fault=str(Fault(fault)), unix_s=int(moment[:11])))
+    return repairs

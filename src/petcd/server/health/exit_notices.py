@@ -1,0 +1,87 @@
+"""A member that exits because of its data tells its peers why, since nobody can ask it afterwards.
+
+A notice only selects the text of a finding about a member that does not respond. No member acts on
+it. etcd and older petcd members respond with 404.
+"""
+
+import asyncio
+import threading
+from collections.abc import Collection
+from contextlib import suppress
+
+from petcd.api.doctor.data_faults import Fault, fault_in
+from petcd.core.member import Member
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig
+from petcd.server.engine import Engine
+from petcd.server.observability.member_state import Connectivity
+from petcd.server.start.force_check import initial_peer_urls
+from petcd.server.start.repair import peer_urls_on_join_hosts
+from petcd.transport.http import HttpRequest, HttpResponder
+from petcd.transport.http1.client import HttpClient
+from petcd.transport.tls.contexts import ClientTls
+
+EXIT_PATH = "/petcd/exit"
+SEND_S = 0.5
+CHECK_S = 1.0
+_BODY_BYTES_MAX = 4096
+
+
+def announce_exit(
+    config: ServerConfig, member: Member | None, tls: ClientTls, error: BaseException
+) -> None:
+    """Send a notice if `error` is a fault of the data.
+
+    etcd exits immediately after a failed write, so that it acknowledges nothing that its disk may
+    lack. This function keeps that guarantee: it blocks the event loop, for at most `SEND_S`.
+    """
+    if not (fault := fault_in(str(error))):
+        return
+    own = config.initial_advertise_peer_urls
+    with suppress(ConfigError, RuntimeError):  # The process may be unable to start a thread.
+        urls = (
+            {u for peer in member.membership.members() for u in peer.peer_urls} if member else set()
+        )
+        urls = (urls or initial_peer_urls(config) | peer_urls_on_join_hosts(config)) - set(own)
+        body = "\n".join((fault, *own)).encode(errors="replace")
+        thread = threading.Thread(target=lambda: asyncio.run(_send(urls, tls, body)), daemon=True)
+        thread.start()
+        thread.join(SEND_S)
+
+
+async def _send(urls: Collection[str], tls: ClientTls, body: bytes) -> None:
+    client = HttpClient(SEND_S, tls)
+    posts = (client.fetch(url, "POST", EXIT_PATH, body=body, timeout_s=SEND_S) for url in urls)
+    await asyncio.gather(*posts, return_exceptions=True)
+    await client.close()
+
+
+class ExitNotices:
+    """The last notice of each peer, until that peer has connected again or was removed."""
+
+    def __init__(self, engine: Engine, network: Connectivity) -> None:
+        self._membership, self._network = engine.member.membership, network
+        self._loop = engine.context.environment.loop
+        # By member ID: the fault, and since when the peer was connected when it sent the notice.
+        self._notices: dict[int, tuple[str, float | None]] = {}
+
+    def fault_of(self, member_id: int) -> str:
+        """Return the `Fault` with which a peer has exited, or ""."""
+        return self._notices.get(member_id, ("", None))[0]
+
+    def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Record a notice: a line with the fault, and a line for each of the sender's peer URLs."""
+        fault, *urls = request.body[:_BODY_BYTES_MAX].decode(errors="replace").split("\n")
+        for peer in self._membership.members() if fault in list(Fault) else ():
+            if not set(urls).isdisjoint(peer.peer_urls):
+                if peer.id not in self._notices:
+                    self._loop.call_later(CHECK_S, self._expire, peer.id)
+                self._notices[peer.id] = fault, self._network.active_since_s(peer.id)
+        respond.send(204, [], b"")
+
+    def _expire(self, member_id: int) -> None:
+        is_back = self._network.active_since_s(member_id) not in (None, self._notices[member_id][1])
+        if is_back or self._membership.get(member_id) is None:
+            del self._notices[member_id]
+        else:
+            self._loop.call_later(CHECK_S, self._expire, member_id)

@@ -1,0 +1,242 @@
+"""What this member reports about itself, from the start of its process: a message and metrics.
+
+No login works without a quorum, so the facts need none. With authentication, a caller without a
+verified certificate therefore gets no names, paths or URLs, except for URLs that it already knows.
+"""
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from petcd.api.doctor.examination import own_findings
+from petcd.api.doctor.gauges import member_families
+from petcd.api.v3.maintenance import status_message
+from petcd.base.prometheus import Family, gauge
+from petcd.core.cluster import MemberInfo
+from petcd.server.config.settings import ServerConfig
+from petcd.server.engine import Engine
+from petcd.server.health.disks import Sampler, Volumes, printable, read_disks
+from petcd.server.health.exit_notices import ExitNotices
+from petcd.server.observability.member_state import MemberState, Phase
+from petcd.server.peers.peer_sockets import authenticates_peers
+from petcd.server.peers.rafthttp.network import PeerNetwork
+from petcd.server.process.certificates import PeerTls
+from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings
+from petcd.version import PETCD_VERSION
+from petcd.wire.doctor import (
+    BackupDirectoryFacts,
+    CertificateExpiry,
+    ConnectedPeers,
+    MemberFacts,
+    PeerFacts,
+    RoundTrip,
+    ScrubFacts,
+    Setting,
+)
+
+if TYPE_CHECKING:
+    from petcd.server.backup.service import BackupService
+
+FACTS_PATH = "/petcd/facts"
+
+
+@dataclass(slots=True)
+class _CertificateFile:
+    """A certificate file in use. Like a TLS context, it is read again only after it changes, and
+    the previous contents count while the file is unusable."""
+
+    use: str
+    path: str
+    _stamp: tuple[int, int, int] | None = None
+    _expiry: CertificateExpiry | None = None
+
+    def expiry(self) -> CertificateExpiry | None:
+        """Return the earliest expiry in a certificate chain, or the latest in a CA file, where an
+        old CA remains next to its successor during a rotation."""
+        from petcd.transport.tls.pem_files import read_certificates  # slow to import
+
+        with suppress(OSError, TlsError):
+            found = os.stat(self.path)
+            if (stamp := (found.st_mtime_ns, found.st_size, found.st_ino)) != self._stamp:
+                self._stamp = stamp
+                dates = [each.not_after for each in read_certificates(self.path)]
+                date = max(dates) if "trusted" in self.use else min(dates)
+                self._expiry = CertificateExpiry(use=self.use, unix_s=int(date.timestamp()))
+        return self._expiry
+
+
+def _certificate_files(client: ServerTls | None, peer: PeerTls) -> list[_CertificateFile]:
+    served = TlsSettings() if client is None else client.settings
+    listening = TlsSettings() if peer.port is None else peer.port.settings
+    paths = {
+        "cert-file": served.cert_file,
+        "trusted-ca-file": served.trusted_ca_file,
+        "peer-cert-file": listening.cert_file,
+        "peer-trusted-ca-file": listening.trusted_ca_file,
+    }
+    if peer.port is not None and peer.dialing.settings.cert_file != listening.cert_file:
+        paths["peer-client-cert-file"] = peer.dialing.settings.cert_file
+    return [_CertificateFile(use, path) for use, path in paths.items() if path]
+
+
+def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, str]:
+    """Return the flags that advice needs. Only their presence matters for the last two."""
+    paths = {
+        **{file.use: file.path for file in files},
+        "data-dir": config.data_dir,
+        "wal-dir": config.wal_dir,
+        "peer-cert-file": config.peer_tls.cert_file,
+        "peer-key-file": config.peer_tls.key_file,
+        "backup-dir": config.backup.directory if config.backup else "",
+        "backup-key-file": config.backup.key_file if config.backup else "",
+    }
+    values = {
+        **{name: os.path.abspath(path) for name, path in paths.items() if path},
+        "name": config.name,
+        "initial-advertise-peer-urls": next(iter(config.initial_advertise_peer_urls), ""),
+        "join": "true" if config.join.urls else "",
+        "peer-auto-tls": "true" if config.peer_auto_tls else "",
+    }
+    return {name: printable(value) for name, value in values.items() if value}
+
+
+def withhold_names(facts: MemberFacts, addresses: Sequence[str] = ()) -> None:
+    """Remove the names, paths and URLs, except for the client URLs at `addresses`."""
+    for setting in facts.state.settings if facts.state else ():
+        setting.value = ""
+    for peer in facts.state.peers if facts.state else ():
+        peer.name, peer.peer_urls = "", []
+        peer.client_urls = [url for url in peer.client_urls if url.partition("://")[2] in addresses]
+
+
+class Running(NamedTuple):
+    """The parts of a member whose data is open."""
+
+    engine: Engine
+    network: PeerNetwork
+    notices: ExitNotices
+    backup: "BackupService | None"
+
+
+class OwnFacts:
+    """Reports this member's facts until `close`. `running` returns None until the data is open."""
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        state: MemberState,
+        *,
+        tls: tuple[ServerTls | None, PeerTls],
+        running: Callable[[], Running | None],
+    ) -> None:
+        self._config, self._state, self._running = config, state, running
+        self._files = _certificate_files(*tls)
+        self._settings = _settings(config, self._files)
+        self._certificates()  # A large CA file is parsed now, not while the member serves.
+        volumes = Volumes(data=config.data_dir, wal=config.wal_dir)
+        self._disks = Sampler(partial(read_disks, config.data_dir, volumes))
+        self._directory: Sampler[BackupDirectoryFacts] | None = None
+        if config.backup is not None:
+            from petcd.server.health.backup_directory import BackupDirectoryCheck  # optional part
+
+            self._directory = Sampler(BackupDirectoryCheck(config.backup, self._written).sample)
+
+    def close(self) -> None:
+        """Stop the threads."""
+        self._disks.close()
+        if self._directory is not None:
+            self._directory.close()
+
+    def _written(self) -> str | None:
+        running = self._running()
+        return running.backup.written_timeline() if running and running.backup else None
+
+    def _certificates(self) -> list[CertificateExpiry]:
+        return [expiry for file in self._files if (expiry := file.expiry()) is not None]
+
+    @property
+    def may_have_auth(self) -> bool:
+        """Whether authentication is enabled, or may be enabled in data that is not loaded yet."""
+        state, config = self._state, self._config
+        if state.member is not None and state.member.timeline_id:
+            return state.member.applier.users.enabled
+        is_new = state.is_empty or (state.member and not state.member.applier.users.enabled)
+        return not is_new or bool(config.initial_root_password or config.join.user)
+
+    def shown_to(self, *, is_trusted: bool, addresses: Sequence[str] = ()) -> MemberFacts:
+        """Return the facts for a caller that knows the client addresses `addresses`."""
+        facts = self.message()
+        if self.may_have_auth and not is_trusted:
+            withhold_names(facts, addresses)
+        return facts
+
+    def message(self) -> MemberFacts:
+        """Return all current facts."""
+        config, member, running = self._config, self._state.member, self._running()
+        state = self._state.facts()
+        state.settings = [Setting(name=name, value=text) for name, text in self._settings.items()]
+        state.peers = [_peer(m, running) for m in member.membership.members()] if member else []
+        facts = MemberFacts(
+            state=state,
+            petcd_version=PETCD_VERSION,
+            heartbeat_ms=config.heartbeat_ms,
+            election_ms=config.election_ms,
+            certificates=self._certificates(),
+            invalid_settings=sorted({error.setting for error in config.errors}),
+            has_open_peer_port=not authenticates_peers(config),
+            disks=self._disks.latest,
+            backup_directory=self._directory.latest if self._directory else None,
+        )
+        if running is not None:
+            _add_running(facts, running, is_ready=state.phase == Phase.READY)
+        return facts
+
+    def families(self) -> list[Family]:
+        """Return the state, the facts, and the findings that follow from them, as metrics."""
+        facts = self.message()
+        text = "1 for each incident finding of petcd doctor that this member's own facts show."
+        samples = [(labels, 1) for labels in sorted(own_findings(facts))]
+        findings = gauge("petcd_finding", text, samples, by=("code", "severity"))
+        return [*self._state.families(), *member_families(facts), findings]
+
+
+def _peer(info: MemberInfo, running: Running | None) -> PeerFacts:
+    peer = PeerFacts(
+        ID=info.id,
+        name=printable(info.name),
+        peer_urls=list(map(printable, info.peer_urls)),
+        client_urls=list(map(printable, info.client_urls)),
+        is_learner=info.is_learner,
+        has_started=bool(info.client_urls),
+    )
+    if running is not None:
+        network = running.network
+        peer.is_dialed = any(network.is_streaming_from(info.id, url) for url in info.peer_urls)
+        peer.has_tls_error = network.has_tls_error(info.id)
+        peer.exit_fault = running.notices.fault_of(info.id)
+    return peer
+
+
+def _add_running(facts: MemberFacts, running: Running, *, is_ready: bool) -> None:
+    engine, network, _, backup = running
+    status, sync_s = status_message(engine.runtime), engine.management.leadership.measure_sync_s()
+    ids = [each.id for each in engine.member.membership.members() if each.id != engine.member.id]
+    connected = [each for each in ids if network.active_since_s(each) is not None]
+    facts.is_complete = True
+    facts.status, facts.etcd_version = status if is_ready else None, status.version
+    facts.sync_us = None if sync_s is None else round(sync_s * 1e6)
+    facts.round_trips = [
+        RoundTrip(ID=peer_id, time_us=round(time_s * 1e6))
+        for peer_id, time_s in network.round_trips_s().items()
+    ]
+    facts.backup = None if backup is None else backup.facts()
+    facts.has_auth = engine.member.applier.users.enabled
+    facts.scrub = ScrubFacts(
+        age_s=round(engine.replication.scrub.age_s),
+        interval_s=round(engine.context.config.scrub_interval_s),
+    )
+    facts.connected = ConnectedPeers(IDs=connected, known=len(ids))
+    facts.membership_waiting = engine.autopilot.reconciler.pending

@@ -1,0 +1,217 @@
+"""Causes, consequences and advice for given facts. `faults.incidents` uses real processes."""
+
+import re
+import shlex
+from graphlib import TopologicalSorter
+from pathlib import Path
+
+import pytest
+
+from petcd.api.doctor import pages
+from petcd.api.doctor.examination import own_findings, report_of
+from petcd.api.doctor.findings import CAUSES, Options
+from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.api.doctor.texts import FINDINGS
+from petcd.server.health.disks import Trend
+from petcd.wire import doctor as d
+from petcd.wire.cluster import Member
+from petcd.wire.maintenance import StatusResponse
+
+REAL, NEW = 0xA, 0xB
+NOW_S = 2_000_000_000
+
+
+def down(n: int, error: str = "connection refused") -> Surveyed:
+    return Surveyed(Member(ID=n, name=f"m{n}", clientURLs=[f"http://m{n}:2379"]), error=error)
+
+
+def up(n: int, *, leader: int = 1, revision: int = 50, timeline: int = REAL) -> Surveyed:
+    state = d.StateFacts(
+        phase="ready" if leader else "waiting",
+        member_id=n,
+        cluster_id=7,
+        timeline_id=timeline,
+        timeline_claim=f"={timeline}",
+        revision=revision,
+        last_index=revision,
+        runs_raft=True,
+        peers=[d.PeerFacts(ID=peer, is_dialed=peer != n) for peer in (1, 2, 3)],
+        settings=[d.Setting(name="data-dir", value=f"/data/m{n}")],
+    )
+    status = StatusResponse(leader=leader, raftTerm=2) if leader else None
+    return Surveyed(down(n).member, d.MemberFacts(state=state, status=status, disks=d.DiskFacts()))
+
+
+def empty(n: int, phase: str = "bootstrapping") -> Surveyed:
+    state = d.StateFacts(phase=phase, settings=up(n).state.settings)
+    return Surveyed(down(n).member, d.MemberFacts(state=state))
+
+
+def with_backup(each: Surveyed, revision: int, problem: str = "") -> Surveyed:
+    history = d.BackupHistory(label="a", timeline_id=REAL, revision=revision, index=revision)
+    each.facts.backup_directory = d.BackupDirectoryFacts(histories=[history], problem=problem)
+    return each
+
+
+def incidents(*members: Surveyed) -> list[d.Finding]:
+    report = report_of(Survey(list(members)), Options(now_s=NOW_S))
+    for each in report.findings:
+        assert each.commands, each.code
+        assert not hosts(each.commands, "set-aside|recover|restore|remove|mv ")
+        assert not hosts(each.fallback, "rm ")
+    return [each for each in report.findings if each.kind != "setup"]
+
+
+def outline(found: list[d.Finding]) -> list[str]:
+    return ["+" * (each.kind == "consequence") + each.code for each in found]
+
+
+def hosts(steps: list[d.Step], pattern: str) -> list[str]:
+    return [step.host for step in steps if re.search(pattern, step.command)]
+
+
+def test_setup_advice_changes_the_status_but_not_the_verdict() -> None:
+    only = up(1)
+    only.disks.set_aside = ["member.old-1"]
+    report = report_of(Survey([only], has_auth=False), Options())
+    assert (report.status, report.verdict) == ("warning", "healthy")
+    assert {"data_set_aside", "no_failure_tolerance"} < set(outline(report.findings))
+
+
+def test_a_dead_member_is_one_incident_also_under_a_released_leader() -> None:
+    leader = up(1)
+    leader.facts.membership_waiting = "3: the member does not respond"
+    found = incidents(leader, up(2), down(3))
+    assert outline(found) == ["member_unreachable", "+no_failure_tolerance"]
+    assert hosts(found[0].commands, "start") == hosts(found[0].fallback, "set-aside") == ["m3"]
+    leader.facts.membership_waiting = "3: the member is dead; start a replacement with --join"
+    assert incidents(leader, up(2), down(3))[-1].code == "membership_waiting"
+
+
+@pytest.mark.parametrize(
+    ("fault", "code"),
+    [
+        ("missing", "member_data_missing"),
+        ("corrupt", "member_data_corrupt"),
+        ("outdated", "member_data_outdated"),
+        ("disk_full", "member_disk_full"),
+        ("disk_failed", "member_disk_failed"),
+    ],
+)
+def test_the_reason_for_an_exit_comes_first(fault: str, code: str) -> None:
+    witness = up(1)
+    witness.state.peers[2].exit_fault = fault
+    assert outline(incidents(witness, up(2), down(3)))[:2] == [code, "+member_unreachable"]
+
+
+def test_a_member_that_may_be_running_is_neither_restarted_nor_replaced() -> None:
+    first = incidents(up(1), up(2), down(3, "x509: certificate has expired"))[0]
+    assert first.code == "member_tls_failed" and not first.fallback
+    witness = up(1)
+    witness.facts.connected = d.ConnectedPeers(IDs=[2, 3])
+    first = incidents(witness, up(2), down(3, "no response within 2s"))[0]
+    assert not first.fallback and not hosts(first.commands, "systemctl")
+
+
+def test_the_only_member_with_data_is_recovered() -> None:
+    found = incidents(empty(1), empty(2), up(3, leader=0))
+    assert [each.code for each in found[:4]] == [
+        "member_data_missing",
+        "member_starting",
+        "no_quorum",
+        "member_waiting",
+    ]
+    assert hosts(found[0].fallback, "petcd recover --data-dir=/data/m3") == ["m3"]
+    assert hosts(found[0].fallback, "set-aside") == ["m1", "m2"]
+
+
+def test_the_survivor_with_the_higher_term_is_recovered() -> None:
+    shorter = up(2, leader=0, revision=40)
+    shorter.state.last_term = 3
+    found = incidents(up(1, leader=0), shorter, down(3), down(4), down(5))
+    assert hosts(found[0].fallback, "recover") == ["m2"]
+
+
+def test_nothing_is_rebuilt_while_a_member_is_still_loading() -> None:
+    assert not any(
+        each.fallback for each in incidents(empty(1), empty(2, "loading"), up(3, leader=0))
+    )
+
+
+def test_a_waiting_released_member_is_not_taken_for_an_empty_one() -> None:
+    facts = pages.facts_in_state('{"state":"waiting","reason":"no leader","raft_running":true}')
+    found = incidents(up(1, leader=0), Surveyed(down(2).member, facts), down(3), down(4), down(5))
+    assert "member_data_missing" not in outline(found) and not found[0].fallback
+
+
+@pytest.mark.parametrize(("revision", "source"), [(50, "petcd recover"), (51, "backup restore")])
+def test_a_backup_is_restored_only_if_it_is_ahead_of_the_survivor(revision, source) -> None:
+    found = incidents(empty(1), empty(2), with_backup(up(3, leader=0), revision))
+    assert hosts(found[0].fallback, source) == ["m3"]
+
+
+def test_a_quorum_of_empty_members_does_not_replace_the_member_with_the_data() -> None:
+    new = [up(n, revision=1, timeline=NEW) for n in (1, 2)]
+    first, *effects = incidents(*new, up(3, leader=0))
+    assert first.code == "other_history" and {each.kind for each in effects} == {"consequence"}
+    assert hosts(first.fallback, "set-aside") == hosts(first.commands, "mount") == ["m1", "m2"]
+    stopped = down(3)
+    stopped.member.clientURLs = []
+    assert not incidents(*new, stopped)[0].fallback
+
+
+def test_an_empty_cluster_does_not_displace_the_backup() -> None:
+    found = incidents(with_backup(up(1, revision=1, timeline=NEW), 50, "ambiguous"))
+    assert [each.code for each in found] == ["backup_other_history", "backup_not_restorable"]
+    assert hosts(found[0].fallback, "restore .*--timeline=a") and not found[1].fallback
+
+
+def test_the_member_that_all_peer_failures_have_in_common_is_named() -> None:
+    members = up(1), up(2), up(3)
+    for each in members[:2]:
+        each.state.peers[2].is_dialed = False
+    assert [(f.code, f.member_id) for f in incidents(*members)] == [("peer_url_unreachable", 3)]
+    for each in members[:2]:
+        each.state.peers[2].has_tls_error = True
+    first = incidents(*members)[0]
+    assert (first.code, first.member_id) == ("peer_tls_failed", 3)
+
+
+def test_a_path_stays_one_word_in_a_command() -> None:
+    survivor, path = up(3, leader=0), "/it's $(here); {x}"
+    survivor.state.settings[0].value = path
+    steps = incidents(empty(1), empty(2), survivor)[0].fallback
+    assert ["petcd", "recover", f"--data-dir={path}"] in [shlex.split(s.command) for s in steps]
+
+
+def test_the_metrics_and_the_alert_rules_use_the_findings_of_the_report() -> None:
+    each = with_backup(up(1), 50, "unavailable")
+    each.disks.repairs = [d.SelfRepair(fault="corrupt", unix_s=2 * NOW_S)]
+    each.disks.volumes = [
+        d.Volume(use="wal", free_bytes=1 << 20, total_bytes=1 << 30),
+        d.Volume(use="backup", free_bytes=1 << 39, total_bytes=1 << 40, full_in_s=600),
+    ]
+    found = {"disk_nearly_full": "critical"}
+    found |= dict.fromkeys(
+        ("backup_disk_nearly_full", "backup_unavailable", "member_repaired"), "warning"
+    )
+    assert (
+        own_findings(each.facts)
+        == {(f.code, f.severity) for f in incidents(each)}
+        == {*found.items()}
+    )
+    rules = (Path(__file__).parents[4] / "deploy/helm/petcd/alerts.yaml").read_text()
+    alerted = set("|".join(re.findall(r'code=~?"(.*?)"', rules)).split("|"))
+    assert found.keys() <= alerted <= FINDINGS.keys()
+
+
+def test_only_steady_growth_gives_a_time_until_full() -> None:
+    steady, once = Trend(), Trend()
+    for minute in range(90):
+        left_s = steady.full_in_s(minute * 60, 6_000_000 - minute * 60_000)
+        assert left_s == (6000 - minute * 60 if minute >= 20 else 0)
+        assert not once.full_in_s(minute * 60, 6_000_000 if minute < 30 else 1_000)
+
+
+def test_the_causes_are_findings_and_have_no_cycle() -> None:
+    assert set(TopologicalSorter(CAUSES).static_order()) <= FINDINGS.keys()
