@@ -49,9 +49,9 @@ def test_promtool_accepts_the_alert_rules_and_their_metrics_exist(specs, tmp_pat
     rules = specs["PrometheusRule", "db-petcd"]
     (tmp_path / "rules.yaml").write_text(yaml.safe_dump(rules))
     run("promtool", "check", "rules", tmp_path / "rules.yaml")
-    source = "".join(path.read_text() for path in (ROOT / "src/petcd/server").rglob("*.py"))
+    source = "".join(path.read_text() for path in (ROOT / "src/petcd").rglob("*.py"))
     for rule in rules["groups"][0]["rules"]:
-        metrics = re.findall(r'(\w+)\{job="shop/db-petcd"\}', rule["expr"])
+        metrics = re.findall(r'(\w+)\{job="shop/db-petcd"[,}]', rule["expr"])
         names = [each.removeprefix("petcd_backup_") for each in metrics if each != "up"]
         assert names and [name for name in names if f'{name}"' not in source] == []
 

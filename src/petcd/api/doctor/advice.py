@@ -87,7 +87,7 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
     "peer_url_unreachable": lambda m, _: ["ss -ltnp", EDIT, RESTART],
     "disk_nearly_full": lambda m, f: [f"df -h {_value(m, f.params['use'] + '-dir')}"],
     "backup_disk_nearly_full": lambda m, _: [f"df -h {_value(m, 'backup-dir')}"],
-    "backup_unavailable": lambda m, _: ["mount -a", f"ls -ld {_value(m, 'backup-dir')}"],
+    "backup_unavailable": lambda m, _: ["findmnt --fstab", f"ls -ld {_value(m, 'backup-dir')}"],
     "backup_key_mismatch": lambda m, _: [EDIT, RESTART],
     "security_setting_invalid": lambda m, _: [EDIT, RESTART],
     "slow_disk": lambda m, _: ["iostat -dx 1 5"],

@@ -173,7 +173,7 @@ def _check_alarms(survey: Survey, _: Options) -> Results:
     """Every member lists all alarms in its status, unless the status was derived from metrics."""
     statuses = [each.status for each in survey.members if each.status and each.status.raftTerm]
     if not statuses:
-        yield unchecked("needs_root")
+        yield unchecked("needs_root" if any(m.status for m in survey.members) else "not_ready")
     matches = (_ALARM.search(error) for status in statuses for error in status.errors)
     by_id = {each.member.ID: each for each in survey.members}
     for member_id, kind in sorted({(int(one[1] or 0), one[2]) for one in matches if one}):
@@ -199,7 +199,9 @@ def _check_hashes(survey: Survey, _: Options) -> Results:
             "hash_mismatch", CRITICAL, *suspects, members=names(suspects), revision=revision
         )
     yield from gaps(
-        survey.voters, lambda each, facts: each in hashes or not hashes, "no_common_revision"
+        survey.voters,
+        lambda each, facts: each in hashes or not (hashes or each.is_waiting),
+        "no_common_revision",
     )
 
 

@@ -60,9 +60,10 @@ def test_a_new_machine_is_swapped_for_a_dead_voter(trio):
     dead, other = trio.followers()
     trio.stop(dead)
     trio.run(3.0)
+    assert not leader(trio).autopilot.reconciler.pending
     join(trio, "d")
     assert (
-        not promote(trio, "d") and "unresponsive voter" in leader(trio).autopilot.reconciler.waiting
+        not promote(trio, "d") and "unresponsive voter" in leader(trio).autopilot.reconciler.pending
     )
     trio.run(8.0)
     assert promote(trio, "d")
