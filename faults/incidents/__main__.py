@@ -22,8 +22,9 @@ from testkit.servers import ROOT
 
 NAMED_SHARE_MIN = 0.95
 _PRELOADED = (
-    *("cli.etcd_member", "cli.doctor", "cli.backup.verify", "cli.backup.listing", "cli.ctl.txn"),
+    *("cli.etcd_member", "cli.doctor", "cli.backup.verify", "cli.backup.listing", "cli.ctl.get"),
     *("server.backup.service", "transport.tls.self_check", "transport.tls.server_session"),
+    *("client.tls_stream", "transport.tls.server_socket", "server.health.backup_directory"),
 )
 
 
@@ -40,6 +41,7 @@ def _site(root: Path, setup: Setup) -> Iterator[Site]:
 
 
 def _trial(root: Path, incident: Incident, logs: Path) -> int:
+    os.setsid()  # Linux divides the CPU by session, and many clusters time out on one share.
     logs.mkdir(parents=True, exist_ok=True)
     sys.stdout = sys.stderr = (logs / "transcript").open("w", buffering=1)
     print(incident)
@@ -93,9 +95,10 @@ def _arguments() -> argparse.Namespace:
     add("--jobs", type=int, default=10, help="number of clusters that run at once")
     add("--logs", type=Path, default=ROOT / ".cache/incidents", help="directory for the logs")
     add("--hold", type=_faults, metavar="KIND:HOST,...", help="run COMMAND during this incident")
-    add("--secure", action="store_true", help="with --hold: enable TLS and authentication")
-    add("--static", action="store_true", help="with --hold: use --initial-cluster, not --join")
-    add("--power-cut", action="store_true", help="with --hold: restart all members")
+    add("--faults", type=_faults, metavar="KIND:HOST,...", help="judge only this incident")
+    add("--secure", action="store_true", help="with given faults: enable TLS and authentication")
+    add("--static", action="store_true", help="with given faults: do not use --join")
+    add("--power-cut", action="store_true", help="with given faults: restart all members")
     add("command", nargs="*", metavar="COMMAND", default=["sh"], help="gets ETCDCTL_* variables")
     return parser.parse_args()
 
@@ -107,21 +110,23 @@ def main() -> int:
     gc.freeze()
     seeds = given.only or range(given.seed, given.seed + given.incidents)
     trials = {f"seed-{seed}": draw(seed) for seed in seeds}
+    setup = Setup(given.secure, False, joins=not given.static, has_backup=True)
+    incident = Incident(setup, given.hold or given.faults, given.power_cut)
+    trials = {"given": incident} if given.faults else trials
+    total = len(trials)
     for seed in range(given.seed, given.seed + given.healthy):
         trials[f"healthy-{seed}"] = Incident(draw(seed).setup, {})
     with TemporaryDirectory(prefix="incident-") as root:  # Each trial mounts its own files here.
         if given.hold:
-            setup = Setup(given.secure, False, joins=not given.static, has_backup=True)
-            incident = Incident(setup, given.hold, given.power_cut)
             pid = fork(partial(_hold, Path(root), incident, given.command))
             return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
         results = _run_all(Path(root), trials, max(1, given.jobs), given.logs.resolve())
     counts = {kind: sum(kind in each for each in results.values()) for kind in Failure}
-    print(f"{len(seeds)} incidents and {given.healthy} healthy clusters; logs are in {given.logs}")
+    print(f"{total} incidents and {given.healthy} healthy clusters; logs are in {given.logs}")
     print(", ".join(f"{kind.name}: {count}" for kind, count in counts.items()))
     print(f"CPU time: {sum(os.times()[:4]):.0f} s")
-    named = len(seeds) - counts.pop(Failure.CAUSE_NOT_FIRST)
-    return int(named < NAMED_SHARE_MIN * len(seeds) or any(counts.values()))
+    named = total - counts.pop(Failure.CAUSE_NOT_FIRST)
+    return int(named < NAMED_SHARE_MIN * total or any(counts.values()))
 
 
 if __name__ == "__main__":

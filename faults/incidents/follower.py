@@ -45,8 +45,11 @@ class Follower:
             if each["kind"] == "incident"
         }
         for key, finding in incidents.items():
-            if self._undo(finding) or key not in self._tried:
+            if is_undone := self._undo(finding):
+                self._acted_s = time.monotonic()
+            if is_undone or key not in self._tried:
                 self._tried.add(key)
+                self._previous.discard(key)
                 for step in finding["commands"]:
                     self._run(step)
         lasting = [each for key, each in incidents.items() if key in self._previous]
@@ -62,6 +65,8 @@ class Follower:
         command = step["command"]
         host = next((each for each in self._hosts if step["host"] in each.aliases), None)
         print(f"  {step['host']}$ {command}")
+        if command.startswith(_FOR_PEOPLE):
+            return True
         try:
             if step["host"] and host is None:
                 print("  no such host")
@@ -70,7 +75,7 @@ class Follower:
                 for action in _SYSTEM[command]:
                     action(host)
                 return True
-            return command.startswith(_FOR_PEOPLE) or self._shell(host, command)
+            return self._shell(host, command)
         finally:
             self._acted_s = time.monotonic()
 

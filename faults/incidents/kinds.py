@@ -166,7 +166,17 @@ class Fault:
     host: Host
     undo: Undo
 
+    def is_undone_after(self, finding: Json) -> bool:
+        """Whether the advice asks for the manual work that ends this fault."""
+        if finding["code"] == "link_broken" and "peer" in self.kind.named_by:
+            return self._matches(finding, "")  # The advice lists peer URLs and certificates.
+        # A member that has repaired itself has all data in its new place.
+        return self.is_named_by(finding) and finding["code"] != "member_repaired"
+
     def is_named_by(self, finding: Json) -> bool:
+        return self._matches(finding, self.kind.named_by)
+
+    def _matches(self, finding: Json, pattern: str) -> bool:
         params = finding["params"]
         named = {
             name
@@ -176,4 +186,4 @@ class Fault:
         }
         is_about = "shared" in self.kind.traits or not named or bool(named & self.host.aliases)
         text = f"{finding['code']} {finding['problem']}"
-        return is_about and re.match(self.kind.named_by, text) is not None
+        return is_about and re.match(pattern, text) is not None

@@ -9,6 +9,7 @@ import time
 from base64 import b64decode
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -170,31 +171,30 @@ class Site:
     def petcd(self, *words: str) -> tuple[int, str]:
         return _run(petcd_runner.run, words, self.client)
 
-    def etcdctl(self, host: Host, *words: str, text: str = "") -> Json:
+    def etcdctl(self, host: Host, *words: str, timeout_s: int = 15) -> Json:
         """Return the response of one member, or {} if the command fails."""
         variables = self.client | {"ETCDCTL_ENDPOINTS": host.url}
-        code, out = _run(etcdctl.run, (*words, "-wjson", "--command-timeout=2s"), variables, text)
+        timeouts = (f"--{name}-timeout={timeout_s}s" for name in ("dial", "command"))
+        code, out = _run(etcdctl.run, (*words, "-wjson", *timeouts), variables)
         response = json.loads(out) if not code and out.startswith(("{", "[")) else {}
         return dict(response[0] if isinstance(response, list) else response)
 
     def status(self, host: Host) -> Json:
         return dict(self.wait(lambda: self.etcdctl(host, "endpoint", "status"))["Status"])
 
-    def write(self, host: Host) -> bool:
+    def write(self, host: Host, timeout_s: int = 15) -> bool:
         """Write a new key, unless the member belongs to a new cluster that lacks `MARKER`."""
         self._writes += 1
         key, value = f"key{self._writes}", os.urandom(4000).hex()
-        text = f'value("marker") = "{MARKER}"\n\nput {key} {value}\n\n\n'
-        if self.etcdctl(host, "txn", text=text).get("succeeded"):
+        etcdctl = partial(self.etcdctl, host, timeout_s=timeout_s)
+        if etcdctl("get", "marker").get("kvs") and etcdctl("put", key, value):
             self.acknowledged[key] = value
         return key in self.acknowledged
 
     def write_everywhere(self) -> None:
-        """Write keys, and wait until every database and the backup has them."""
-        for _ in range(3):
-            self.wait(lambda: self.write(self.hosts[0]))
+        """Write a key, and wait until every database and the backup has it."""
+        self.wait(lambda: self.write(self.hosts[0]))
         last = [*self.acknowledged.values()][-1].encode()
-        self.wait(lambda: all(self.missing_keys(host) == [] for host in self.hosts))
         self.wait(lambda: all(last in (h.data / "member/snap/db").read_bytes() for h in self.hosts))
         if self.setup.has_backup:
             text = f'"revision":{self.status(self.hosts[0])["header"]["revision"]},'
@@ -215,11 +215,11 @@ class Site:
 
 
 def _run(
-    program: Callable[..., int], words: tuple[str, ...], variables: dict[str, str], text: str = ""
+    program: Callable[..., int], words: tuple[str, ...], variables: dict[str, str]
 ) -> tuple[int, str]:
     """Return a command's exit code, and its output or else its errors."""
     out, errors = io.BytesIO(), io.BytesIO()
-    console = Console(io.BytesIO(text.encode()), out, errors)
+    console = Console(io.BytesIO(), out, errors)
     code = program(words, variables, console)
     console.flush()
     return code, (out.getvalue() or errors.getvalue()).decode()

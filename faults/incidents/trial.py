@@ -20,8 +20,9 @@ from testkit.polling import WaitTimeout, wait_until
 # Members notice a silent link after 5 seconds, and probe each other every 4 seconds.
 SETTLE_S = 10.0
 VERIFICATION_S = 60.0
-ROUND_S = 3.0
+ROUND_S = 4.0
 RECOVERY_S = 200.0
+TIMEOUTS = ("--dial-timeout=8s", "--command-timeout=8s")  # The clusters share few CPUs.
 HEALTHY_REPORTS = 5
 LOAD_WRITES_MIN = 300
 
@@ -64,6 +65,9 @@ def draw(seed: int) -> Incident:
     traits = " ".join(KINDS[name].traits for name in faults.values())
     has_backup = "backup" in traits or traits.count("data") == len(NAMES) or random.random() < 0.3
     setup = Setup(is_secure, is_secure and random.random() < 0.5, random.random() < 0.5, has_backup)
+    if "rolled-back-disk" in faults.values() and traits.count("data") > 1:
+        # Without --join, an empty member keeps its ID, and would complete such a majority.
+        setup = setup._replace(joins=True)
     return Incident(setup, faults, len(faults) > 1 and random.random() < 0.3)
 
 
@@ -104,8 +108,9 @@ def cause(site: Site, incident: Incident) -> list[Fault]:
     ]
     until_s = time.monotonic() + SETTLE_S
     for host in site.hosts:
-        site.write(host)
-    time.sleep(max(0.0, until_s - time.monotonic()))
+        site.write(host, timeout_s=2)
+    while time.monotonic() < until_s:
+        site.sleep(1.0)
     if "corrupt-backup" in victims.values():  # Two verifications at low priority must finish.
         with suppress(WaitTimeout):
             logs = [host.folder / "log" for host in site.hosts]
@@ -118,7 +123,7 @@ def cause(site: Site, incident: Incident) -> list[Fault]:
 
 
 def _doctor(site: Site) -> Json:
-    out = site.petcd("doctor", "-wjson")[1]
+    out = site.petcd("doctor", "-wjson", *TIMEOUTS)[1]
     if not out.startswith("{"):
         print(out)
         return {"verdict": "error", "findings": []}
@@ -135,8 +140,7 @@ def _doctor(site: Site) -> Json:
 def _undo(faults: list[Fault], finding: Json) -> bool:
     undone = False
     for fault in faults:
-        # A member that has repaired itself has all data in its new place.
-        if fault.undo and fault.is_named_by(finding) and finding["code"] != "member_repaired":
+        if fault.undo and fault.is_undone_after(finding):
             print(f"  undoing the fault on {fault.host.name}")
             fault.undo()
             fault.undo, undone = None, True
@@ -144,13 +148,13 @@ def _undo(faults: list[Fault], finding: Json) -> bool:
 
 
 def _lasting(site: Site, faults: list[Fault]) -> str:
-    """Return what is still wrong, without asking doctor. Each probe may time out once."""
+    """Return what is still wrong, without asking doctor."""
     if any(fault.undo and "data" not in fault.kind.traits for fault in faults):
         return "a fault was never undone"
     for host in site.hosts:
-        if all(site.missing_keys(host) != [] for _ in range(2)):
+        if site.missing_keys(host) != []:
             return f"{host.name} does not serve all acknowledged writes"
-    if not (site.write(site.hosts[0]) or site.write(site.hosts[1])):
+    if not site.write(site.hosts[0]):
         return "a write fails"
     if site.setup.has_backup and not site.backup_verifies():
         return "the backup fails petcd backup verify"

@@ -87,7 +87,10 @@ class Setting(Message):
 
 
 class StateFacts(Message):
-    """A member's startup state and data. The numbers are 0 until the data is loaded."""
+    """A member's startup state and data. The numbers are 0 until the data is loaded.
+
+    Until then, ``set_aside_for`` is the `Fault` because of which this start gave up its old data.
+    """
 
     phase: str = field(1, STRING)
     reason: str = field(2, STRING)
@@ -102,6 +105,7 @@ class StateFacts(Message):
     has_leader: bool = field(11, BOOL)
     peers: list[PeerFacts] = field(12, PeerFacts, REPEATED)
     settings: list[Setting] = field(13, Setting, REPEATED)
+    set_aside_for: str = field(14, STRING)
 
 
 class Volume(Message):
@@ -142,7 +146,7 @@ class BackupHistory(Message):
 
 
 class BackupDirectoryFacts(Message):
-    """A backup directory. ``problem`` is `unavailable`, `ambiguous`, `incomplete`, `key` or ""."""
+    """A backup directory. ``problem`` is "", `unavailable`, `key` or in `BACKUP_PROBLEMS`."""
 
     problem: str = field(1, STRING)
     histories: list[BackupHistory] = field(2, BackupHistory, REPEATED)

@@ -1,10 +1,13 @@
 """Setting a member's data aside loses nothing, wherever it is interrupted."""
 
+import io
 import os
 from contextlib import closing, suppress
 
 import pytest
 
+from petcd.cli import etcdutl
+from petcd.cli.ctl.console import Console
 from petcd.storage import old_data
 from petcd.storage.datadir import DataDir
 
@@ -31,3 +34,19 @@ def test_the_next_start_finishes_an_interrupted_move(tmp_path, monkeypatch, wal,
     found = {path: path.read_text() for path in tmp_path.rglob("*.wal")}
     assert found == {kept / name: name for name in ("0.wal", "1.wal")}
     assert sorted(os.listdir(tmp_path / "data")) == ["member", "member.old-1"]
+
+
+def test_the_command_moves_only_the_data_of_a_stopped_member(tmp_path):
+    data, wal = tmp_path / "data", tmp_path / "wal"
+
+    def set_aside():
+        words = ["set-aside", f"--data-dir={data}", f"--wal-dir={wal}", "--timeout=1ms"]
+        return etcdutl.run(words, {}, Console(io.BytesIO(), io.BytesIO(), io.BytesIO()))
+
+    assert set_aside() == 0 and not data.exists()
+    with closing(DataDir(path=str(data), wal_dir=str(wal))):
+        wal.mkdir(exist_ok=True)
+        (wal / "0.wal").write_text("entries")
+        assert set_aside() == 1 and os.listdir(data) == ["member"]
+    assert set_aside() == set_aside() == 0 and os.listdir(data) == ["member.old-1"]
+    assert list(tmp_path.rglob("*.wal")) == [data / "member.old-1/member/wal/0.wal"]

@@ -17,7 +17,7 @@ from shlex import quote
 from typing import NamedTuple
 
 from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies
-from petcd.api.doctor.data_faults import Fault
+from petcd.api.doctor.data_faults import Fault, fault_in
 from petcd.api.doctor.findings import Found, Options, names
 from petcd.api.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import Step
@@ -87,7 +87,7 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
     "peer_url_unreachable": lambda m, _: ["ss -ltnp", EDIT, RESTART],
     "disk_nearly_full": lambda m, f: [f"df -h {_value(m, f.params['use'] + '-dir')}"],
     "backup_disk_nearly_full": lambda m, _: [f"df -h {_value(m, 'backup-dir')}"],
-    "backup_unavailable": lambda m, _: ["findmnt --fstab", f"ls -ld {_value(m, 'backup-dir')}"],
+    "backup_unavailable": lambda m, _: [f"ls -ld {_value(m, 'backup-dir')}"],
     "backup_key_mismatch": lambda m, _: [EDIT, RESTART],
     "security_setting_invalid": lambda m, _: [EDIT, RESTART],
     "slow_disk": lambda m, _: ["iostat -dx 1 5"],
@@ -235,7 +235,7 @@ class Adviser:
         survey, copies = self._survey, self._copies
         members, best, backup = survey.members, copies.best, copies.newer_backup
         survivors = [m for m in copies.holders if m not in copies.rivals]
-        corrupt = [m for m in members if m.is_waiting and survey.fault(m) == Fault.CORRUPT]
+        corrupt = [m for m in members if fault_in(m.state.reason) == Fault.CORRUPT]
         if not self._knows_all_copies():
             return Fallback()
         # The log of these members is unknown. `petcd recover` reads it, and compares the backup.

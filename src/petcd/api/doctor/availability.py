@@ -118,6 +118,9 @@ def _check_links(survey: Survey) -> Results:
     for a, b in pairs:
         if not (a.member.isLearner or b.member.isLearner) and a.is_cut_off_from(b):
             yield finding("link_broken", WARNING, a, b, peer=b.name)
+    for each in survey.members:  # A joining member has no links yet, and reports only this text.
+        if "no member responds at its peer URL" in each.state.reason and (leader := survey.leader):
+            yield finding("link_broken", WARNING, each, leader, peer=leader.name)
 
 
 def check_history(survey: Survey, _: Options) -> Results:

@@ -311,8 +311,9 @@ def _check_backup_directories(survey: Survey) -> Results:
         yield finding("backup_unavailable", WARNING, *some, members=names(some))
     for problem, reason in BACKUP_PROBLEMS.items():
         if some := by_problem[problem]:
+            severity = WARNING if problem == "gap" else CRITICAL
             yield finding(
-                "backup_not_restorable", CRITICAL, *some, members=names(some), reason=reason
+                "backup_not_restorable", severity, *some, members=names(some), reason=reason
             )
 
 

@@ -51,7 +51,8 @@ class Copies:
         fault = self._survey.fault(each)
         # A member that has never run in this cluster got its data elsewhere.
         is_new = self._survey.has_quorum and not self._survey.has_started(each)
-        return fault == Fault.OTHER_HISTORY or (fault == Fault.CORRUPT and is_new)
+        is_corrupt = fault == Fault.CORRUPT and not each.state.set_aside_for
+        return fault == Fault.OTHER_HISTORY or (is_corrupt and is_new)
 
     def own_backup(self, member: Surveyed) -> Backup | None:
         """Return the history in a member's backup directory that has the member's timeline."""
@@ -91,6 +92,8 @@ class Copies:
             return False
         if not each.settings:  # petcd 0.3.0 does not describe its data.
             return False
+        if self._survey.has_quorum and (each.disks.set_aside or each.state.has_leader):
+            return False  # The member is rejoining.
         if self._survey.is_listed and self.holders:
             return self._survey.has_started(each)
         return bool(self.holders or self.foreign_backup)

@@ -30,7 +30,7 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "peer_url_unreachable": ("peer_tls_failed",),
     "member_unreachable": (*_DATA, "member_tls_failed", "cluster_unreachable"),
     "member_not_started": _DATA,
-    "member_starting": (*_DATA, "member_repaired", "certificate_expired"),
+    "member_starting": (*_DATA, "member_repaired", "certificate_expired", "link_broken"),
     "member_without_leader": _CUT_OFF,
     "link_broken": (*_CUT_OFF, "member_without_leader"),
     "member_lagging": (*_DATA, "slow_disk", "link_broken"),

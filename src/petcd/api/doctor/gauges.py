@@ -128,7 +128,7 @@ def member_families(facts: MemberFacts) -> list[Family]:
         ),
         gauge(
             ROUND_TRIP,
-            "The smoothed round-trip time to each peer.",
+            "The median of the last three round-trip times to each peer.",
             [((f"{each.ID:x}",), each.time_us / 1e6) for each in facts.round_trips],
             by=("To",),
         ),

@@ -202,7 +202,7 @@ class Survey:
     def fault(self, each: Surveyed) -> str:
         """Return the `Fault` because of which a member waits or has exited, or ""."""
         if each.facts is not None:
-            return fault_in(each.state.reason)
+            return fault_in(each.state.reason) or each.state.set_aside_for
         return max((peer.link(each).exit_fault for peer in self.members), default="")
 
     def has_started(self, each: Surveyed) -> bool:

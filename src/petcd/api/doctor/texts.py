@@ -262,6 +262,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
 BACKUP_PROBLEMS: dict[str, str] = {
     "ambiguous": "it has several histories, and none of them continues all the others",
     "incomplete": "a file that the latest state needs is missing or unreadable",
+    "gap": "the latest state restores, but a file that earlier states need is missing",
 }
 
 REASONS: dict[str, str] = {

@@ -234,9 +234,7 @@ class BackupService:
 
     def written_timeline(self) -> str | None:
         """Return the timeline in use, "" after a failure, or None until then. Thread-safe."""
-        return self._restorable_timeline() or (
-            "" if self._is_interrupted and self._failures else None
-        )
+        return self._restorable_timeline() or ("" if self._failures else None)
 
     def facts(self) -> BackupFacts:
         """Return the backup's state, for `petcd doctor`."""

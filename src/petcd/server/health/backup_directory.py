@@ -15,6 +15,7 @@ from petcd.storage.backup.ancestry import choose_lineage, heads_of, read_branche
 from petcd.storage.backup.catalog import Timeline, read_catalog
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import Ambiguous, BackupError, KeyRejected
+from petcd.storage.backup.links import missing_at_gaps
 from petcd.storage.backup.names import WATCH_WRITER
 from petcd.wire.doctor import BackupDirectoryFacts, BackupHistory
 
@@ -28,7 +29,6 @@ class BackupDirectoryCheck:
     def __init__(self, config: BackupConfig, written: Callable[[], str | None]) -> None:
         self._directory, self._written = config.directory, written
         self._volumes = Volumes(backup=config.directory)
-        self._problem = ""
         try:
             self._keys: Keys | None = load_keys(config.key_file) if config.key_file else None
         except BackupError:  # The backup service fails the start with this error.
@@ -39,15 +39,15 @@ class BackupDirectoryCheck:
         written = self._written()
         try:
             problem, heads = self._inspect()
+            if problem:  # A listing can miss a file while segments are merged.
+                problem, heads = self._inspect()
         except OSError:
             problem, heads = "unavailable", []
-        if written is None and problem in ("unavailable", "incomplete"):
+        if written is None and problem in ("unavailable", "incomplete", "gap"):
             problem = ""
-        # A listing can miss a file while segments are merged, so two samples must agree.
-        is_confirmed, self._problem = problem == self._problem, problem
         heads = sorted(heads, key=lambda head: -head.last_revision)[:RECORDS_MAX]
         return BackupDirectoryFacts(
-            problem=problem if is_confirmed else "",
+            problem=problem,
             histories=[_history(head, written or "") for head in heads],
             volumes=self._volumes.measure(),
         )
@@ -67,7 +67,9 @@ class BackupDirectoryCheck:
             return problem if timelines else "", timelines
         if head.unreadable and not head.files:
             return "key", [head]
-        return "" if head.end and head.reaches(head.end.index) else "incomplete", [head]
+        if not (head.end and head.reaches(head.end.index)):
+            return "incomplete", [head]
+        return "gap" if missing_at_gaps(head, keys) else "", [head]
 
 
 def _history(head: Timeline, written: str) -> BackupHistory:

@@ -24,7 +24,7 @@ SampleT = TypeVar("SampleT")
 
 PAUSE_S_MIN = 2.0
 PAUSE_S_MAX = 120.0
-CPU_SHARE = 0.005
+CPU_SHARE = 0.01
 # The rate at which a volume fills comes from one sample per minute, over 20 to 60 minutes.
 TREND_STEP_S = 60.0
 TREND_SAMPLES_MIN = 21
@@ -51,11 +51,13 @@ class Sampler(Generic[SampleT]):
         self._thread.start()
 
     def _run(self, sample: Callable[[], SampleT]) -> None:
-        pause_s = 0.0
+        pause_s = cost_s = 0.0
         while not self._closed.wait(pause_s):
             began_s = time.thread_time()
             self.latest = sample()
-            pause_s = min(max(PAUSE_S_MIN, (time.thread_time() - began_s) / CPU_SHARE), PAUSE_S_MAX)
+            # One sample can be costly because a garbage collection ran on this thread.
+            before_s, cost_s = cost_s, time.thread_time() - began_s
+            pause_s = min(max(PAUSE_S_MIN, min(before_s, cost_s) / CPU_SHARE), PAUSE_S_MAX)
 
     def close(self) -> None:
         """Stop the thread, and wait briefly for that."""
@@ -121,12 +123,13 @@ def printable(text: str) -> str:
     return text.encode(errors="replace").decode()
 
 
-def record_repair(data_dir: str, fault: str) -> None:
-    """Record a self-repair in a file, because a repair restarts the process. Blocks."""
-    repairs = [*_read_repairs(data_dir), SelfRepair(fault=fault, unix_s=int(time.time()))]
+def record_repair(data_dir: str, fault: str) -> list[SelfRepair]:
+    """Add a self-repair to the file that outlasts restarts, and return all repairs. Blocks."""
+    repairs = [*_read_repairs(data_dir), SelfRepair(fault=str(fault), unix_s=int(time.time()))]
     text = "".join(f"{each.unix_s} {each.fault}\n" for each in repairs[-RECORDS_MAX:])
     with suppress(OSError):
         replace_file(os.path.join(data_dir, REPAIRS_FILE), text.encode())
+    return repairs
 
 
 def _read_repairs(data_dir: str) -> list[SelfRepair]:

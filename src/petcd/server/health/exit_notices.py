@@ -5,16 +5,17 @@ it. etcd and older petcd members respond with 404.
 """
 
 import asyncio
+import shutil
 import threading
 from collections.abc import Collection
 from contextlib import suppress
+from functools import partial
 
 from petcd.api.doctor.data_faults import Fault, fault_in
-from petcd.core.member import Member
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
-from petcd.server.observability.member_state import Connectivity
+from petcd.server.observability.member_state import Connectivity, MemberState
 from petcd.server.start.force_check import initial_peer_urls
 from petcd.server.start.repair import peer_urls_on_join_hosts
 from petcd.transport.http import HttpRequest, HttpResponder
@@ -22,13 +23,15 @@ from petcd.transport.http1.client import HttpClient
 from petcd.transport.tls.contexts import ClientTls
 
 EXIT_PATH = "/petcd/exit"
-SEND_S = 0.5
+SEND_S = 2.0
+SEND_WHILE_SERVING_S = 0.3  # Clients and peers fail over only when the connections close.
+FULL_BYTES = 1 << 20
 CHECK_S = 1.0
 _BODY_BYTES_MAX = 4096
 
 
 def announce_exit(
-    config: ServerConfig, member: Member | None, tls: ClientTls, error: BaseException
+    config: ServerConfig, state: MemberState, tls: ClientTls, error: BaseException
 ) -> None:
     """Send a notice if `error` is a fault of the data.
 
@@ -37,19 +40,23 @@ def announce_exit(
     """
     if not (fault := fault_in(str(error))):
         return
-    own = config.initial_advertise_peer_urls
+    member, own = state.member, config.initial_advertise_peer_urls
     with suppress(ConfigError, RuntimeError):  # The process may be unable to start a thread.
         urls = (
             {u for peer in member.membership.members() for u in peer.peer_urls} if member else set()
         )
         urls = (urls or initial_peer_urls(config) | peer_urls_on_join_hosts(config)) - set(own)
-        body = "\n".join((fault, *own)).encode(errors="replace")
-        thread = threading.Thread(target=lambda: asyncio.run(_send(urls, tls, body)), daemon=True)
+        send = partial(_send, config, urls, tls, fault)
+        thread = threading.Thread(target=lambda: asyncio.run(send()), daemon=True)
         thread.start()
-        thread.join(SEND_S)
+        thread.join(SEND_S if state.why_not_ready() else SEND_WHILE_SERVING_S)
 
 
-async def _send(urls: Collection[str], tls: ClientTls, body: bytes) -> None:
+async def _send(config: ServerConfig, urls: Collection[str], tls: ClientTls, fault: str) -> None:
+    with suppress(OSError):  # LMDB reports a partial write to a full disk as an I/O error.
+        if fault == Fault.DISK_FAILED and shutil.disk_usage(config.data_dir).free < FULL_BYTES:
+            fault = Fault.DISK_FULL
+    body = "\n".join((fault, *config.initial_advertise_peer_urls)).encode(errors="replace")
     client = HttpClient(SEND_S, tls)
     posts = (client.fetch(url, "POST", EXIT_PATH, body=body, timeout_s=SEND_S) for url in urls)
     await asyncio.gather(*posts, return_exceptions=True)

@@ -18,7 +18,7 @@ from petcd.base.prometheus import Family, gauge
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
-from petcd.server.health.disks import Sampler, Volumes, printable, read_disks
+from petcd.server.health.disks import Sampler, Volumes, printable, read_disks, record_repair
 from petcd.server.health.exit_notices import ExitNotices
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_sockets import authenticates_peers
@@ -149,6 +149,13 @@ class OwnFacts:
         self._disks.close()
         if self._directory is not None:
             self._directory.close()
+
+    def note_repair(self) -> None:
+        """Record the self-repair of this start, if there was one. Blocks."""
+        if self._state.repaired:
+            repairs = record_repair(self._config.data_dir, self._state.repaired)
+            if (disks := self._disks.latest) is not None:
+                disks.repairs = repairs
 
     def _written(self) -> str | None:
         running = self._running()

@@ -90,7 +90,9 @@ class MemberState:
         """Return the state, without the peers and the settings."""
         reason = self.reason().encode(errors="replace").decode()
         if (member := self.member) is None:
-            return StateFacts(phase=str(self._phase), reason=reason)
+            return StateFacts(
+                phase=str(self._phase), reason=reason, set_aside_for=str(self.repaired)
+            )
         log = member.node.raft.log
         return StateFacts(
             phase=str(self._phase),

@@ -178,8 +178,8 @@ class PeerNetwork:
         return None if peer is None else peer.status.since
 
     def round_trips_s(self) -> dict[int, float]:
-        """Return the smoothed round-trip time to each peer that has responded to a probe."""
-        times = {peer_id: peer.prober.round_trip_s for peer_id, peer in self._peers.items()}
+        """Return the recent round-trip time to each peer that has responded to two probes."""
+        times = {peer_id: peer.prober.recent_round_trip_s for peer_id, peer in self._peers.items()}
         return {peer_id: time_s for peer_id, time_s in times.items() if time_s}
 
     def has_tls_error(self, member_id: int) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+from collections import deque
 from collections.abc import Callable
 from datetime import datetime
 
@@ -44,7 +45,14 @@ class Prober:
         """How far the peer's clock is ahead of the local clock."""
         self.has_tls_error = False
         """Whether the last probe reached the peer, but failed the TLS handshake."""
+        self._latest_s: deque[float] = deque(maxlen=3)
         self._task = asyncio.get_running_loop().create_task(self._run())
+
+    @property
+    def recent_round_trip_s(self) -> float:
+        """The median of the last probes, or 0 before the second. One slow probe has no effect."""
+        times = sorted(self._latest_s)
+        return times[-2] if len(times) > 1 else 0.0
 
     def stop(self) -> None:
         """Stop probing."""
@@ -77,6 +85,7 @@ class Prober:
         self._record(response.duration_s, their_unix_s)
 
     def _record(self, round_trip_s: float, their_unix_s: float) -> None:
+        self._latest_s.append(round_trip_s)
         weight = SMOOTHING if self.round_trip_s else 1.0
         self.round_trip_s += weight * (round_trip_s - self.round_trip_s)
         self._counters.round_trips.observe(round_trip_s)

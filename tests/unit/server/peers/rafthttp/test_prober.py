@@ -60,6 +60,7 @@ def test_round_trips_are_averaged_and_counted(bench: Bench) -> None:
             bench.client.answer = lambda *_, took_s=took_s: response(200, at(20), took_s=took_s)
             await prober.probe()
         assert prober.round_trip_s == pytest.approx(0.009)
+        assert prober.recent_round_trip_s == pytest.approx(0.008)
         assert bench.counters.of(0xB2).round_trips.sum == pytest.approx(0.024)
         assert not bench.log.lines
 
