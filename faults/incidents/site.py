@@ -8,6 +8,7 @@ import sys
 import time
 from base64 import b64decode
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -56,7 +57,7 @@ class Host:
             file.writelines(f"ETCD_{name.upper()}={value}\n" for name, value in settings.items())
 
     def variables(self) -> dict[str, str]:
-        return dict(line.split("=", 1) for line in self.config.read_text().splitlines())
+        return dict(line.split("=", 1) for line in self.config.read_text().split())
 
     def start(self) -> None:
         self._reap()
@@ -102,9 +103,11 @@ class Site:
         self.root, self.setup = root, setup
         self.hosts = [Host(root, name, "https" if setup.is_secure else "http") for name in NAMES]
         self.backup_volume = Volume(root / "nfs")
-        self.backup, self.backup_key = root / "nfs/etcd", root / "backup.key"
+        self.backup, self.backup_key = root / "nfs/backups/etcd", root / "backup.key"
+        self.backup.parent.mkdir()
         self.client = {"ETCDCTL_ENDPOINTS": ",".join(host.url for host in self.hosts)}
         self.acknowledged: dict[str, str] = {}
+        self.backed_up: set[str] = set()
         self._writes = 0
         self._ca = Authority.make("ca", datetime.now(UTC) - timedelta(days=500))
         (root / "ca.pem").write_bytes(self._ca.trusted())
@@ -200,6 +203,16 @@ class Site:
             text = f'"revision":{self.status(self.hosts[0])["header"]["revision"]},'
             words = ("backup", "list", str(self.backup), "-wjson")
             self.wait(lambda: text in self.petcd(*words)[1].replace(" ", ""))
+            self.backed_up = set(self.acknowledged)
+
+    def stored_keys(self, host: Host) -> set[str]:
+        """Return the acknowledged writes whose random values are in a member's own files."""
+        member, found = Path(host.variables()["ETCD_DATA_DIR"], "member"), set()
+        for path in (member / "snap/db", *member.glob("wal/*.wal")):
+            with suppress(OSError), path.open("rb") as file:
+                data = file.read(1 << 20)  # The rest is preallocated.
+                found |= {key for key, value in self.acknowledged.items() if value.encode() in data}
+        return found - {"marker"}
 
     def missing_keys(self, host: Host) -> list[str] | None:
         """Return the acknowledged writes that a linearizable read lacks, or None if it fails."""

@@ -35,6 +35,7 @@ class Failure(IntFlag):
     HEALTHY_DURING_FAULT = auto()
     NOT_RECOVERED = auto()
     LOST_WRITES = auto()
+    UNSAFE_ADVICE = auto()
     FALSE_INCIDENT = auto()
 
 
@@ -161,6 +162,20 @@ def _lasting(site: Site, faults: list[Fault]) -> str:
     return ""
 
 
+def _is_unsafe(site: Site, steps: list[Json]) -> bool:
+    """Whether the steps, followed or not, would leave a write only in data that they set aside."""
+
+    def hosts(text: str) -> set[Host]:
+        names = {step["host"] for step in steps if text in step["command"]}
+        return {host for host in site.hosts if host.aliases & names}
+
+    if not (moved := hosts("set-aside") - hosts("! etcdutl verify")):
+        return False
+    sources = hosts("petcd recover") or set(site.hosts) - moved
+    kept = [site.backed_up] if hosts("backup restore") else list(map(site.stored_keys, sources))
+    return any(site.stored_keys(host).difference(*kept) for host in moved)
+
+
 def judge_incident(site: Site, incident: Incident) -> Failure:
     faults, failures = cause(site, incident), Failure(0)
     report = _doctor(site)
@@ -175,6 +190,9 @@ def judge_incident(site: Site, incident: Incident) -> Failure:
                 return failures
             print("but", wrong)
             failures |= Failure.HEALTHY_DURING_FAULT
+        if any(_is_unsafe(site, f["commands"] + f["fallback"]) for f in report["findings"]):
+            print("unsafe advice:", json.dumps(report["findings"]))
+            failures |= Failure.UNSAFE_ADVICE
         follower.follow(report)
         site.sleep(ROUND_S)
         report = _doctor(site)

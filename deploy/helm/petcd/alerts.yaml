@@ -1,5 +1,5 @@
 # The chart replaces job="petcd" with the job of its PodMonitor.
-# petcd_finding applies the rules and thresholds of petcd doctor.
+# petcd_finding has the findings of petcd doctor. The other metrics also exist in older releases.
 groups:
   - name: petcd
     rules:
@@ -34,13 +34,17 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} sees frequent elections. Check the disks, network and CPU."
       - alert: petcdDiskIsSlow
-        expr: petcd_finding{job="petcd", code="slow_disk"}
+        expr: petcd_disk_degraded{job="petcd"} == 1
         for: 10m
+        labels: {severity: warning}
         annotations:
           summary: "{{ $labels.pod }} has slow WAL syncs."
       - alert: petcdQuotaIsNearlyFull
-        expr: petcd_finding{job="petcd", code="quota_nearly_full"}
+        expr: >
+          etcd_mvcc_db_total_size_in_use_in_bytes{job="petcd"}
+          / (etcd_server_quota_backend_bytes{job="petcd"} > 0) > 0.8
         for: 10m
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.pod }} is close to its space quota. Run petcd doctor."
       - alert: petcdVolumeIsNearlyFull
@@ -54,10 +58,10 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} has replaced its lost or corrupt data. Run petcd doctor."
       - alert: petcdCertificateExpires
-        expr: petcd_finding{job="petcd", code=~"certificate_expiring|certificate_expired"}
-        for: 1m
+        expr: petcd_certificate_expiry_timestamp_seconds{job="petcd"} - time() < 14 * 86400
+        labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} has a certificate that expires soon. Run petcd doctor."
+          summary: "{{ $labels.pod }}: {{ $labels.use }} expires within 14 days."
       - alert: petcdBackupHasAnotherHistory
         expr: petcd_finding{job="petcd", code="backup_other_history"}
         for: 1m

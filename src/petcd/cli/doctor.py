@@ -231,7 +231,9 @@ def _finding_lines(report: DoctorResponse) -> Iterator[str]:
             yield from _step_lines(cause.fallback)
         yield ""
     if any("${ETCD_" in s.command for f in report.findings for s in (*f.commands, *f.fallback)):
-        yield _wrapped("Variables", f"To set them on a member's host: set -a; . {CONFIG_FILE}")
+        yield _wrapped(
+            "Variables", f"Set each to the member's flag, or run: set -a; . {CONFIG_FILE}"
+        )
 
 
 def _step_lines(steps: list[Step]) -> Iterator[str]:

@@ -63,9 +63,17 @@ def _backup_words(each: Surveyed) -> str:
     return _value(each, "backup-dir") + key
 
 
-def _set_aside(each: Surveyed) -> str:
+def _directories(each: Surveyed) -> str:
     unknown = f' --data-dir={_value(each, "data-dir")} --wal-dir="$ETCD_WAL_DIR"'
-    return "etcdutl set-aside" + (_flags(each, "data-dir", "wal-dir") or unknown)
+    return _flags(each, "data-dir", "wal-dir") or unknown
+
+
+def _set_aside(each: Surveyed) -> str:
+    return "etcdutl set-aside" + _directories(each)
+
+
+def _require_no_data(each: Surveyed) -> str:
+    return f"! etcdutl verify{_directories(each)}  # if intact, stop here and start this member"
 
 
 def _remount(members: Sequence[Surveyed]) -> list[Step]:
@@ -127,15 +135,17 @@ class Adviser:
             case "member_data_missing":
                 return _remount(about)
             case "other_history" | "backup_other_history":
-                empty = [m for m in copies.holders if m.state.revision <= EMPTY_REVISION]
-                return _remount(empty) or self._snapshots(self._survey.members) or _on(about, LOG)
+                return _remount(copies.empty) or self._snapshots(about) or _on(about, LOG)
             case "member_without_leader" | "link_broken" | "slow_network":
                 peers = about[1:] or [m for m in self._survey.members if m is not about[0]]
                 urls = [url for peer in peers for url in peer.member.peerURLs]
                 return _on(about[:1], LOG, *map(_probe, urls))
             case "certificate_expired" | "certificate_expiring":
                 shown = _show_certificate(about[0], found.params["use"].removeprefix("--"))
-                return [*_on(about, shown), Step(command="petcd init --renew")]
+                return [
+                    *_on(about, shown),
+                    Step(command="petcd init --renew  # where you ran petcd init"),
+                ]
             case "backup_not_restorable" | "backup_verification_failed":
                 verify = _on(about[:1], f"petcd backup verify {_backup_words(about[0])}")
                 return self._snapshots(about)[:1] + verify
@@ -200,7 +210,8 @@ class Adviser:
         """Whether neither this survey nor any member reaches the member."""
         links = [facts.connected for _, facts in self._survey.responding if facts.connected]
         is_connected = any(each.member.ID in one.IDs for one in links)
-        return each.facts is None and not (is_connected or each.has_tls_error)
+        is_unasked = "not tried" in each.error or "another member" in each.error
+        return each.facts is None and not (is_connected or is_unasked or each.has_tls_error)
 
     def _revive(self, each: Surveyed) -> list[Step]:
         if not self._is_down(each):
@@ -220,13 +231,21 @@ class Adviser:
 
     def _join(self) -> str:
         urls = ",".join(each.client_url for each in self._survey.members if each.client_url)
-        return f"echo {quote(f'ETCD_JOIN={urls}')} >> {CONFIG_FILE}"
+        return f"printf '\\nETCD_JOIN=%s\\n' {quote(urls)} >> {CONFIG_FILE}"
 
     def _rejoin(self, each: Surveyed) -> list[Step]:
-        join = [] if "join" in each.settings else [self._join()]
-        return _on([each], _set_aside(each), *join, START)
+        # A member that does not respond probably has the same flags as the others.
+        flags = each.settings or {name for m in self._survey.members for name in m.settings}
+        changes = [] if "join" in flags else [self._join()]
+        if self._survey.has_auth and "join-user" not in flags:
+            changes.append(f"{EDIT}  # set ETCD_JOIN_USER=root and ETCD_JOIN_PASSWORD_FILE")
+        if "discovery" in flags:
+            changes.append(f"{EDIT}  # remove the discovery settings")
+        return _on([each], *changes, _set_aside(each), START)
 
     def _replace(self, members: Sequence[Surveyed]) -> Fallback:
+        if not all(each.settings for each, _ in self._survey.responding):
+            return Fallback()  # etcd and older petcd members lack these commands.
         steps = [step for each in members for step in _on([each], STOP) + self._rejoin(each)]
         return Fallback(f"If the data of {names(members)} is lost or unwanted", steps)
 
@@ -247,25 +266,44 @@ class Adviser:
         if len(voting) + len(corrupt) * bool(voting) >= survey.quorum and not copies.foreign_backup:
             return Fallback()
         if backup is not None:
-            first, source, steps = backup.holder, "the backup", _on(members, STOP)
-            steps += self._restore(backup)
-        elif best is not None:
-            # The other survivors keep running, so that `petcd recover` compares their logs again.
-            running = [m for m in (*survivors, *corrupt) if m is not best and _serves_peers(m)]
-            first, source = best, best.name
-            steps = _on([m for m in members if m not in running], STOP)
-            steps += _on([best], self._recover(best)) + _on(running, STOP)
-        else:
+            return self._rebuild_on(backup.holder, self._restore(backup), "the backup", [])
+        if best is None:
             return Fallback()
-        steps += _on([first], START)
+        # The other survivors keep running, so that `petcd recover` compares their logs again.
+        running = [m for m in (*survivors, *corrupt) if m is not best and _serves_peers(m)]
+        return self._rebuild_on(best, _on([best], self._recover(best)), best.name, running)
+
+    def _rebuild_on(
+        self, first: Surveyed, create: list[Step], source: str, running: list[Surveyed]
+    ) -> Fallback:
+        survey, copies = self._survey, self._copies
+        unknown = [
+            m
+            for m in survey.members
+            if m.facts is None and survey.fault(m) in ("", Fault.DISK_FAILED)
+        ]
+        stopped = [m for m in unknown if "refused" in m.error]
+        # A silent member may be serving behind a partition, so no step touches it.
+        members = [m for m in survey.members if m in stopped or m not in unknown]
+        steps = [step for m in stopped for step in _on([m], STOP, _require_no_data(m))]
+        steps += _on([m for m in members if m not in (*running, *stopped)], STOP)
+        steps += create + _on(running, STOP) + _on([first], START)
         steps += [step for each in members if each is not first for step in self._rejoin(each)]
-        return Fallback(
-            f"If {source} has the best data that is left, and no lost disk can return", steps
-        )
+        condition = f"If no disk with more recent data than {source} can return"
+        if unknown:
+            condition += f", and the data of {names(unknown)} is destroyed, not only unreachable"
+        losers = copies.holders if copies.foreign_backup else copies.rivals
+        if written := [m for m in losers if m not in copies.empty]:
+            condition += f", and you give up all writes that {names(written)} accepted"
+        return Fallback(condition, steps)
 
     def _knows_all_copies(self) -> bool:
         survey, copies = self._survey, self._copies
         if len(survey.clusters) > 1 or (copies.holders and not survey.is_listed):
+            return False
+        if any(survey.fault(each) == Fault.DISK_FULL for each in survey.members):
+            return False  # That member's data is intact, and may be the most recent.
+        if copies.rivals and copies.revision <= EMPTY_REVISION and not copies.foreign_backup:
             return False
         if copies.unread and copies.revision > EMPTY_REVISION:
             return False
@@ -281,7 +319,7 @@ class Adviser:
             flags += " --peer-auto-tls"
         if backup := copies.own_backup(each) or copies.foreign_backup:
             flags += f" --timeline={quote(backup.history.label)}"
-        return "petcd recover" + flags
+        return "env -u ETCD_CONFIG_FILE petcd recover" + flags  # The file would conflict.
 
     def _restore(self, backup: Backup) -> list[Step]:
         each = backup.holder
@@ -308,7 +346,8 @@ class Adviser:
             f"mv {directory}/{quote(name)} {directory}/{quote(f'{name}.old-{self._stamp}')}"
             for name in sorted(moved)
         ]
-        condition = "If the running cluster has the right data, and the backup cannot be repaired"
+        ends = ", ".join(f"{one.history.label}: {one.history.revision}" for one in found)
+        condition = f"If the running cluster has the right data (last revisions: {ends})"
         return Fallback(condition, _on([each], *moves)) if moves else Fallback()
 
 

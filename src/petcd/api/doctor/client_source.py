@@ -139,6 +139,8 @@ class ClientSource:
             self._add(endpoint)
         for visit in self._visits:  # A visit may append further visits.
             await visit
+            if visit is self._visits[-1] and not self._members:  # A stored list may be outdated.
+                self._add_members(stored_members(each.facts for each in self._contacts.values()))
         clusters: dict[int, list[str]] = {}
         for endpoint in self._endpoints:
             facts = self._contacts[endpoint.address].facts
@@ -181,7 +183,7 @@ class ClientSource:
         starting = (one for one in self._contacts.values() if one.is_starting_as(member))
         if (contact := self.contact_of(member.ID) or next(starting, None)) is not None:
             each = contact.surveyed(member)
-            member.name = member.name or each.settings.get("name", "")
+            member.name = member.name or each.settings.get("name") or contact.url
             return each
         reasons = []
         for url in member.clientURLs:
@@ -224,7 +226,6 @@ class ClientSource:
             if facts and facts.state and facts.status is None:
                 connecting.cancel()  # A member accepts gRPC connections only when it is ready.
                 contact.error = f"it is not ready ({facts.state.phase})"
-        self._add_members(stored_members([facts]))
         if contact.connection is None:
             return
         try:

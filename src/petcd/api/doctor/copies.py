@@ -3,6 +3,7 @@
 A quorum does not prove that a cluster has the right data, because members with empty disks can
 bootstrap a new cluster. Of two histories, the one with the higher revision counts as the better
 one: a new cluster starts at revision 1, and a recovery raises the revision above its source's.
+That is certain only if the other history is empty. Otherwise the operator must choose.
 """
 
 from typing import NamedTuple
@@ -79,10 +80,17 @@ class Copies:
         return self.foreign_backup or max(ahead, key=lambda one: one.history.index, default=None)
 
     @property
+    def empty(self) -> list[Surveyed]:
+        """The members of a cluster without writes, if another copy has or may have writes."""
+        has_other = self.revision > EMPTY_REVISION or self.unread or self.foreign_backup
+        return [m for m in self.holders if has_other and m.state.revision <= EMPTY_REVISION]
+
+    @property
     def is_best_served(self) -> bool:
         """Whether a quorum serves the better history, so that no other copy is needed."""
         survey = self._survey
         is_doubtful = self.unread or self.foreign_backup or len(survey.clusters) > 1
+        is_doubtful = is_doubtful or not set(self.rivals) <= set(self.empty)
         is_led = any(each.has_leader for each in self.holders if each not in self.rivals)
         return survey.has_quorum and is_led and not is_doubtful
 

@@ -22,6 +22,8 @@ TIMEOUT_S = 3600.0
 FIRST_S_MAX = 600.0
 # A failed verification is repeated once, because another member may have been closing a gap.
 RETRY_S = 30.0
+# While the verification fails, it runs at least this often, so that it notices a repair.
+FAILING_S_MAX = 3600.0
 
 
 class Verifier:
@@ -61,7 +63,7 @@ class Verifier:
                 pause_s = self._config.verify_interval_s
                 failure = self._verify()
                 if failure is not None:
-                    pause_s = min(pause_s, FIRST_S_MAX)  # to notice a repair soon
+                    pause_s = min(pause_s, FAILING_S_MAX)
                     self._failed()
                     if not self._closed.wait(min(pause_s, RETRY_S)):
                         failure = self._verify()

@@ -40,21 +40,27 @@ _SET_ASIDE = (
 
 
 class Sampler(Generic[SampleT]):
-    """Sets `latest` to `sample()` on a thread until `close`, less often if that is costly."""
+    """Calls `sample` on a thread until `close`, less often if that is costly."""
 
     def __init__(self, sample: Callable[[], SampleT]) -> None:
-        self.latest: SampleT | None = None
+        self._latest: tuple[SampleT | None, float] = (None, 0.0)
         self._closed = threading.Event()
         self._thread = threading.Thread(
             target=self._run, args=(sample,), name="health", daemon=True
         )
         self._thread.start()
 
+    @property
+    def latest(self) -> SampleT | None:
+        """The last sample, or None before the first sample and while the thread hangs."""
+        sample, taken_s = self._latest
+        return sample if time.monotonic() - taken_s < 2 * PAUSE_S_MAX else None
+
     def _run(self, sample: Callable[[], SampleT]) -> None:
         pause_s = cost_s = 0.0
         while not self._closed.wait(pause_s):
             began_s = time.thread_time()
-            self.latest = sample()
+            self._latest = sample(), time.monotonic()
             # One sample can be costly because a garbage collection ran on this thread.
             before_s, cost_s = cost_s, time.thread_time() - began_s
             pause_s = min(max(PAUSE_S_MIN, min(before_s, cost_s) / CPU_SHARE), PAUSE_S_MAX)

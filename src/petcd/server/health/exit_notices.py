@@ -1,7 +1,7 @@
 """A member that exits because of its data tells its peers why, since nobody can ask it afterwards.
 
-A notice only selects the text of a finding about a member that does not respond. No member acts on
-it. etcd and older petcd members respond with 404.
+A notice only selects the finding and the advice for a member that does not respond. No member acts
+on it. etcd and older petcd members respond with 404.
 """
 
 import asyncio
@@ -27,6 +27,7 @@ SEND_S = 2.0
 SEND_WHILE_SERVING_S = 0.3  # Clients and peers fail over only when the connections close.
 FULL_BYTES = 1 << 20
 CHECK_S = 1.0
+VALID_S = 900.0  # Each restart by a supervisor renews the notice, for as long as it is true.
 _BODY_BYTES_MAX = 4096
 
 
@@ -36,7 +37,8 @@ def announce_exit(
     """Send a notice if `error` is a fault of the data.
 
     etcd exits immediately after a failed write, so that it acknowledges nothing that its disk may
-    lack. This function keeps that guarantee: it blocks the event loop, for at most `SEND_S`.
+    lack. This function keeps that guarantee: it blocks the event loop, for at most `SEND_S`. Other
+    threads only finish the work that they already have, and cannot respond to anyone.
     """
     if not (fault := fault_in(str(error))):
         return
@@ -64,17 +66,17 @@ async def _send(config: ServerConfig, urls: Collection[str], tls: ClientTls, fau
 
 
 class ExitNotices:
-    """The last notice of each peer, until that peer has connected again or was removed."""
+    """The last notice of each peer, until it expires or the peer has connected again."""
 
     def __init__(self, engine: Engine, network: Connectivity) -> None:
         self._membership, self._network = engine.member.membership, network
         self._loop = engine.context.environment.loop
-        # By member ID: the fault, and since when the peer was connected when it sent the notice.
-        self._notices: dict[int, tuple[str, float | None]] = {}
+        # By member ID: the fault, the start of the connection that has ended, and the expiry.
+        self._notices: dict[int, tuple[str, float | None, float]] = {}
 
     def fault_of(self, member_id: int) -> str:
         """Return the `Fault` with which a peer has exited, or ""."""
-        return self._notices.get(member_id, ("", None))[0]
+        return self._notices.get(member_id, ("",))[0]
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Record a notice: a line with the fault, and a line for each of the sender's peer URLs."""
@@ -83,12 +85,14 @@ class ExitNotices:
             if not set(urls).isdisjoint(peer.peer_urls):
                 if peer.id not in self._notices:
                     self._loop.call_later(CHECK_S, self._expire, peer.id)
-                self._notices[peer.id] = fault, self._network.active_since_s(peer.id)
+                since_s = self._network.active_since_s(peer.id)
+                self._notices[peer.id] = fault, since_s, self._loop.time() + VALID_S
         respond.send(204, [], b"")
 
     def _expire(self, member_id: int) -> None:
-        is_back = self._network.active_since_s(member_id) not in (None, self._notices[member_id][1])
-        if is_back or self._membership.get(member_id) is None:
+        _, since_s, until_s = self._notices[member_id]
+        is_back = self._network.active_since_s(member_id) not in (None, since_s)
+        if is_back or self._loop.time() > until_s:
             del self._notices[member_id]
         else:
             self._loop.call_later(CHECK_S, self._expire, member_id)

@@ -2,6 +2,7 @@
 
 No login works without a quorum, so the facts need none. With authentication, a caller without a
 verified certificate therefore gets no names, paths or URLs, except for URLs that it already knows.
+It does get the status, whose numbers and alarms `/metrics` and `/health` also show.
 """
 
 import os
@@ -83,7 +84,7 @@ def _certificate_files(client: ServerTls | None, peer: PeerTls) -> list[_Certifi
 
 
 def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, str]:
-    """Return the flags that advice needs. Only their presence matters for the last two."""
+    """Return the flags that advice needs. Only their presence matters for the last four."""
     paths = {
         **{file.use: file.path for file in files},
         "data-dir": config.data_dir,
@@ -98,6 +99,8 @@ def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, 
         "name": config.name,
         "initial-advertise-peer-urls": next(iter(config.initial_advertise_peer_urls), ""),
         "join": "true" if config.join.urls else "",
+        "join-user": "true" if config.join.user or config.initial_root_password else "",
+        "discovery": "true" if config.discovery.is_enabled else "",
         "peer-auto-tls": "true" if config.peer_auto_tls else "",
     }
     return {name: printable(value) for name, value in values.items() if value}

@@ -59,11 +59,12 @@ class OpenPages:
         """Return the incidents, with only what `/petcd/state` shows to an anonymous caller."""
         loop = asyncio.get_running_loop()
         if self._report is None or (self._report.done() and loop.time() >= self._expires_s):
-            self._report, self._expires_s = loop.create_task(self._examine()), loop.time() + CACHE_S
+            self._report = loop.create_task(self._examine())
         return await asyncio.shield(self._report)
 
     async def _examine(self) -> DoctorResponse:
         survey = await self._survey()
+        self._expires_s = asyncio.get_running_loop().time() + CACHE_S
         if self.own.may_have_auth or any(facts.has_auth for _, facts in survey.responding):
             for number, each in enumerate(survey.members, 1):
                 member_id, is_learner = each.member.ID, each.member.isLearner
@@ -109,4 +110,6 @@ async def _fetch(client: HttpClient, url: str) -> MemberFacts | str:
         return "tls: a certificate was rejected"
     except (ExchangeFailed, OSError):
         return f"no response within {MEMBER_TIMEOUT_S:g}s"
+    if response.status not in (200, 404):  # etcd lacks the page.
+        return f"HTTP status {response.status}"
     return facts_in_state(response.body.decode(errors="replace")) or MemberFacts()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from petcd.api.doctor import pages
+from petcd.api.doctor import checks, pages
 from petcd.api.doctor.examination import own_findings, report_of
 from petcd.api.doctor.findings import CAUSES, Options
 from petcd.api.doctor.survey import Survey, Surveyed
@@ -132,6 +132,24 @@ def test_the_survivor_with_the_higher_term_is_recovered() -> None:
     assert hosts(found[0].fallback, "recover") == ["m2"]
 
 
+def test_a_rebuild_moves_no_data_that_it_has_not_examined() -> None:
+    members = up(1, leader=0), down(2, "no response within 2s"), down(3)
+    first = incidents(*members)[0]
+    assert "m2, m3 is destroyed" in first.fallback_if and "m2" not in hosts(first.fallback, "")
+    assert hosts(first.fallback, "! etcdutl verify|recover|set-aside") == ["m3", "m1", "m3"]
+    members[0].state.peers[2].exit_fault = "disk_full"
+    assert not any(each.fallback for each in incidents(*members))
+
+
+def test_a_history_with_writes_is_never_given_up_silently() -> None:
+    def beside(revision: int) -> d.Finding:
+        new = [up(n, revision=revision, timeline=NEW) for n in (1, 2)]
+        return incidents(*new, up(3, leader=0))[0]
+
+    assert "give up all writes that m1, m2" in beside(40).fallback_if
+    assert not beside(60).fallback and not hosts(beside(40).commands, "stop")
+
+
 def test_nothing_is_rebuilt_while_a_member_is_still_loading() -> None:
     assert not any(
         each.fallback for each in incidents(empty(1), empty(2, "loading"), up(3, leader=0))
@@ -181,7 +199,9 @@ def test_a_path_stays_one_word_in_a_command() -> None:
     survivor, path = up(3, leader=0), "/it's $(here); {x}"
     survivor.state.settings[0].value = path
     steps = incidents(empty(1), empty(2), survivor)[0].fallback
-    assert ["petcd", "recover", f"--data-dir={path}"] in [shlex.split(s.command) for s in steps]
+    assert ["petcd", "recover", f"--data-dir={path}"] in [
+        shlex.split(s.command)[-3:] for s in steps
+    ]
 
 
 def test_the_metrics_and_the_alert_rules_use_the_findings_of_the_report() -> None:
@@ -203,6 +223,7 @@ def test_the_metrics_and_the_alert_rules_use_the_findings_of_the_report() -> Non
     rules = (Path(__file__).parents[4] / "deploy/helm/petcd/alerts.yaml").read_text()
     alerted = set("|".join(re.findall(r'code=~?"(.*?)"', rules)).split("|"))
     assert found.keys() <= alerted <= FINDINGS.keys()
+    assert f") > {checks.QUOTA_WARNING_SHARE}\n" in rules
 
 
 def test_only_steady_growth_gives_a_time_until_full() -> None:
