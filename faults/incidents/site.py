@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cryptography.x509 import ExtendedKeyUsageOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from faults.incidents.namespaces import Network, Volume, fork
 from petcd.cli import etcd, etcdctl, petcd_runner

@@ -118,9 +118,16 @@ def _check_links(survey: Survey) -> Results:
     for a, b in pairs:
         if not (a.member.isLearner or b.member.isLearner) and a.is_cut_off_from(b):
             yield finding("link_broken", WARNING, a, b, peer=b.name)
-    for each in survey.members:  # A joining member has no links yet, and reports only this text.
-        if "no member responds at its peer URL" in each.state.reason and (leader := survey.leader):
+    for each in survey.members:
+        if (leader := survey.leader) and _cannot_reach(each, leader):
             yield finding("link_broken", WARNING, each, leader, peer=leader.name)
+
+
+def _cannot_reach(joining: Surveyed, leader: Surveyed) -> bool:
+    """A member that has not joined yet has no links, and reports only a reason for waiting."""
+    reason = "" if joining.state.member_id else joining.state.reason
+    is_silent = f"{leader.client_url} does not respond" in reason or reason.startswith("timed out")
+    return is_silent or "no member responds at its peer URL" in reason
 
 
 def check_history(survey: Survey, _: Options) -> Results:

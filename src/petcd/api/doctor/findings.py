@@ -51,7 +51,7 @@ CAUSES: dict[str, tuple[str, ...]] = {
         *("backup_not_restorable", "member_without_leader", *_OUTAGE),
     ),
 }
-"""The findings that explain a finding about the same member, the most likely first. No cycles."""
+"""The findings that explain a finding about the same member. There are no cycles."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,28 +132,29 @@ def gaps(
 
 def by_cause(found: Sequence[Found]) -> list[list[Found]]:
     """Group the findings, each cause before its consequences, and the most urgent group first."""
-    rank = list(FINDINGS).index
-    ordered = sorted(found, key=lambda each: rank(each.code))
+    ordered = sorted(found, key=_rank)
     groups: dict[Found, list[Found]] = {}
     for each in ordered:
-        root = each
-        while cause := _cause_of(root, ordered):
-            root = cause
+        root = _root_of(each, ordered)
         group = groups.setdefault(root, [root])
         if each is not root:
             group.append(each)
 
     def urgency(group: list[Found]) -> tuple[bool, bool, int]:
         is_critical = any(each.severity == CRITICAL for each in group)
-        return group[0].is_setup, not is_critical, rank(group[0].code)
+        return group[0].is_setup, not is_critical, _rank(group[0])
 
     return sorted(groups.values(), key=urgency)
 
 
-def _cause_of(effect: Found, found: Sequence[Found]) -> Found | None:
+def _rank(each: Found) -> int:
+    return list(FINDINGS).index(each.code)
+
+
+def _root_of(effect: Found, found: Sequence[Found]) -> Found:
     codes = () if effect.is_setup else CAUSES.get(effect.code, ())
-    causes = (each for code in codes for each in found if each.code == code)
-    return next((each for each in causes if _concerns(each, effect)), None)
+    causes = (each for each in found if each.code in codes and _concerns(each, effect))
+    return min((_root_of(each, found) for each in causes), key=_rank, default=effect)
 
 
 def _concerns(cause: Found, effect: Found) -> bool:
