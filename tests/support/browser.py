@@ -9,8 +9,10 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import time
+from contextlib import suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -18,10 +20,14 @@ from external_tools import missing_tool
 
 from testkit.polling import wait_until
 
-DRIVER, CHROMIUM = shutil.which("chromedriver"), shutil.which("chromium")
+DRIVER, SHELL = shutil.which("chromedriver"), shutil.which("chromium-headless-shell")
+CHROMIUM = SHELL or shutil.which("chromium")  # the shell has the same engine, and needs less CPU
 QUIET = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run"),
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
+    # Reuse one renderer process for all pages, and start none for the address bar.
+    *("--process-per-site", "--disable-site-isolation-trials"),
+    "--disable-features=SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup",
 )
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 KEYS = {"Enter": "\ue007", "Escape": "\ue00c", "Down": "\ue015", "Right": "\ue014", "Tab": "\ue004"}
@@ -44,7 +50,7 @@ class Browser:
             missing_tool("needs Debian's packages chromium and chromium-driver")
         with open(folder / "driver.log", "wb") as log:
             self._driver = subprocess.Popen(
-                [DRIVER, "--port=0"], stdout=subprocess.PIPE, stderr=log, text=True
+                [DRIVER, "--port=0"], stdout=subprocess.PIPE, stderr=log, text=True, process_group=0
             )
         assert self._driver.stdout is not None
         port = next(
@@ -54,16 +60,20 @@ class Browser:
         )
         self._connection = HTTPConnection("127.0.0.1", port, timeout=60)
         self._session = ""
-        arguments = [*QUIET, f"--user-data-dir={folder / 'profile'}"]
+        arguments = [*QUIET]
         if os.getuid() == 0:
             arguments.append("--no-sandbox")
-        options = {"binary": CHROMIUM, "args": arguments}
         wanted = {
-            "alwaysMatch": {"goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL"}}
+            "browserName": "chrome-headless-shell" if SHELL else "chrome",
+            "goog:chromeOptions": {"binary": CHROMIUM, "args": arguments},
+            "goog:loggingPrefs": {"browser": "ALL"},
         }
-        self._session = (
-            f"/session/{self._ask('POST', '/session', {'capabilities': wanted})['sessionId']}"
-        )
+        try:
+            created = self._ask("POST", "/session", {"capabilities": {"alwaysMatch": wanted}})
+        except BaseException:
+            self.close()
+            raise
+        self._session = f"/session/{created['sessionId']}"
 
     def _ask(self, method: str, path: str, body: object = None) -> object:
         text = None if method != "POST" else json.dumps(body or {})
@@ -78,9 +88,13 @@ class Browser:
     def close(self) -> None:
         """End the browser and its driver."""
         try:
-            self._ask("DELETE", "")
+            self._session = ""
+            self._ask("POST", "/shutdown")  # also deletes the temporary profile
+            self._driver.wait(30)
         finally:
-            self._driver.terminate()
+            # Debian starts the headless shell from a script, and the driver ends only the script.
+            with suppress(ProcessLookupError):
+                os.killpg(self._driver.pid, signal.SIGKILL)
             self._driver.wait(10)
             self._driver.stdout.close()
             self._connection.close()
@@ -106,7 +120,7 @@ class Browser:
             lambda: self.run(f"return {condition}", *arguments),
             lambda: f"{condition}\n{self.text()[:2000]}",
             timeout_s=PATIENCE_S,
-            interval_s=0.02,
+            interval_s=0.05,
         )
 
     def text(self, selector: str = "body") -> str:
