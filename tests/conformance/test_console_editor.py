@@ -279,6 +279,28 @@ def test_a_renamed_or_copied_key_keeps_its_lease(page: Browser, petcd_client: Cl
     assert stored(petcd_client) == {b"b": (b"1", BIG_LEASE), b"c": (b"1", BIG_LEASE)}
 
 
+def test_a_link_reveals_its_key_and_offers_to_delete_only_that_key(
+    page: Browser, petcd_client: Client
+) -> None:
+    put_all(petcd_client, [f"a/{number:03}" for number in range(250)])
+    petcd_client.put("a/150", "v", lease=petcd_client.lease(665_205, renew=False))
+    page.see("250 keys", ".told")
+    open_key(page, "a/150")
+    page.see("150", ".row.chosen")  # only rows near the visible part of the list exist
+    page.see("expires in 7 days 16 hours unless", ".expiry")
+    assert page.text("main").count("Delete") == 1
+    open_key(page, "a/249")  # beyond the folder's first page
+    page.see("249", ".row.chosen")
+    petcd_client["a/0"] = "v"
+    page.see("251 keys", ".told")
+    assert page.text(".rows").split()[:6] == ["a/", "251", "Show", "earlier", "keys", "249"]
+    page.click("Show earlier keys")
+    page.see("001", ".row")
+    page.click("Delete key")
+    page.see("Delete 1 key?", "dialog")
+    assert page.text(":focus") == "Cancel"
+
+
 def test_search_has_keyboard_shortcuts(page: Browser, petcd_client: Client) -> None:
     is_focused = "document.activeElement.matches('.search input')"
     page.click("Files", "nav a")
@@ -426,7 +448,7 @@ def test_a_restricted_user_is_offered_only_permitted_actions(
     browser.see("own/", ".row")
     for prefix, folder, key in (
         ("app/", "Export Copy", "Copy"),
-        ("own/", "Export Copy Rename Delete", "Set TTL Rename Copy Delete"),
+        ("own/", "Export Copy Rename Delete all", "Set TTL Rename Copy Delete key"),
     ):
         open_key(browser, f"{prefix}a")
         search_prefix(browser, prefix)

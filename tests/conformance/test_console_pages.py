@@ -140,6 +140,7 @@ def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(
     put_many(petcd_client, [f"idle/jobs/100/{number}" for number in range(450)])
     put_many(petcd_client, [f"services/a/{number}" for number in range(1001)])
     petcd_client["failed/dead/100/1"] = "job"
+    petcd_client["team/services/web/a:1"] = '{"Op":0,"Addr":"a:1"}'
     registry, queue = petcd_client.registry(), petcd_client.queue("mails", ttl=600)
     with registry.register("web", "10.0.0.7:80", ttl=600, metadata={"weight": 2}), queue:
         for job in range(3):
@@ -148,7 +149,10 @@ def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(
         visit(page, petcd_server, "recipes")
         page.see("mails", f"{QUEUES} tr")
         assert texts(page, f"{QUEUES} tbody tr") == ["failed 0 0 1", "idle 450 0 0", "mails 2 1 0"]
-        assert texts(page, f"{SERVICES} tbody tr") == ['web 1 10.0.0.7:80 {"weight":2}']
+        assert texts(page, f"{SERVICES} tbody tr") == [
+            "team/services/web 1 a:1",
+            'web 1 10.0.0.7:80 {"weight":2}',
+        ]
         page.see("No lock is held", LOCKS)
         page.type("input[type=search]", "mail")
         page.see("No name matches", SERVICES)

@@ -1,7 +1,7 @@
 // The "Add a member" dialog, which ends with the complete command that starts the new member.
 
 import { call, session } from "./api.js";
-import { ask, button, h, labelled, select, toClipboard } from "./dom.js";
+import { ask, commandBox, h, labelled, select } from "./dom.js";
 import { nameOf } from "./members.js";
 import { t } from "./words.js";
 
@@ -111,7 +111,6 @@ function showCommand(command, method) {
     learner: t("A learner does not count toward quorum until it has caught up and you promote it."),
     voter: t("The new member already counts toward quorum, so start it now."),
   }[method];
-  const body = h("div", {}, h("p", {}, t("Run this command on the new member's host, with an empty data directory:")), h("pre", {}, command),
-    h("div", { class: "bar" }, button(t("Copy"), () => toClipboard(command)), h("small", {}, effect)));
+  const body = h("div", {}, h("p", {}, t("Run this command on the new member's host, with an empty data directory:")), commandBox(command), h("small", {}, effect));
   return ask(t("Start the new member"), body, [[t("Done"), "primary", true]], { wide: true });
 }

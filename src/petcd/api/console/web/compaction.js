@@ -37,9 +37,9 @@ export async function compact(revision) {
   }
 
   preview();
-  const text = t("Compaction permanently discards earlier values of keys. Clients that are watching from an older revision must read the keys again. Current values are not affected.");
+  const text = t("Compaction permanently discards earlier values of all keys, on every member. Clients that are watching from an older revision must read the keys again. Current values and the quorum are not affected.");
   const body = h("div", {}, h("p", {}, text), labelled(t("Recent revisions to keep"), field), effect);
-  if (!(await ask(t("Compact history"), body, [[t("Compact"), "danger", start]]))) return false;
+  if (!(await ask(t("Compact the whole cluster's history?"), body, [[t("Compact"), "danger", start]]))) return false;
   note(t("History compacted."), null, "good");
   return true;
 }

@@ -43,6 +43,7 @@ const PATHS = {
   add: "M12 5v14M5 12h14",
   back: "M19 12H5M11 6l-6 6 6 6",
   theme: "M20 14A8 8 0 0 1 10 4a8 8 0 1 0 10 10Z",
+  language: "M3 6h10M8 4v2M11 6c-1 4-4 7-8 9M5 9c1 2 3 4 6 5M12 20l4.5-10L21 20M13.5 17h6",
   copy: "M9 9h11v11H9ZM5 15H4V4h11v1",
   lock: "M7 11V8a5 5 0 0 1 10 0v3M5 11h14v9H5Z",
   more: "M12 5v.01M12 12v.01M12 19v.01",
@@ -111,13 +112,15 @@ export function ask(title, body, answers, { wide = false } = {}) {
     const buttons = answers.map(([text, kind, value], at) =>
       h("button", { type: at === answers.length - 1 ? "submit" : "button", class: kind, value: at, onclick: (event) => { event.preventDefault(); choose(value); } }, text),
     );
+    const cancel = button(answers.length ? t("Cancel") : t("Close"), () => end(null));
     const form = h("form", { onsubmit: (event) => { event.preventDefault(); choose(answers.at(-1)[2]); } },
       h("h2", {}, title), body, fault,
-      h("div", { class: "answers" }, button(t("Cancel"), () => end(null)), buttons));
+      h("div", { class: "answers" }, cancel, buttons));
     const dialog = h("dialog", { class: wide ? "wide" : "", "aria-label": title, oncancel: (event) => { event.preventDefault(); end(null); } }, form);
     document.body.append(dialog);
     dialog.showModal();
-    (form.querySelector("[autofocus], input, textarea, select") ?? buttons.at(-1))?.focus();
+    // A second press of Enter must not confirm a destructive action.
+    (form.querySelector("[autofocus], input, textarea, select, [type=submit]:not(.danger)") ?? cancel).focus();
   });
 }
 
@@ -137,7 +140,8 @@ export async function toClipboard(text) {
   try {
     await navigator.clipboard.writeText(text);
   } catch {
-    const field = document.body.appendChild(h("textarea", { value: text }));
+    const parent = document.querySelector("dialog[open]") ?? document.body; // text behind a dialog cannot be selected
+    const field = parent.appendChild(h("textarea", { value: text }));
     field.select();
     const isDone = document.execCommand("copy");
     field.remove();
@@ -145,6 +149,10 @@ export async function toClipboard(text) {
   }
   return note(t("Copied."));
 }
+
+/** A shell command with a button that copies it. */
+export const commandBox = (text) =>
+  h("div", { class: "command", "data-key": text }, h("pre", {}, text), iconButton("copy", t("Copy the command"), () => toClipboard(text)));
 
 /** Run `work`, and show a notification if it fails. */
 export async function attempt(work) {

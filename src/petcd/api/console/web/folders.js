@@ -106,7 +106,7 @@ export async function confirmDeletion(key, end = "", isChanged = false) {
   const seen = await read(key, end, { count_only: true });
   const number = keyCount(seen.count);
   const body = h("div", { class: "plan" },
-    h("p", {}, end ? t("{number} with the prefix", { number }) : t("This key will be deleted:"), " ", h("code", {}, show(key))),
+    h("p", {}, end ? t("Every key with this prefix will be deleted from the whole cluster:") : t("This key will be deleted from the whole cluster:"), " ", h("code", {}, show(key))),
     isChanged && h("p", { class: "notice" }, t("Nothing was deleted, because another client wrote here after the dialog opened. If you confirm again, that client's changes are deleted too.")));
   // The second confirmation is unconditional. Otherwise, keys that change constantly could never be deleted.
   const gone = await ask(t("Delete {number}?", { number }), body, [

@@ -20,7 +20,7 @@ import { copyOrRename, setTimeToLive } from "./key_actions.js";
 import { endingNames, endingsLike } from "./line_endings.js";
 import { mode } from "./mode.js";
 import { may } from "./permissions.js";
-import { count, t } from "./words.js";
+import { duration, t } from "./words.js";
 
 const CHECK_DELAY_MS = 150;
 
@@ -184,7 +184,7 @@ export class KeyPane {
     const isOwn = may.write(this.key);
     const actions = this.latest && [
       isOwn && changeButton(t("Set TTL"), act(setTimeToLive)), isOwn && changeButton(t("Rename"), act(copyOrRename(false))),
-      may.writeSome() && changeButton(t("Copy"), act(copyOrRename(true))), isOwn && changeButton(t("Delete"), act(remove), "danger"),
+      may.writeSome() && changeButton(t("Copy"), act(copyOrRename(true))), isOwn && changeButton(t("Delete key"), act(remove), "danger"),
     ];
     return [this.#title(), h("div", { class: "facts" }, facts, this.expiry), h("div", { class: "actions" }, actions)];
   }
@@ -277,7 +277,7 @@ export class KeyPane {
   #showExpiry() {
     if (!this.expiry) return;
     const left = Math.max(0, Math.round((this.expires - Date.now()) / 1000));
-    this.expiry.textContent = this.expires ? t("expires in {time} unless its lease is renewed", { time: count(left, "{n} second", "{n} seconds") }) : "";
+    this.expiry.textContent = this.expires ? t("expires in {time} unless its lease is renewed", { time: duration(left) }) : "";
   }
 
   // -- writing --------------------------------------------------------------------------------------

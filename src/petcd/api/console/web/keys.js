@@ -60,6 +60,7 @@ export class KeysPage {
     this.ranges = await readable();
     const { revision } = await this.#tree.begin(this.ranges);
     live.follow(this.ranges, revision);
+    await this.#reveal();
   }
 
   /** Show the key named in the URL fragment. */
@@ -69,9 +70,15 @@ export class KeysPage {
     if (this.#wantsSearch) this.#focusSearch();
     if (!key) return this.pane.close();
     if (key !== this.pane.key) await this.pane.open(key, this.#hits && this.scope.value === "deleted" ? "history" : "value");
-    if (this.#hits) return;
+    await this.#reveal();
+  }
+
+  /** Scroll the tree to the open key. */
+  async #reveal() {
+    const { key } = this.pane;
+    if (!key || this.#hits) return;
     await attempt(() => this.#tree.reveal(key));
-    const at = this.rows.find((row) => row.key === key);
+    const at = this.rows.find((row) => row.key === key && !row.isBranch);
     if (at >= 0) this.rows.activate(at);
   }
 
@@ -102,7 +109,7 @@ export class KeysPage {
   #showFolderBar() {
     const row = this.rows.active;
     const searched = this.scope.value === "start" && this.#hits?.length ? bytesOf(this.input.value) : "";
-    const prefix = this.#hits ? searched : row?.isBranch ? row.key : (row?.more ?? row?.parent)?.key ?? "";
+    const prefix = this.#hits ? searched : row?.isBranch ? row.key : "";
     this.folderBar.hidden = Boolean(this.#hits) && !prefix;
     if (prefix === this.#barPrefix) return;
     this.#barPrefix = prefix;
@@ -115,11 +122,11 @@ export class KeysPage {
       button(t("Export"), act(() => exportFolder(prefix)), "", { ...named(t("Export all keys with this prefix")), disabled: !isReadable }),
       isFolder && may.writeSome() && changeButton(t("Copy"), act(() => copyOrRenameFolder(prefix, true)), "", named(t("Copy all keys with this prefix"))),
       isOwn && changeButton(t("Rename"), act(() => copyOrRenameFolder(prefix, false)), "", named(t("Rename all keys with this prefix"))),
-      isOwn && changeButton(t("Delete"), act(() => confirmDeletion(prefix, endOf(prefix))), "danger", named(t("Delete all keys with this prefix")))));
+      isOwn && changeButton(t("Delete all"), act(() => confirmDeletion(prefix, endOf(prefix))), "", named(t("Delete all keys with this prefix")))));
   }
 
   #draw(row) {
-    if (row.more) return { content: [h("span", { class: "quiet" }, t("Loading…"))], class: `deep-${Math.min(row.depth, 12)}` };
+    if (row.more || row.earlier) return { content: [h("span", { class: "leaf" }), h("span", { class: "quiet" }, row.more ? t("Loading…") : t("Show earlier keys"))], class: `deep-${Math.min(row.depth, 12)}` };
     const isFresh = this.#fresh.has(row.key);
     const classes = [`deep-${Math.min(row.depth ?? 0, 12)}`, isFresh && "fresh", row.key === this.pane.key && "chosen", row.isBranch && "branch"];
     const about = { class: classes.filter(Boolean).join(" "), title: show(row.key), "aria-selected": String(row.key === this.pane.key) };
@@ -146,7 +153,8 @@ export class KeysPage {
 
   #choose(row) {
     if (row.more) return;
-    if (!row.isBranch) this.#go(row.key);
+    if (row.earlier) attempt(() => this.#tree.listFrom(row.earlier, ""));
+    else if (!row.isBranch) this.#go(row.key);
     else if (row.open) this.#tree.close(row);
     else attempt(() => this.#tree.open(row));
   }
@@ -165,7 +173,7 @@ export class KeysPage {
 
   #take(changes) {
     this.#refreshPrefixSearch(changes);
-    if (!changes) return attempt(() => Promise.all([this.#tree.begin(this.ranges), this.pane.catchUp()]));
+    if (!changes) return attempt(() => Promise.all([this.#tree.begin(this.ranges).then(() => this.#reveal()), this.pane.catchUp()]));
     for (const change of changes) {
       this.#tree.take(change);
       this.pane.take(change);

@@ -5,11 +5,10 @@ import { fromBase64, show, toPath } from "./bytes.js";
 import { ask, attempt, button, changeButton, fill, h } from "./dom.js";
 import { Listing } from "./listing.js";
 import { may } from "./permissions.js";
-import { count, t } from "./words.js";
+import { count, duration, t } from "./words.js";
 
 const KEYS_SHOWN = 5;
 const PERMISSION_DENIED = 7;
-const seconds = (number) => count(Number(number), "{n} second", "{n} seconds");
 
 /** Format a lease ID in hexadecimal, as etcdctl does. */
 export const idOf = (lease) => BigInt(lease).toString(16);
@@ -66,7 +65,7 @@ export class LeasesPage {
     if (Number(TTL) < 0) return null;
     const keys = encoded.map(fromBase64).sort();
     return h("tr", {}, h("td", {}, h("code", {}, idOf(ID))),
-      h("td", {}, t("{left} of {granted}", { left: seconds(TTL), granted: seconds(grantedTTL) })),
+      h("td", {}, t("{left} of {granted}", { left: duration(Number(TTL)), granted: duration(Number(grantedTTL)) })),
       h("td", {}, keyList(keys)),
       h("td", { class: "end" }, revokeButton(t("Revoke"), ID, keys, () => this.show())));
   }

@@ -40,7 +40,7 @@ function frame() {
   const links = Object.entries(PAGES).map(([name, [title]]) =>
     h("a", { href: `#/${name}`, "data-page": name, class: name === "audit" && "admin" }, icon(name), h("span", {}, title)));
   const tools = h("div", { class: "tools" }, state, who, lock,
-    button(language === "zh" ? "English" : "中文", () => choose(language === "zh" ? "en" : "zh"), "plain"),
+    iconButton("language", language === "zh" ? "Switch to English" : "Switch to Chinese", () => choose(language === "zh" ? "en" : "zh")),
     iconButton("theme", t("Switch between the dark and light themes"), changeTheme));
   document.body.append(
     h("nav", { "aria-label": t("Pages") }, h("a", { class: "brand", href: "#/overview" }, h("img", { src: "icon.svg", alt: "" }), "petcd"), links),

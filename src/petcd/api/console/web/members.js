@@ -15,6 +15,9 @@ const STATES = {
 export const hexId = (id) => BigInt(id).toString(16);
 export const nameOf = (member) => member.name || hexId(member.ID);
 
+/** Whether a member of the health report follows a leader, or leads. */
+export const isUp = (member) => ["healthy", "lagging"].includes(member.health);
+
 /** Sort members by name, so that m2 precedes m10. Members that have not started come last. */
 export const sorted = (members) => members.toSorted((a, b) =>
   !a.name - !b.name || nameOf(a).localeCompare(nameOf(b), "en", { numeric: true }));
@@ -27,11 +30,10 @@ export const MEMBER_HEADS = [t("Member"), t("Role"), t("Health"), t("Lag"), t("V
 /** Return the cells under `MEMBER_HEADS` for a member of the health report. `remark` follows the name. */
 export function memberCells(member, remark = "") {
   const { is_leader: isLeader, is_learner: isLearner, petcd_version: petcd, etcd_version: etcd, lag = 0 } = member;
-  const isUp = ["healthy", "lagging"].includes(member.health);
-  const role = isLearner ? t("Learner") : isLeader && isUp ? t("Leader") : isUp ? t("Follower") : t("Voter");
+  const role = isLearner ? t("Learner") : isLeader && isUp(member) ? t("Leader") : isUp(member) ? t("Follower") : t("Voter");
   return [
     h("td", {}, h("b", {}, member.name || "–"), remark && h("span", { class: "quiet" }, ` ${remark}`), h("code", { class: "under" }, hexId(member.ID))),
-    h("td", { class: "number" }, h("span", { class: isLeader && isUp ? "role" : "" }, role)),
+    h("td", { class: "number" }, h("span", { class: isLeader && isUp(member) ? "role" : "" }, role)),
     h("td", { class: "number" }, status(...(STATES[member.health] ?? ["", t("Unknown")]))),
     h("td", { class: "number", "data-name": t("Lag"), title: t("Committed entries that the member has not applied yet") }, Number(lag) < 0 ? "–" : Number(lag).toLocaleString()),
     h("td", { class: "number", title: etcd && `etcd ${etcd}` }, petcd ? `petcd ${petcd}` : etcd ? `etcd ${etcd}` : "–"),

@@ -49,8 +49,6 @@ export const may = {
   writeSome: (prefix = "") => !granted || merged("WRITE").some((range) => partUnder(prefix, range)),
   /** Return the ranges that the user can read, as {start, end}. The ranges do not overlap. */
   readRanges: () => (granted ? merged("READ") : [{ start: "\0", end: "\0" }]),
-  /** Return the parts of the readable ranges that have this prefix. */
-  readRangesUnder: (prefix) => may.readRanges().map((range) => partUnder(prefix, range)).filter(Boolean),
   /** Register a listener that is called when the permissions have been loaded. */
   listen(listener) { listeners.push(listener); },
 };

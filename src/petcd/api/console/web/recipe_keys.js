@@ -3,7 +3,7 @@
 //     NAME/LEASE              a waiter of a lock or election, attached to the lease whose hexadecimal ID ends the key
 //     NAME/read/LEASE         a reader of a read-write lock; NAME/write/LEASE is a writer
 //     NAME/jobs/PRIORITY/...  a job; NAME/claims/... is a worker's claim, and NAME/dead/... a dead-lettered job
-//     services/NAME/ADDRESS   {"Op": 0, "Addr": ADDRESS, "Metadata": ...}
+//     services/NAME/ADDRESS   {"Op": 0, "Addr": ADDRESS, "Metadata": ...}; a namespace may precede it
 //
 // Every search covers all keys that the user can read. The state of a lock or queue comes from its own
 // key range, so the state does not depend on which keys the search has seen.
@@ -129,22 +129,33 @@ export async function queueState(name) {
 
 // -- services -------------------------------------------------------------------------------------
 
-/** Return all services as {name, instances}, sorted by name. An instance is a key-value pair with an `address` and `metadata`. */
+/** Yield the pages of key-value pairs under `services/`, in any namespace. */
+async function* registryPages({ start, end }, signal) {
+  for (let next = start; next !== null && (end === "\0" || next < end);) {
+    const page = await search({ start: next, end }, SERVICES, false, signal);
+    const first = page.found.find(({ key }) => key.includes(SERVICES))?.key; // the search ignores case
+    next = first ? endOf(first.slice(0, first.indexOf(SERVICES)) + SERVICES) : page.next;
+    if (first) yield* pages(first, end === "\0" || next < end ? next : end, 0n, KEYS_PER_READ / 4);
+  }
+}
+
+/** Return all services as {path, name, instances}, sorted by name. In a namespace, the name is the whole path.
+ * An instance is a key-value pair with an `address` and `metadata`. */
 export async function findServices(signal) {
   const found = new Map();
-  for (const { start, end } of may.readRangesUnder(SERVICES)) {
-    for await (const page of pages(start, end, 0n, KEYS_PER_READ / 4)) {
+  for (const range of may.readRanges()) {
+    for await (const page of registryPages(range, signal)) {
       signal.throwIfAborted();
       for (const kv of page.kvs) {
         const { Addr: address, Metadata: metadata } = recordOf(kv.value);
-        const name = kv.key.slice(SERVICES.length, kv.key.lastIndexOf("/"));
-        if (!address || typeof address !== "string" || !name) continue;
-        if (!found.has(name)) found.set(name, []);
-        found.get(name).push({ ...kv, address, metadata });
+        const path = kv.key.slice(0, kv.key.lastIndexOf("/"));
+        if (!address || typeof address !== "string" || !path.includes(SERVICES)) continue;
+        if (!found.has(path)) found.set(path, { path, name: path.startsWith(SERVICES) ? path.slice(SERVICES.length) : path, instances: [] });
+        found.get(path).instances.push({ ...kv, address, metadata });
       }
     }
   }
-  return [...found].map(([name, instances]) => ({ name, instances })).sort((a, b) => (a.name < b.name ? -1 : 1));
+  return [...found.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 function recordOf(value) {

@@ -103,12 +103,12 @@ async function queueRow(name) {
   return h("tr", {}, h("td", {}, h("b", {}, show(name))), number(t("Waiting"), waiting), number(t("In progress"), taken), number(t("Dead-lettered"), dead));
 }
 
-function serviceRow({ name, instances }) {
+function serviceRow({ path, name, instances }) {
   const instance = ({ key, address, metadata }) => {
     const details = metadata && Object.keys(metadata).length > 0 && show(bytesOf(JSON.stringify(metadata, (_, part) => (typeof part === "bigint" ? JSON.rawJSON(part) : part)).slice(0, 120)));
     return h("div", {}, keyLink(key, show(bytesOf(address))), details && h("code", { class: "quiet" }, ` ${details}`));
   };
-  const isComplete = mayReadAll(`services/${name}`, [""]);
+  const isComplete = mayReadAll(path, [""]);
   return h("tr", {}, h("td", {}, h("b", {}, show(name))), number(t("Instances"), isComplete ? instances.length : t("at least {n}", { n: instances.length })),
     h("td", {}, instances.slice(0, KEYS_SHOWN).map(instance), others(instances.length - KEYS_SHOWN)));
 }

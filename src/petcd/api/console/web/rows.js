@@ -34,6 +34,7 @@ export class Rows {
   show(rows) {
     const before = this.active;
     this.#rows = rows;
+    this.space.style.height = `${rows.length * ROW_PX}px`; // before the next paint, so that `activate` can scroll to a new row
     const at = before ? rows.indexOf(before) : -1;
     this.#active = at >= 0 ? at : Math.min(this.#active, Math.max(0, rows.length - 1));
     this.#schedule();
@@ -64,7 +65,6 @@ export class Rows {
     const { scrollTop, clientHeight } = this.element;
     const first = Math.max(0, Math.floor(scrollTop / ROW_PX) - 5);
     const last = Math.min(this.#rows.length, Math.ceil((scrollTop + clientHeight) / ROW_PX) + 5);
-    this.space.style.height = `${this.#rows.length * ROW_PX}px`;
     const seen = [];
     for (let at = first; at < last; at += 1) seen.push(this.#element(at));
     fill(this.space, seen);

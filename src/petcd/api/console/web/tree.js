@@ -1,8 +1,8 @@
 // The expanded part of the key tree as a flat list of rows, kept current by watch events.
 //
 // A node is {key, start, end, depth, isBranch, count, open, children, next, parent}. `children` is
-// null until loaded, and `next` is the first key of the next page of children. A row is either a node,
-// or {more: node} for a page that is not loaded yet.
+// null until loaded, and `next` is the first key of the next page of children. A row is a node, {more: node}
+// for a page that is not loaded yet, or {earlier: node} if the children are listed only from the key `from`.
 //
 // A page reflects the store at its revision or slightly later. A node's `pages` lists {from, revision}
 // for each loaded page; a page already includes the events up to its revision. `missed` buffers the
@@ -66,7 +66,7 @@ export class Tree {
     node.children = [...(node.children ?? []), ...page.children.map((child) => this.#node(child, node))];
     node.next = page.next;
     this.revision ||= page.revision;
-    if (!node.total) node.total = page.total;
+    if (!node.total) Object.assign(node, { total: page.total, totalRevision: page.revision });
     missed.forEach((change) => this.take(change, node));
     this.onchange();
   }
@@ -80,7 +80,7 @@ export class Tree {
     node.open = true;
     this.onchange();
     if (!node.children) await this.load(node);
-    const [only, ...others] = node.children;
+    const [only, ...others] = node.children ?? [];
     if (only?.isBranch && !others.length && !node.next) await this.open(only);
   }
 
@@ -90,6 +90,7 @@ export class Tree {
   }
 
   rows(node = this.root, rows = []) {
+    if (node.from > node.start) rows.push({ earlier: node, depth: node.depth + 1 });
     for (const child of node.children ?? []) {
       rows.push(child);
       if (child.open) this.rows(child, rows);
@@ -98,10 +99,19 @@ export class Tree {
     return rows;
   }
 
-  /** Expand all ancestors of a key that are present in the loaded pages. */
+  /** List a node's children from this key on. Loading all earlier pages could take thousands of requests. */
+  async listFrom(node, key) {
+    while (node.loading) await node.loading;
+    const from = key > node.start ? key : node.start;
+    await this.load(Object.assign(node, { from, next: from, children: null, pages: null }));
+  }
+
+  /** Load and expand all ancestors of a key. */
   async reveal(key) {
     let node = this.root;
     for (;;) {
+      await node.loading;
+      if (key < node.from || (node.next && key >= node.next)) await this.listFrom(node, childName(node, key));
       const child = (node.children ?? []).find(({ isBranch, start, end }) => isBranch && start <= key && (end === "\0" || key < end));
       if (!child) return;
       if (!child.open) await this.open(child);
@@ -123,8 +133,8 @@ export class Tree {
         return null;
       }
       if (!node.children) return null;
-      if (node.total && kv.revision > node.pages[0].revision) node.total += difference;
-      if (kv.revision <= revisionAt(node, kv.key)) return null;
+      if (node.total && kv.revision > node.totalRevision) node.total += difference;
+      if (kv.key < node.from || kv.revision <= revisionAt(node, kv.key)) return null;
       const child = this.#childFor(node, kv.key);
       if (!child) return difference > 0 ? this.#insert(node, kv.key) : null;
       if (child.isBranch && child.count !== undefined) child.count += difference;

@@ -88,7 +88,7 @@ export class UsersPage {
     const chips = permissions.map((one) => this.#chip(permissionName(one), t("Revoke"), () => revokePermission(role, one, this.#users)));
     const all = role === "root" && h("span", { class: "quiet" }, t("full access"));
     return h("tr", {}, h("td", {}, h("b", {}, role)), h("td", {}, all, chips),
-      h("td", { class: "end" }, adminButton(t("Grant a permission"), () => this.#do(allow, role)), adminButton(t("Delete"), () => this.#do(remove, "role", role), "danger")));
+      h("td", { class: "end" }, adminButton(t("Grant a permission"), () => this.#do(allow, role)), adminButton(t("Delete"), () => this.#do(remove, "role", role, this.#users), "danger")));
   }
 
   /** Show whether the selected user can read and write the key, using the same rules as the cluster. */
@@ -154,17 +154,21 @@ function revokeRole(name, role) {
   return ask(t("Revoke the role {role} from {name}?", { role, name }), body, [[t("Revoke"), "danger", revoke]]);
 }
 
-function revokePermission(role, permission, users) {
+function holdersOf(role, users) {
   const holders = [...users.values()].filter((roles) => roles.includes(role)).length;
-  const body = h("div", {}, h("p", {}, h("code", {}, permissionName(permission))), h("p", {}, count(holders, "{n} user has this role.", "{n} users have this role.")));
+  return h("p", {}, count(holders, "{n} user has this role.", "{n} users have this role."));
+}
+
+function revokePermission(role, permission, users) {
+  const body = h("div", {}, h("p", {}, h("code", {}, permissionName(permission))), holdersOf(role, users));
   const revoke = () => call("v3/auth/role/revoke", { role, key: toBase64(permission.key), range_end: toBase64(permission.end) });
   return ask(t("Revoke this permission from {role}?", { role }), body, [[t("Revoke"), "danger", revoke]]);
 }
 
-function remove(kind, name) {
+function remove(kind, name, users) {
   const body = kind === "user" ? { name } : { role: name };
   const note = kind === "user" ? t("Clients that are logged in as this user lose access immediately.") : t("Users with this role lose the role's permissions.");
-  return ask(t("Delete {name}?", { name }), h("p", {}, note), [[t("Delete"), "danger", () => call(`v3/auth/${kind}/delete`, body)]]);
+  return ask(t("Delete {name}?", { name }), h("div", {}, h("p", {}, note), kind === "role" && holdersOf(name, users)), [[t("Delete"), "danger", () => call(`v3/auth/${kind}/delete`, body)]]);
 }
 
 /** Enable authentication. It requires a root user, which is created here if necessary. */

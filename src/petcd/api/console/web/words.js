@@ -15,6 +15,16 @@ export function t(text, values = {}) {
 export const count = (number, one, many) =>
   t(number === 1 ? one : many, { n: number.toLocaleString(language) });
 
+const UNITS = [["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
+
+/** Format a duration in its two largest units, such as "7 days 16 hours". */
+export function duration(seconds) {
+  const part = (number, unit) => Math.floor(number).toLocaleString(language, { style: "unit", unit, unitDisplay: "long" });
+  const [[unit, unitS], [smaller, smallerS] = []] = UNITS.slice(UNITS.findIndex(([, each]) => seconds >= each));
+  const rest = (seconds % unitS) / smallerS;
+  return rest >= 1 ? `${part(seconds / unitS, unit)} ${part(rest, smaller)}` : part(seconds / unitS, unit);
+}
+
 export function choose(other) {
   localStorage.setItem("language", other);
   location.reload();
