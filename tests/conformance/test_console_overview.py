@@ -88,7 +88,12 @@ def test_the_root_path_opens_an_overview_with_findings_usage_clients_and_charts(
     for _ in range(20):
         client["jobs/state/last"] = "x" * 10_000
     page.go(server.endpoint)
-    page.see("Authentication is disabled", ".findings li")
+    page.see("Authentication is disabled", ".setup li")
+    advice = page.text(".setup li:last-child summary")
+    page.wait("!document.querySelector('.setup li:last-child > button').click()")
+    page.run("location.reload()")
+    page.see("Show dismissed advice (1)", ".setup")
+    assert advice not in page.text(".setup") and "Authentication" not in page.text(".incidents")
     page.see("No member writes a continuous backup", ".backups")
     (member,) = client.members.list()
     page.see(f"{member.id:x}", ".members td")
@@ -131,10 +136,27 @@ def test_a_follower_moves_the_leader_and_every_page_flags_failures(page: Browser
         page.wait("!document.querySelector('dialog')")
         assert cluster.leader() == second
 
+        assert page.text(".members").count("Defragment") == 1
+        page.wait(f"{row_of(here)}.innerText.includes('Defragment')")
+
         cluster.kill(first)
         page.wait(f"{row_of(first)}.innerText.includes('Unreachable')")
         assert "Make leader" not in str(page.run(f"return {row_of(first)}.innerText"))
-        for name in ("Overview", "Leases", "Keys"):
+        for name, effect, answers in (
+            (second, "would lose its quorum", ["Close"]),
+            (first, "requires 2 of 2 voters", ["Cancel", "Remove"]),
+        ):
+            page.run(f"{row_of(name)}.querySelector('.danger').click()")
+            page.see(effect, "dialog")
+            assert page.text(".answers").split() == answers
+            page.press("Enter")
+        page.click("Overview", "nav a")
+        page.see(f"Member {first} does not respond", ".incident h2")
+        page.see("cannot tolerate the failure", ".incident li")
+        page.run("navigator.clipboard.writeText = async (text) => { window.copied = text }")
+        page.run("document.querySelector('.incident .command button').click()")
+        page.see(str(page.wait("window.copied")), ".incident pre")
+        for name in ("Leases", "Keys"):
             page.click(name, "nav a")
             page.see(f"Member {first} does not respond", ".banner")
         page.see("degraded", ".state")
@@ -228,6 +250,9 @@ def test_the_printed_command_starts_a_member_of_a_cluster_with_tls(
         page.go(address[1])
         page.see("Charts are available only", ".overview")
         page.click("Cluster", "nav a")
+        page.click("Defragment", ".members button")
+        page.click("Defragment", "dialog button")
+        page.see("Member defragmented", ".note")
         command = command_for(
             page,
             name="m2",
@@ -242,17 +267,31 @@ def test_the_printed_command_starts_a_member_of_a_cluster_with_tls(
             page.wait(f"/(Follower|Leader)\\s+Healthy/.test({row_of('m2')}?.innerText)")
 
 
-def test_lost_quorum_is_explained_to_a_visitor_who_cannot_log_in(page: Browser) -> None:
-    with petcd.Server(members=3) as cluster:
-        ctl = [sys.executable, "-m", "petcd.cli.etcdctl", f"--endpoints={cluster.endpoints[0]}"]
-        for line in ("user add root:secret", "auth enable"):
-            subprocess.run([*ctl, "--command-timeout=60s", *line.split()], check=True)
+def test_lost_quorum_is_explained_without_a_login_even_by_a_restarted_member(page: Browser) -> None:
+    with petcd.Server(members=3, users={"root": "r"}) as cluster:
         page.go(f"{cluster.endpoints[0]}/console/")
         page.see("Log in", "dialog")
-        for name in cluster.members[1:]:
-            cluster.kill(name)
-        page.see("quorum is lost", ".banner")
+        assert page.text("main").split() == ["Overview", "Log", "in", "to", "continue."]
+        cluster.kill("m2", "m3")
+        page.see("The cluster has no quorum", ".incident li")
         page.run("location.reload()")
-        page.see("Unavailable until quorum is restored", "main")
-        page.see("petcd recover", ".banner")
+        page.see("Logins fail", "main")
         assert "user name is empty" not in page.text() and "m2" not in page.text()
+        assert not page.text("dialog")
+
+        cluster.restart("m1")
+        page.go(cluster.endpoints[0])
+        page.see("does not serve clients yet", "main")
+        page.see("does not respond", ".incident h2")
+        page.see("waits for a quorum", ".incident li")
+        page.wait("document.querySelector('.incidents').textContent.includes('petcd recover')")
+        report = page.run("return fetch('health').then((response) => response.text())")
+        assert not re.search(r"\bm[123]\b|127\.0\.0\.1", str(report))
+        page.click("Keys", "nav a")
+        page.see("The cluster has no quorum", ".banner")
+
+        cluster.restart("m2")  # the page continues without a reload
+        page.type("input[name=username]", "root")
+        page.type("input[type=password]", "r")
+        page.click("Log in", "dialog button")
+        page.see("There are no keys yet", ".told")

@@ -129,8 +129,10 @@ class HttpEndpoints:
         facts: Facts | None = None,
         origins: "Origins | None" = None,
         hosts: tuple[str, ...] = ("*",),
+        console: Handler | None = None,
     ) -> None:
-        """`origins` enforces --cors, and `hosts` is the value of --host-whitelist."""
+        """`origins` enforces --cors, and `hosts` is the value of --host-whitelist. `console` serves
+        the console's routes other than its API."""
         self.host: Host | None = None
         self._state, self._facts = state, facts
         self._is_starting = True
@@ -143,6 +145,9 @@ class HttpEndpoints:
         self._audit: AuditHttp | None = None
         self._meter: HttpHandler | None = None
         self._handlers: dict[Route, Handler] = dict.fromkeys(routes.MONITORING, self._monitor)
+        if console is not None:
+            self._handlers.update(dict.fromkeys(routes.CONSOLE, console))
+            self._handlers.update(dict.fromkeys(routes.HOME, self._home))
         self._tables = {port: RouteTable(port, self._handlers) for port in Port}
         self._client_table = self._tables[Port.CLIENT]
         self._monitors: dict[str, Callable[[str, Query, Responder], None]] = {
@@ -177,8 +182,7 @@ class HttpEndpoints:
         served: list[tuple[Sequence[Route], Handler | None]] = [
             ([*routes.V2, *routes.V2_OTHER], v2),
             (routes.GATEWAY, v3),
-            (routes.CONSOLE, console),
-            (routes.HOME, None if console is None else _redirect_to_console),
+            ([routes.CONSOLE_API], console),
         ]
         for rows, handler in served:
             if handler is not None:
@@ -257,7 +261,10 @@ class HttpEndpoints:
             return
         rows = table.rows(request.path())
         if self._must_wait(rows):
-            self._wait(request, respond)
+            if routes.CONSOLE_API in rows:
+                send_text(respond, 503, self._not_ready() + "\n")
+            else:
+                self._wait(request, respond)
             return
         route, more = row_for(request.method, rows), self._origins.admit(request)
         if request.method == "OPTIONS" and route not in routes.CONSOLE:
@@ -301,6 +308,14 @@ class HttpEndpoints:
             responder.send(200, [_JSON], b'{"facts":"%b"}\n' % b64encode(facts.encode()))
         else:
             self._monitors[path](path, query, responder)
+
+    def _home(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
+        if request.target == "/" and _is_navigation(request):
+            respond.send(307, _TO_CONSOLE, b"")
+        elif self._is_starting:
+            self._wait(request, respond)  # as in etcd: a script may take any response as readiness
+        else:
+            send_text(respond, 404, _NOT_FOUND, *more)
 
     def _list_members(self, path: str, query: Query, respond: Responder) -> None:
         members = [member.to_json() for member in self._host.member.membership.members()]
@@ -474,15 +489,6 @@ def send_state(state: State, query: Query, respond: Responder) -> None:
         send_text(respond, 400, "the parameter member must be a hexadecimal member ID\n")
     else:
         respond.send(200, [_JSON], body.encode() + b"\n")
-
-
-def _redirect_to_console(
-    request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
-) -> None:
-    if request.target == "/" and _is_navigation(request):
-        respond.send(307, _TO_CONSOLE, b"")
-    else:
-        send_text(respond, 404, _NOT_FOUND, *more)
 
 
 def _is_navigation(request: HttpRequest) -> bool:

@@ -1,15 +1,19 @@
 """The listeners of the client ports and of the metrics port.
 
-They start before the data is open, and serve health checks, metrics and the member's state. All
-other requests wait for `ClientPorts.serve`.
+They start before the data is open, and serve health checks, metrics, the member's state and the
+console's pages. All other requests wait for `ClientPorts.serve`.
 """
 
 import socket
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from ipaddress import ip_address
+from urllib.parse import urlsplit
 
+from petcd.api.console.routes import PublicRoutes
 from petcd.api.errors import status_of
 from petcd.api.http import Facts, HttpEndpoints, Origins
+from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import URGENT, Scheduler
 from petcd.core.member.errors import Stopped
@@ -19,12 +23,14 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.hosting.client_limits import transport_limits
 from petcd.server.observability.log import Logger, rejections
 from petcd.server.observability.member_state import MemberState
-from petcd.server.process.listen_sockets import ClientPort
+from petcd.server.process.listen_sockets import ClientPort, address_of
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
 from petcd.transport.server_connection import Offer
+from petcd.transport.tcp_listening import address_text
 from petcd.transport.tls.contexts import ServerTls
+from petcd.wire.doctor import DoctorResponse
 
 # How long in-flight calls may take to finish during a graceful shutdown.
 STOP_GRACE_S = 1.0
@@ -40,6 +46,7 @@ class ClientPorts:
         state: MemberState,
         facts: Facts,
         metrics: Callable[[], bytes],
+        report: Callable[[], Awaitable[DoctorResponse]],
         scheduler: Scheduler,
         memory: MemoryBudget,
         connections_max: int,
@@ -47,12 +54,16 @@ class ClientPorts:
     ) -> None:
         self._log = log
         self._metrics_urls = config.listen_metrics_urls
+        self._client_urls = config.advertise_client_urls
+        self._has_console = config.console and config.enable_grpc_gateway
+        console = PublicRoutes(OriginPolicy(hosts=config.pages.hosts), report)
         self.endpoints = endpoints = HttpEndpoints(
             state=state,
             facts=facts,
             metrics=metrics,
             origins=Origins(config.cors, config.pages.hosts),
             hosts=config.host_whitelist,
+            console=console.handle if self._has_console else None,
         )
         connections_max = min(TransportLimits().max_connections, connections_max)
         limits = replace(transport_limits(config), max_connections=connections_max)
@@ -84,6 +95,9 @@ class ClientPorts:
                 await listener.start_on(bound, port_tls, offer, allow_plaintext=has_plaintext)
         for bound, url in zip(metrics, self._metrics_urls, strict=True):
             await self.metrics_listener.start_on(bound, tls if is_secure(url) else None)
+        for port in (http or clients) if self._has_console else ():
+            if port.socket.family != socket.AF_UNIX:
+                self._log.info("serving the web console", url=_console_url(port, self._client_urls))
 
     def serve(self, services: ClientServices) -> None:
         """Serve all requests from now on, starting with the requests that have waited."""
@@ -116,3 +130,12 @@ class ClientPorts:
             connections_max=self.listener.limits.max_connections,
             advice="raise the open file limit (ulimit -n) to accept more clients",
         )
+
+
+def _console_url(port: ClientPort, advertised_urls: Sequence[str]) -> str:
+    """Return the console's URL on a TCP port. A wildcard address becomes the advertised host."""
+    host, number = address_of(port.socket)
+    if ip_address(host).is_unspecified:
+        hosts = (urlsplit(url).hostname or "" for url in advertised_urls if url.startswith("http"))
+        host = next((each for each in hosts if each not in ("", "0.0.0.0", "::")), "localhost")
+    return f"{'https' if port.has_tls else 'http'}://{address_text((host, number))}/console/"

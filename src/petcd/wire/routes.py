@@ -171,11 +171,14 @@ GATEWAY: Final = (
     Route(["/v3/*", "/v3beta/*"], _ANY, CLIENT, BY_RPC, RPC_LIMIT, RPC_AUDIT, LATE),
     Route(["/openapi.json"], _ANY, CLIENT, OPEN, EXEMPT, UNAUDITED, LATE),
 )
+# A starting member rejects these calls, because waiting calls would use up a browser's connections.
+CONSOLE_API: Final = Route(["/console/api/*"], _ANY, CLIENT, BY_RPC, RPC_LIMIT, RPC_AUDIT, LATE)
 CONSOLE: Final = (
-    Route(["/console", "/console/*"], _ANY, CLIENT, OPEN, EXEMPT, UNAUDITED, LATE),
-    Route(["/console/api/*"], _ANY, CLIENT, BY_RPC, RPC_LIMIT, RPC_AUDIT, LATE),
+    Route(["/console", "/console/*"], _ANY, CLIENT, OPEN, EXEMPT, UNAUDITED, EARLY),
+    Route(["/console/health"], _GET, CLIENT, OPEN, EXEMPT, UNAUDITED, EARLY),
+    CONSOLE_API,
 )
-HOME: Final = (Route(["/"], _ANY, CLIENT, OPEN, EXEMPT, UNAUDITED, LATE),)
+HOME: Final = (Route(["/"], _ANY, CLIENT, OPEN, EXEMPT, UNAUDITED, EARLY),)
 # Each peer route has one path, under which `PortHandler.routes` holds the handler. The audit log
 # records the routes that change the membership or transfer the store outside of Raft.
 PEERS: Final = (

@@ -485,4 +485,6 @@ def test_the_log_has_the_readiness_messages_that_tools_wait_for(start):
     messages = [line["msg"] for line in lines]
     assert "published local member to cluster through raft" in messages
     assert messages[-1] == "ready to serve client requests"
+    console = lines[messages.index("serving the web console")]
+    assert console["url"] == f"http://127.0.0.1:{member.address[1]}/console/"
     assert all({"level", "ts", "caller", "msg"} <= set(line) for line in lines)

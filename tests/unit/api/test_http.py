@@ -7,7 +7,7 @@ import pytest
 from petcd.api.http import WAITING_BYTES_MAX, HttpEndpoints
 from petcd.server.observability.member_state import MemberState
 from petcd.transport.http import HttpRequest
-from petcd.wire.routes import CLIENT, EARLY, ROUTES
+from petcd.wire.routes import CLIENT, CONSOLE_API, EARLY, ROUTES
 
 
 class Answers:
@@ -71,6 +71,14 @@ def test_the_requests_that_wait_for_a_starting_member_are_bounded():
 
 @pytest.mark.parametrize("row", [row for row in ROUTES if CLIENT in row.ports])
 def test_a_starting_member_serves_only_the_early_routes(row):
-    endpoints, answers = HttpEndpoints(state=MemberState(), metrics=lambda: b""), Answers()
-    endpoints.handle(HttpRequest(row.methods[0], row.paths[0], [], b"", "peer"), answers)
-    assert hasattr(answers, "last") == (row.startup is EARLY)
+    def console(request, respond, more):
+        respond.send(200, [], b"")
+
+    endpoints = HttpEndpoints(state=MemberState(), metrics=lambda: b"", console=console)
+    answers, browser = Answers(), [(b"accept", b"text/html"), (b"user-agent", b"Mozilla/5.0")]
+    method = row.methods[0].replace("*", "GET")
+    endpoints.handle(HttpRequest(method, row.paths[0], browser, b"", "peer"), answers)
+    if row is CONSOLE_API:
+        assert answers.last == (503, b"the member is not ready (loading)\n")
+    else:
+        assert hasattr(answers, "last") == (row.startup is EARLY)

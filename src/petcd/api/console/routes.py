@@ -2,6 +2,7 @@
 
     GET  /console/               the page; /console redirects here
     GET  /console/NAME           JavaScript modules and style sheets
+    GET  /console/health         the health report of the facts that /petcd/state shows
     POST /console/api/NAME       the methods that have such a route in `wire.rpcs`
 
 Cross-origin requests are always rejected, regardless of `--cors`. The `Origin` header must name
@@ -10,8 +11,8 @@ this server by one of its own host names (`json_gateway.origin_policy`).
 
 from __future__ import annotations
 
-from asyncio import AbstractEventLoop
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from petcd.api.console.files import INDEX, PROTECTION, READ_ONLY_INDEX, files
@@ -19,14 +20,44 @@ from petcd.api.json_gateway.calls import JsonCall
 from petcd.api.json_gateway.origin_policy import OriginError, OriginPolicy
 from petcd.api.json_gateway.responses import JSON, error_body, send_status
 from petcd.api.json_gateway.routes import routes_to
+from petcd.api.json_gateway.shapes import shape_of
+from petcd.api.json_gateway.writing import write_message
 from petcd.transport.grpc_status import PERMISSION_DENIED
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import Router
+from petcd.wire.doctor import DoctorResponse
 
 PREFIX: Final = "/console"
 _PAGE: Final = PREFIX + "/"
 ELSEWHERE: Final = "cross-origin requests are not allowed: open the console at its own URL"
+
+
+class PublicRoutes:
+    """Serves the files and the public health `report`. Neither needs a login or a ready member."""
+
+    def __init__(
+        self, pages: OriginPolicy, report: Callable[[], Awaitable[DoctorResponse]]
+    ) -> None:
+        self._pages = pages
+        self._report = report
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
+        """Handle one request. The response omits the CORS headers in `more`."""
+        if not _admit(self._pages, request, respond):
+            return
+        if request.path() != "/console/health":
+            _send_file(request, respond, request.path(), INDEX)
+            return
+        task = asyncio.create_task(self._send_report(respond))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        respond.on_close = task.cancel
+
+    async def _send_report(self, respond: HttpResponder) -> None:
+        body = write_message(shape_of(DoctorResponse), (await self._report()).encode())
+        respond.send(200, [*PROTECTION, JSON, (b"cache-control", b"no-store")], body)
 
 
 class ConsoleRoutes:
@@ -39,7 +70,7 @@ class ConsoleRoutes:
     def __init__(
         self,
         router: Router,
-        loop: AbstractEventLoop,
+        loop: asyncio.AbstractEventLoop,
         message_bytes_max: int,
         pages: OriginPolicy,
         *,
@@ -57,11 +88,7 @@ class ConsoleRoutes:
         """Handle one request. The response omits the CORS headers in `more`."""
         path = request.path()
         route = self._routes.get(path)
-        try:
-            self._pages.admit(request, ())
-        except OriginError as refused:
-            text = ELSEWHERE if refused.status == 403 else str(refused)
-            respond.send(refused.status, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, text))
+        if not _admit(self._pages, request, respond):
             return
         if route is None:
             _send_file(request, respond, path, self._index)
@@ -74,6 +101,17 @@ class ConsoleRoutes:
                 respond.is_endless = True
             call = JsonCall(request, respond, route, more=PROTECTION, loop=self._loop)
             call.serve(request.body, self._message_bytes_max)
+
+
+def _admit(pages: OriginPolicy, request: HttpRequest, respond: HttpResponder) -> bool:
+    """Return whether the request's host and origin are allowed. If not, reject the request."""
+    try:
+        pages.admit(request, ())
+    except OriginError as refused:
+        text = ELSEWHERE if refused.status == 403 else str(refused)
+        respond.send(refused.status, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, text))
+        return False
+    return True
 
 
 def _send_file(request: HttpRequest, respond: HttpResponder, path: str, index: str) -> None:

@@ -12,7 +12,6 @@ import { t } from "./words.js";
 const ROOT = new URL("../", import.meta.url);
 const UNAUTHENTICATED = /invalid auth token|user name is empty|revision of auth store is old|token is not valid/;
 const TIMEOUT_MS = 12000;
-const HEALTH_TIMEOUT_MS = 2000;
 
 export class ApiError extends Error {
   constructor(message, code = 0, status = 0) {
@@ -26,8 +25,8 @@ export class ApiError extends Error {
   }
 }
 
-/** The request needs a login, which is impossible because the member has no leader. */
-export class NoQuorumError extends ApiError {}
+/** The request needs a login. */
+export class LoginError extends ApiError {}
 
 export const session = {
   get token() { return sessionStorage.getItem("token") ?? ""; },
@@ -45,7 +44,7 @@ export const session = {
 };
 
 /** Callbacks set by main.js. `needLogin` resolves to true if the user logged in. */
-export const hooks = { needLogin: async () => false, reached: (isReached) => isReached };
+export const hooks = { needLogin: async () => false };
 
 function send(path, body, signal) {
   const headers = { "content-type": "application/json" };
@@ -56,12 +55,9 @@ function send(path, body, signal) {
 
 async function reach(path, body, signal) {
   try {
-    const response = await send(path, body, signal);
-    hooks.reached(true);
-    return response;
+    return await send(path, body, signal);
   } catch (error) {
     if (signal?.aborted && signal.reason?.name !== "TimeoutError") throw error;
-    hooks.reached(false);
     throw new ApiError(t("The server is not responding. Your input is preserved; try again when the server is reachable."));
   }
 }
@@ -100,13 +96,6 @@ function explain(message, isWrite = false) {
   return known ? `${plain}: ${hints[known]}` : plain;
 }
 
-/** Whether the anonymous health check reports that the member has no leader. */
-async function hasNoLeader() {
-  if (session.isStandalone) return false; // `petcd console` does not serve /health
-  const asked = fetch(new URL("health?exclude=NOSPACE", ROOT), { signal: AbortSignal.timeout(HEALTH_TIMEOUT_MS) });
-  return asked.then(async (response) => (await response.json()).reason === "RAFT NO LEADER").catch(() => false);
-}
-
 /** Send a request and return the parsed response. Throws ApiError. A request with `isBackground`
  * never prompts for a login. */
 export async function call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS, isBackground = false } = {}) {
@@ -115,13 +104,16 @@ export async function call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS, is
   const response = await reach(path, body, AbortSignal.any(limits));
   if (response.ok) return response.json();
   const error = await errorFrom(response, isChange(path, body));
-  if (UNAUTHENTICATED.test(error.message) && (await hasNoLeader())) {
-    throw new NoQuorumError(t("Unavailable until quorum is restored."), error.code, error.status);
-  }
-  if (!isBackground && UNAUTHENTICATED.test(error.message) && (await hooks.needLogin(error.message))) {
-    return call(path, body, { signal, timeoutMs });
-  }
-  throw error;
+  if (!UNAUTHENTICATED.test(error.message)) throw error;
+  if (!isBackground && (await hooks.needLogin(error.message))) return call(path, body, { signal, timeoutMs });
+  throw new LoginError(t("Log in to continue."), error.code, error.status);
+}
+
+/** Return the JSON of a member's route that needs neither a login nor a ready member, or null. */
+export async function getPublic(path) {
+  if (session.isStandalone) return null;
+  const asked = fetch(new URL(path, ROOT), { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  return asked.then((response) => (response.ok ? response.json() : null)).catch(() => null);
 }
 
 /** Yield the `result` of each line of a streaming response. `body` may be a list of requests. */

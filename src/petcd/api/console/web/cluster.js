@@ -59,7 +59,7 @@ export class ClusterPage {
 
   #draw() {
     this.#showFacts(this.status);
-    update(this.#alarms, health.urgent.filter(({ code }) => code === "alarm_nospace").map((finding) => this.#alarm(finding)));
+    update(this.#alarms, (health.report?.findings ?? []).filter(({ code }) => code === "alarm_nospace").map((finding) => this.#alarm(finding)));
     update(this.#members, this.members.map((member) => this.#row(member)));
   }
 

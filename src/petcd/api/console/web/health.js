@@ -1,77 +1,94 @@
-// The cluster's health, as `petcd doctor` reports it, and the banner that every page shows while the
-// cluster has no quorum, an unreachable member or an alarm.
+// Polls the cluster's health, as `petcd doctor` reports it, and draws the banner of every page. While the
+// member is starting, or a login is impossible, the report has only the facts that /petcd/state shows.
 
-import { call, NoQuorumError, session } from "./api.js";
-import { FINDINGS, REASONS } from "./chinese_findings.js";
+import { call, getPublic, LoginError, session } from "./api.js";
 import { h } from "./dom.js";
+import { incidentsOf, problemOf } from "./findings.js";
+import { isUp } from "./members.js";
 import { Poller, update } from "./refresh.js";
-import { language, t } from "./words.js";
+import { count, t } from "./words.js";
 
 const EVERY_MS = 1000;
 const STANDALONE_EVERY_MS = 1500; // `petcd console` connects to every member for each report
 const CONFIRM_MS = 300;
-const TIMEOUT_MS = 5000;
-const IN_BANNER = /^(server_unreachable|cluster_unreachable|no_quorum|no_leader|member_unreachable|member_without_leader|alarm_\w+)$/;
+const TIMEOUT_MS = 8000;
 
 const listeners = [];
 let isConfirming = false;
 
 export const health = {
-  /** The latest response of /console/api/doctor, or null. */
+  /** The latest report, or null. */
   report: null,
-  /** Why there is no report: an ApiError, or null before the first response. */
+  /** Why there is no complete report: an ApiError, or null. */
   error: null,
-  /** The findings that the banner shows. */
+  incidents: [],
+  /** The incidents that the banner shows. */
   urgent: [],
   banner: h("div", { class: "banner", role: "alert" }),
+  isStarting: false,
+  get needsLogin() { return this.error instanceof LoginError; },
+  /** A login needs a leader. */
+  isLoginImpossible: false,
   listen(listener) { listeners.push(listener); },
   refresh: () => poller.run(),
   /** Return the reported health of the member with this ID, or undefined. */
   of(id) { return this.report?.members?.find((member) => member.ID === id); },
 };
 
+async function load() {
+  try {
+    const report = await call("console/api/doctor", {}, { timeoutMs: TIMEOUT_MS, isBackground: true });
+    return { report, error: null, isStarting: false, isLoginImpossible: !report.has_quorum };
+  } catch (error) {
+    const { state = "ready", has_leader: hasLeader = true } = (error.status && (await getPublic("petcd/state"))) || {};
+    const isLoginImpossible = state !== "ready" || !hasLeader;
+    return { report: isLoginImpossible ? await getPublic("console/health") : null, error, isStarting: state !== "ready", isLoginImpossible };
+  }
+}
+
 const poller = new Poller(async (isCurrent) => {
-  const asked = call("console/api/doctor", {}, { timeoutMs: TIMEOUT_MS, isBackground: true });
-  const [report, error] = await asked.then((found) => [found, null], (failure) => [null, failure]);
+  const loaded = await load();
+  const { report, error } = loaded;
   if (!isCurrent()) return 0;
-  const urgent = report ? (report.findings ?? []).filter(({ code }) => IN_BANNER.test(code)) : findingsOf(error);
+  const incidents = incidentsOf(report ?? { findings: error.status ? [] : [noResponse()] });
+  const urgent = incidents.filter((incident) => isUrgent(incident, report));
   // One slow response must not raise the banner, so a second request confirms a new problem.
   const isNew = urgent.some((one) => !health.urgent.some((old) => old.code === one.code && old.member_id === one.member_id));
-  isConfirming = isNew && !isConfirming;
+  isConfirming = isNew && !isConfirming && Boolean(health.report);
   if (isConfirming) return CONFIRM_MS;
-  Object.assign(health, { report, error, urgent });
+  Object.assign(health, loaded, { incidents, urgent });
   drawBanner();
   listeners.forEach((listener) => listener());
   return session.isStandalone ? STANDALONE_EVERY_MS : EVERY_MS;
 }, () => true);
 
-/** Return what the banner shows if the request for a report failed. */
-function findingsOf(error) {
-  if (error instanceof NoQuorumError) {
-    const problem = t("This member has no leader: quorum is lost, or the member is partitioned. Logins fail until a majority of the members is connected. Start or reconnect the other members. If they are lost for good, run `petcd recover` on a surviving member.");
-    return [{ code: "login_impossible", severity: "critical", problem }];
-  }
-  if (error.status) return [];
-  const problem = t("The server of this console is not responding, so the data on this page may be outdated.");
-  return [{ code: "server_unreachable", severity: "critical", problem }];
-}
+/** A latency can change with each sample, and a banner that comes and goes would move the page's controls. */
+const isUrgent = ({ code, isCritical, member_id: id }, report) =>
+  (isCritical && !code.startsWith("slow_")) || report.members?.some((member) => member.ID === id && !isUp(member));
 
+const noResponse = () => ({
+  code: "server_unreachable",
+  severity: "critical",
+  problem: t("The server of this console is not responding, so the data on this page may be outdated."),
+  advice: t("Start the server again, or open the console of another member."),
+});
+
+/** The banner has the first cause and the critical consequences. The overview has the rest. */
 function drawBanner() {
-  const { banner, urgent, report } = health;
-  const [page, text] = urgent.some(({ code }) => code === "alarm_nospace") ? ["cluster", t("Clear the alarm")] : ["overview", t("What to do")];
-  banner.classList.toggle("critical", urgent.some(({ severity }) => severity === "critical"));
+  const { banner, incidents, urgent } = health;
+  const effects = urgent.flatMap(({ consequences }) => consequences).filter(({ severity }) => severity === "critical");
+  const [page, text] = urgent[0]?.code === "alarm_nospace" ? ["cluster", t("Clear the alarm")] : ["overview", t("What to do")];
+  banner.classList.toggle("critical", urgent.some(({ isCritical }) => isCritical));
   update(banner, urgent.length > 0 && [
-    h("ul", {}, urgent.map((finding) => h("li", {}, textsOf(finding)[0]))),
-    report && h("a", { href: `#/${page}` }, text),
+    h("ul", {}, [urgent[0], ...effects].map((finding) => h("li", {}, problemOf(finding)))),
+    incidents.length > 1 && h("span", {}, count(incidents.length, "{n} incident", "{n} incidents")),
+    h("a", { href: `#/${page}` }, text),
   ]);
 }
 
-/** Return a finding's problem and advice in the user's language. */
-export function textsOf({ code, params = [], problem, advice }) {
-  const translated = language === "zh" && FINDINGS[code];
-  const values = Object.fromEntries(params.map(({ name, value }) => [name, value]));
-  return translated ? translated.map((text) => t(text, values)) : [problem, advice];
+/** Return why the console cannot show the cluster's data, or "". */
+export function whyUnavailable() {
+  if (health.isStarting) return t("This member does not serve clients yet. The other pages open when it is ready.");
+  if (!health.needsLogin) return "";
+  return health.isLoginImpossible ? t("Logins fail while this member has no leader. The overview shows what needs no login.") : t("Log in to continue.");
 }
-
-/** Return why a check did not run, in the user's language. */
-export const reasonOf = ({ reason, text }) => (language === "zh" && REASONS[reason]) || text;

@@ -1,16 +1,17 @@
 // The application shell: navigation, login and connection status. The URL fragment selects the page.
 
-import { call, hooks, session } from "./api.js";
+import { call, hooks, LoginError, session } from "./api.js";
 import { ask, attempt, button, fill, h, icon, iconButton, labelled, note } from "./dom.js";
 import { AuditPage } from "./audit.js";
 import { ClusterPage } from "./cluster.js";
-import { health } from "./health.js";
+import { health, whyUnavailable } from "./health.js";
 import { KeysPage } from "./keys.js";
 import { LeasesPage } from "./leases.js";
 import { live } from "./live.js";
 import { mode } from "./mode.js";
 import { OverviewPage } from "./overview.js";
 import { RecipesPage } from "./recipes.js";
+import { update } from "./refresh.js";
 import { TransferPage } from "./transfer.js";
 import { UsersPage } from "./users.js";
 import { WatchPage } from "./watch.js";
@@ -31,6 +32,7 @@ const PAGES = {
 const WITHOUT_KEYS = ["overview", "cluster"];
 const made = {};
 let keysState = "loading"; // "ready" once the keys and permissions are loaded, or the error of the last attempt
+let unavailable = ""; // why the health report is all that the console can show
 const content = h("main", {});
 const state = h("span", { class: "state", role: "status" });
 const who = h("span", { class: "who" });
@@ -67,11 +69,15 @@ function changeTheme() {
   localStorage.setItem("theme", document.documentElement.dataset.theme);
 }
 
+/** The pages of an expired session stay open, because they can have unsaved input. */
+const isBlocked = () => health.isStarting || (health.needsLogin && keysState !== "ready");
+
 async function route() {
   const [, name, path] = /^#\/(\w+)\/?(.*)$/s.exec(location.hash) ?? [null, "overview", ""];
   if (!(name in PAGES)) return location.replace("#/overview");
   document.querySelectorAll("nav a[data-page]").forEach((link) =>
     link.dataset.page === name ? link.setAttribute("aria-current", "page") : link.removeAttribute("aria-current"));
+  if (name !== "overview" && unavailable) return fill(content, h("p", { class: "empty" }, unavailable));
   if (keysState !== "ready" && !WITHOUT_KEYS.includes(name)) return fill(content, h("p", { class: "empty" }, keysState.message ?? t("Loading…")));
   fill(content, made[name].element);
   await made[name].show?.(path);
@@ -80,6 +86,8 @@ async function route() {
 // -- login ----------------------------------------------------------------------------------------
 
 let login = null;
+let lastUser = session.user; // whose data the pages hold, even after a canceled login
+const hasHealth = new Promise((resolve) => health.listen(resolve));
 
 /** Prompt for a login. Concurrent requests share one dialog. */
 function needLogin(why) {
@@ -88,7 +96,9 @@ function needLogin(why) {
 }
 
 async function askForLogin(why) {
-  const before = session.user;
+  await hasHealth;
+  if (health.isLoginImpossible) return false;
+  const before = lastUser;
   session.end();
   const name = h("input", { type: "text", name: "username", autocomplete: "username", value: before, required: true });
   const password = h("input", { type: "password", name: "password", autocomplete: "current-password" });
@@ -96,17 +106,19 @@ async function askForLogin(why) {
   const enter = async () => {
     const { token } = await call("v3/auth/authenticate", { name: name.value, password: password.value });
     session.begin(name.value, token);
+    lastUser = name.value;
   };
   const body = h("div", {}, h("p", { class: "quiet", title: why }, text), labelled(t("User"), name), labelled(t("Password"), password));
   const isIn = await ask(t("Log in"), body, [[t("Log in"), "primary", enter]]);
-  showUser();
+  if (isIn) health.refresh();
   if (isIn && before !== session.user) setTimeout(reloadForUser, 0, before);
   return Boolean(isIn);
 }
 
 function showUser() {
   const leave = () => { session.end(); location.reload(); };
-  fill(who, session.user && [h("b", {}, session.user), " ", button(t("Log out"), leave, "link")]);
+  if (health.needsLogin) update(who, !health.isLoginImpossible && button(t("Log in"), () => needLogin(""), "primary"));
+  else update(who, session.user && [h("b", {}, session.user), " ", button(t("Log out"), leave, "link")]);
 }
 
 /** Reload after the user changed, so that the new user cannot see the previous user's data. */
@@ -115,8 +127,6 @@ function reloadForUser(before) {
     addEventListener("beforeunload", (event) => event.stopImmediatePropagation(), { capture: true }); // skip the unsaved-changes prompt
     location.reload();
   } else {
-    health.refresh();
-    if (made.overview.element.isConnected) route();
     attempt(() => made.keys.start());
   }
 }
@@ -130,24 +140,33 @@ async function begin() {
     if (!WITHOUT_KEYS.some((name) => made[name].element.isConnected)) route();
     showState();
     if (keysState === "ready") return;
-    await new Promise((go) => setTimeout(go, 2000));
+    do await new Promise((go) => setTimeout(go, 1000));
+    while (health.isStarting || (health.needsLogin && keysState instanceof LoginError));
   }
+}
+
+function showHealth() {
+  showState();
+  showUser();
+  const before = unavailable;
+  unavailable = isBlocked() ? whyUnavailable() : "";
+  if (unavailable !== before && !made.overview.element.isConnected) route();
 }
 
 /** Show the state of the shared watch. A watch stays connected while the cluster is unhealthy, so the health takes precedence. */
 function showState() {
   const { report, urgent } = health;
-  const isConnecting = live.state === "off" && keysState === "loading";
-  const name = report && !report.has_quorum ? "no-quorum" : urgent.length && live.state === "on" ? "degraded" : isConnecting ? "" : live.state;
+  const isConnecting = live.state === "off" && (keysState === "loading" || health.needsLogin);
+  const name = report && !report.has_quorum ? "no-quorum" : health.isStarting ? "starting" : urgent.length && live.state === "on" ? "degraded" : isConnecting ? "" : live.state;
   const texts = { on: t("live"), off: t("disconnected"), none: t("no readable keys"), busy: t("high write rate: refreshing periodically") };
-  const text = { ...texts, degraded: t("degraded"), "no-quorum": t("no quorum") }[name] ?? "";
+  const text = { ...texts, starting: t("starting"), degraded: t("degraded"), "no-quorum": t("no quorum") }[name] ?? "";
   state.dataset.state = name;
   if (state.textContent !== text) state.textContent = text;
 }
 
 hooks.needLogin = needLogin;
 live.onstate = showState;
-health.listen(showState);
+health.listen(showHealth);
 live.ondenied = () => attempt(() => made.keys.start());
 if (localStorage.getItem("theme")) document.documentElement.dataset.theme = localStorage.getItem("theme");
 const key = /^#key=([\w-]+)$/.exec(location.hash);

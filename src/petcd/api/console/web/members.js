@@ -8,11 +8,12 @@ const STATES = {
   lagging: ["warn", t("Lagging")],
   no_leader: ["bad", t("No leader")],
   unreachable: ["bad", t("Unreachable")],
+  waiting: ["warn", t("Waiting")],
   not_started: ["", t("Not started")],
 };
 
 /** Format a member ID as etcdctl does. */
-export const hexId = (id) => BigInt(id).toString(16);
+export const hexId = (id = 0) => BigInt(id).toString(16);
 export const nameOf = (member) => member.name || hexId(member.ID);
 
 /** Whether a member of the health report follows a leader, or leads. */
@@ -32,9 +33,10 @@ export function memberCells(member, remark = "") {
   const { is_leader: isLeader, is_learner: isLearner, petcd_version: petcd, etcd_version: etcd, lag = 0 } = member;
   const role = isLearner ? t("Learner") : isLeader && isUp(member) ? t("Leader") : isUp(member) ? t("Follower") : t("Voter");
   return [
-    h("td", {}, h("b", {}, member.name || "–"), remark && h("span", { class: "quiet" }, ` ${remark}`), h("code", { class: "under" }, hexId(member.ID))),
+    h("td", {}, h("b", {}, nameOf(member)), remark && h("span", { class: "quiet" }, ` ${remark}`), member.ID && nameOf(member) !== hexId(member.ID) && h("code", { class: "under" }, hexId(member.ID))),
     h("td", { class: "number" }, h("span", { class: isLeader && isUp(member) ? "role" : "" }, role)),
-    h("td", { class: "number" }, status(...(STATES[member.health] ?? ["", t("Unknown")]))),
+    h("td", { class: "number" }, status(...(STATES[member.health] ?? ["", t("Unknown")])),
+      member.health === "waiting" && h("span", { class: "under reason" }, member.reason || member.state)),
     h("td", { class: "number", "data-name": t("Lag"), title: t("Committed entries that the member has not applied yet") }, Number(lag) < 0 ? "–" : Number(lag).toLocaleString()),
     h("td", { class: "number", title: etcd && `etcd ${etcd}` }, petcd ? `petcd ${petcd}` : etcd ? `etcd ${etcd}` : "–"),
   ];

@@ -1,40 +1,40 @@
-// The overview page: the findings of `petcd doctor`, the members, charts, usage, top clients and backups.
+// The overview page: the incidents and setup advice of `petcd doctor`, the members, charts, usage, top clients and backups.
 
 import { fromPath, size } from "./bytes.js";
-import { Charts, QUOTA_WARNING, numbers, short } from "./charts.js";
-import { h } from "./dom.js";
-import { health, reasonOf, textsOf } from "./health.js";
+import { Charts, QUOTA_WARNING, numbers } from "./charts.js";
+import { fill, h } from "./dom.js";
+import { checksOf, incidentCard, setupAdvice, withCode } from "./findings.js";
+import { health, whyUnavailable } from "./health.js";
 import { MEMBER_HEADS, memberCells, nameOf, sorted, status, table } from "./members.js";
 import { update } from "./refresh.js";
 import { TopCard, UsageCard, meter } from "./usage.js";
-import { count, t } from "./words.js";
-
-const CHECKS = {
-  quorum: t("quorum"), members: t("members"), lag: t("lag"), disk: t("disk latency"), network: t("network latency"), quota: t("quota"), alarms: t("alarms"),
-  hashes: t("hashes"), certificates: t("certificates"), auth: t("authentication"), tls: "TLS", versions: t("versions"), backups: t("backups"),
-  scrub: t("scrub"),
-};
+import { count, duration, t } from "./words.js";
 
 const card = (title, kind, body, ...tools) => h("section", { class: `card ${kind}` }, h("div", { class: "bar" }, h("h2", {}, title), tools), body);
 const remark = (text) => h("p", { class: "quiet" }, text);
 
 export class OverviewPage {
   #tiles = h("dl", { class: "tiles whole" });
-  #findings = h("div", { class: "stack" });
+  #notice = h("p", { class: "quiet whole", role: "status" });
+  #incidents = h("div", { class: "incidents column whole" });
+  #setup = h("div", { class: "stack" });
+  #checks = h("div", { class: "stack" });
   #members = h("tbody", {});
   #backups = h("div", { class: "stack" });
   #charts = new Charts();
   #usage = new UsageCard();
   #top = new TopCard();
+  #prefix = "";
 
-  element = h("div", { class: "page overview" },
-    h("header", { class: "bar whole" }, h("h1", {}, t("Overview"))),
-    this.#tiles,
-    h("div", { class: "column" }, card(t("Findings"), "findings", this.#findings), this.#usage.element),
-    h("div", { class: "column" },
-      card(t("Members"), "members", table(MEMBER_HEADS, this.#members), h("a", { href: "#/cluster" }, t("Details"))),
-      this.#top.element, card(t("Backups"), "backups", this.#backups)),
-    this.#charts.element);
+  #membersCard = card(t("Members"), "members whole", [table([...MEMBER_HEADS, t("Free space")], this.#members), this.#checks]);
+  /** The cards that need a login and a ready member. A card polls only while it is on the page. */
+  #details = [
+    h("div", { class: "column" }, this.#usage.element),
+    h("div", { class: "column" }, this.#top.element, card(t("Backups"), "backups", this.#backups), card(t("Setup advice"), "setup", this.#setup)),
+    this.#charts.element,
+  ];
+  #title = h("header", { class: "bar whole" }, h("h1", {}, t("Overview")));
+  element = h("div", { class: "page overview" });
 
   constructor() {
     health.listen(() => this.element.isConnected && this.#draw());
@@ -42,20 +42,27 @@ export class OverviewPage {
 
   /** `path` is the prefix whose usage is shown. */
   show(path) {
-    this.#draw();
-    this.#usage.show(fromPath(path));
-    this.#charts.poller.run();
-    this.#top.poller.run();
+    this.#prefix = fromPath(path);
+    this.#draw(true);
   }
 
-  #draw() {
-    const { report, error } = health;
+  #draw(startsPolling = !this.#charts.element.isConnected) {
+    const { report, error, incidents } = health;
     const members = sorted(report?.members ?? []);
-    const missing = remark(error?.message ?? t("Loading…"));
-    update(this.#tiles, report && [healthTile(report), quorumTile(report), databaseTile(members), backupTile(report, members)]);
-    update(this.#findings, report ? findingsOf(report) : missing);
-    update(this.#members, members.map((member) => h("tr", { "data-key": member.ID }, memberCells(member))));
-    update(this.#backups, report ? backupsOf(report, members) : missing.cloneNode(true));
+    const isComplete = Boolean(report) && !error && (report.has_quorum || members.some((member) => member.db_bytes));
+    fill(this.element, this.#title, this.#notice, this.#tiles, this.#incidents, members.length > 0 && this.#membersCard, isComplete && this.#details);
+    update(this.#notice, whyUnavailable() || (error ? error.status > 0 && error.message : !report && t("Loading…")));
+    update(this.#tiles, report && [healthTile(report, incidents), quorumTile(report), isComplete && [databaseTile(members), backupTile(report, members)]]);
+    update(this.#incidents, incidents.map(incidentCard));
+    update(this.#members, members.map((member) => h("tr", { "data-key": member.ID }, memberCells(member), spaceCell(member))));
+    update(this.#checks, isComplete && checksOf(report));
+    if (!isComplete) return;
+    update(this.#setup, setupAdvice(report, () => this.#draw()));
+    update(this.#backups, backupsOf(report, members));
+    if (!startsPolling) return;
+    this.#usage.show(this.#prefix);
+    this.#charts.poller.run();
+    this.#top.poller.run();
   }
 }
 
@@ -63,15 +70,16 @@ export class OverviewPage {
 
 const tile = (title, value, ...details) => h("div", { class: "card" }, h("dt", {}, title), h("dd", { class: "figure" }, value), h("dd", {}, details));
 
-function healthTile({ status: level, findings = [], passed = [] }) {
-  const [kind, text] = { healthy: ["good", t("Healthy")], warning: ["warn", t("Needs attention")] }[level] ?? ["bad", t("Critical")];
-  const details = [findings.length && count(findings.length, "{n} finding", "{n} findings"), count(passed.length, "{n} check passed", "{n} checks passed")];
-  return tile(t("Health"), status(kind, text), details.filter(Boolean).join(" · "));
+function healthTile({ verdict }, incidents) {
+  const [kind, text] = { healthy: ["good", t("Healthy")], warning: ["warn", t("Needs attention")] }[verdict] ?? ["bad", t("Critical")];
+  return tile(t("Health"), status(kind, text), incidents.length ? count(incidents.length, "{n} incident", "{n} incidents") : t("No incidents"));
 }
 
 function quorumTile({ has_quorum: hasQuorum, voters = 0, healthy_voters: healthy = 0, failure_tolerance: tolerance = 0 }) {
-  const details = !hasQuorum ? t("No quorum") : tolerance ? count(tolerance, "Tolerates {n} failure", "Tolerates {n} failures") : t("Tolerates no failure");
-  return tile(t("Healthy voters"), voters ? t("{healthy} of {voters}", { healthy, voters }) : "–", details);
+  if (!voters) return tile(t("Quorum"), hasQuorum ? t("Available") : t("Unknown"));
+  if (!hasQuorum) return tile(t("Quorum"), t("Lost"), t("Needs {needed} connected voters", { needed: Math.floor(voters / 2) + 1 }));
+  const details = tolerance ? count(tolerance, "Tolerates {n} failure", "Tolerates {n} failures") : t("Tolerates no failure");
+  return tile(t("Quorum"), t("{healthy} of {voters} voters", { healthy, voters }), details);
 }
 
 /** The member that is closest to its quota is the first to raise the NOSPACE alarm. */
@@ -94,30 +102,18 @@ function backupTile(report, members) {
   return tile(t("Latest backup"), ago(Math.min(...ages)), count(ages.length, "Continuous, on {n} member", "Continuous, on {n} members"));
 }
 
-function ago(ms) {
-  const [unit, unitMs] = [["d", 864e5], ["h", 36e5], ["min", 6e4]].find(([, each]) => ms >= each) ?? ["s", 1000];
-  return t("{time} ago", { time: `${ms < 1000 ? "<1" : short(Math.floor(ms / unitMs))} ${unit}` });
-}
+const ago = (ms) => t("{time} ago", { time: duration(Math.max(1, ms / 1000)) });
 
 // -- cards ----------------------------------------------------------------------------------------
 
-/** Format text in which backticks enclose commands. Commands and flags are set as code. */
-const withCode = (text) => text.split(/(`[^`]*`|--[a-z][a-z-]+)/).map((part, at) => (at % 2 ? h("code", {}, part.replaceAll("`", "")) : part));
+const VOLUMES = { data: t("data"), wal: "WAL", backup: t("backup") };
 
-function findingsOf({ findings = [], unchecked = [], passed = [] }) {
-  const item = (finding) => {
-    const [problem, advice] = textsOf(finding);
-    const isCritical = finding.severity === "critical";
-    return h("li", {}, status(isCritical ? "bad" : "warn", isCritical ? t("Critical") : t("Warning")), h("p", {}, problem), h("p", { class: "quiet" }, withCode(advice)));
-  };
-  const name = (check) => CHECKS[check] ?? check;
-  const why = (one) => (one.reason === "not_requested" ? t("run `petcd doctor`") : [one.members?.join(", "), reasonOf(one)].filter(Boolean).join(": "));
-  const gaps = [...Map.groupBy(unchecked, why)].map(([reason, some]) => `${some.map(({ check }) => name(check)).join(", ")} (${reason})`);
-  return [
-    findings.length ? h("ul", {}, findings.map(item)) : h("p", {}, status("good", t("No problems were found."))),
-    passed.length > 0 && h("small", {}, t("Passed: {checks}.", { checks: passed.map(name).join(", ") })),
-    gaps.length > 0 && h("small", {}, withCode(t("Not checked: {checks}.", { checks: gaps.join("; ") }))),
-  ];
+/** The free space of a member's volumes. Volumes with the same figures share a line. */
+function spaceCell({ volumes = [] }) {
+  const describe = ({ free_bytes: free = 0, full_in_s: fullS }) => size(Number(free)) + (fullS ? `, ${t("full in {time}", { time: duration(Number(fullS)) })}` : "");
+  const lines = [...Map.groupBy(volumes, describe)].map(([text, some]) =>
+    h("div", {}, text, " ", h("small", {}, some.map(({ use }) => VOLUMES[use] ?? use).join(", "))));
+  return h("td", { class: "space-left", "data-name": t("Free space") }, lines.length ? lines : "–");
 }
 
 function backupsOf(report, members) {

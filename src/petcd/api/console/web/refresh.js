@@ -36,6 +36,7 @@ function merge(old, fresh) {
   const nodes = [...fresh.childNodes];
   if (nodes.length !== old.childNodes.length) return fill(old, nodes);
   return [...old.childNodes].forEach((node, at) => {
+    if (node.open) nodes[at].open = true; // a <details> element that the user has expanded
     if (node.isEqualNode(nodes[at])) return;
     if (node.localName !== "button" && node.cloneNode().isEqualNode(nodes[at].cloneNode())) merge(node, nodes[at]);
     else node.replaceWith(nodes[at]);
