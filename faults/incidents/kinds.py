@@ -119,7 +119,7 @@ class Kind(NamedTuple):
 _MISSING = "member_data_missing|member_repaired .* missing|(backup_)?other_history"
 _CORRUPT = "member_data_corrupt|member_repaired .* corrupt"
 _OUTDATED = "member_data_outdated|member_repaired .* outdated"
-_CUT = "member_without_leader|link_broken"
+_CUT = "member_without_leader|link_broken|member_cannot_copy"
 _FULL = "disk_nearly_full|member_disk_full"
 _EXPIRED = "certificate_expired|member_tls_failed .* expired"
 _BROKEN = "backup_not_restorable|backup_verification_failed"
@@ -127,7 +127,7 @@ _DATA, _BACKUP = "stopped data", "backup shared"
 
 KINDS = {
     "kill": Kind(lambda s, h: h.stop(signal.SIGKILL), r"\w+_unreachable .* refused", weight=2),
-    "pause": Kind(lambda s, h: h.send(signal.SIGSTOP), r"\w+_unreachable .* no response", weight=2),
+    "pause": Kind(lambda s, h: h.send(signal.SIGSTOP), r"\w+_unreachable .*no response", weight=2),
     "partition": Kind(lambda s, h: _cut(h, [p for p in s.hosts if p is not h]), _CUT, weight=2),
     "lost-disk": Kind(lambda s, h: shutil.rmtree(h.data), _MISSING, _DATA, 4),
     "late-disk": Kind(lambda s, h: h.volume.unmount(), _MISSING, _DATA, 3),
@@ -168,7 +168,10 @@ class Fault:
 
     def is_undone_after(self, finding: Json) -> bool:
         """Whether the advice asks for the manual work that ends this fault."""
-        if finding["code"] == "link_broken" and "peer" in self.kind.named_by:
+        if (
+            finding["code"] in ("link_broken", "member_cannot_copy")
+            and "peer" in self.kind.named_by
+        ):
             return self._matches(finding, "")  # The advice lists peer URLs and certificates.
         # A member that has repaired itself has all data in its new place.
         return self.is_named_by(finding) and finding["code"] != "member_repaired"

@@ -231,6 +231,10 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
     public_interface = (
         *("bench/client_calls.py", "bench/embedded_calls.py", "bench/failover/host_program.py"),
     )
+    entry_points = (
+        *(f"petcd.cli.{name}" for name in ("etcd", "etcdctl", "petcd_runner")),
+        *("petcd.cli.ctl.console.Console", "petcd.tools.cluster_files.authority.Authority"),
+    )
     packages = ("bench", "faults", "testkit")
     for path in sorted(path for package in packages for path in (ROOT / package).rglob("*.py")):
         for name in imported_names(ast.parse(path.read_text()), f"bench.{path.stem}", False):
@@ -238,6 +242,8 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
                 continue
             if path.name == "shim.py" and name == "petcd.core.member.unfinished.Unfinished":
                 continue  # the shim runs inside a petcd member, which it kills between two steps
+            if path.parent.name == "incidents" and name in entry_points:
+                continue  # it judges only petcd, and forks the programs instead of executing them
             if is_within(name, "petcd") and not is_within(name, "petcd.wire"):
                 found.append(f"{path.relative_to(ROOT)} imports {name}")
     assert not found, "\n" + "\n".join(found)

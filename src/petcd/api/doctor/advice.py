@@ -136,7 +136,7 @@ class Adviser:
                 return _remount(about)
             case "other_history" | "backup_other_history":
                 return _remount(copies.empty) or self._snapshots(about) or _on(about, LOG)
-            case "member_without_leader" | "link_broken" | "slow_network":
+            case "member_without_leader" | "link_broken" | "member_cannot_copy" | "slow_network":
                 peers = about[1:] or [m for m in self._survey.members if m is not about[0]]
                 urls = [url for peer in peers for url in peer.member.peerURLs]
                 return _on(about[:1], LOG, *map(_probe, urls))
@@ -180,7 +180,7 @@ class Adviser:
                 if about[0].facts is None and self._survey.has_started(about[0]):
                     return self._replace(about)
             case "other_history" | "backup_other_history":
-                return self._replace(copies.rivals) if copies.is_best_served else self._rebuild()
+                return self._choose_history()
             case "hash_mismatch" if copies.is_best_served:
                 if len(self._survey.voters) - len(about) >= self._survey.quorum:
                     return self._replace(about)
@@ -215,7 +215,7 @@ class Adviser:
 
     def _revive(self, each: Surveyed) -> list[Step]:
         if not self._is_down(each):
-            return [Step(command=_probe(each.client_url)), *_on([each], LOG)]
+            return [Step(command=_probe(url)) for url in each.member.clientURLs] + _on([each], LOG)
         if "no response" not in each.error:
             return _on([each], LOG, START)
         if self._survey.has_quorum:
@@ -248,6 +248,17 @@ class Adviser:
             return Fallback()  # etcd and older petcd members lack these commands.
         steps = [step for each in members for step in _on([each], STOP) + self._rejoin(each)]
         return Fallback(f"If the data of {names(members)} is lost or unwanted", steps)
+
+    def _choose_history(self) -> Fallback:
+        copies, rivals = self._copies, self._copies.rivals
+        if copies.is_best_served:
+            return self._replace(rivals)
+        # A member that has never run in the serving cluster may have the only real data.
+        if copies.is_best_led and all(map(self._survey.has_started, rivals)):
+            condition = f"If you have compared the histories, and give up that of {names(rivals)}"
+            steps = self._replace(rivals).steps
+            return Fallback(condition, steps) if steps else Fallback()
+        return self._rebuild()
 
     def _rebuild(self) -> Fallback:
         """Make a new cluster from the most recent copy."""

@@ -3,7 +3,7 @@
 from collections import Counter
 from itertools import combinations
 
-from petcd.api.doctor.copies import Copies
+from petcd.api.doctor.copies import Copies, has_data
 from petcd.api.doctor.data_faults import Fault
 from petcd.api.doctor.findings import (
     CRITICAL,
@@ -87,6 +87,7 @@ def check_members(survey: Survey, _: Options) -> Results:
 
 def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results:
     health, state = survey.health(each), each.state
+    is_joining = each.member.isLearner and not each.state.peers  # It has received no data yet.
     if health == NOT_STARTED:
         yield finding("member_not_started", WARNING, each)
     elif each.facts is None:
@@ -94,7 +95,7 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
             yield finding("member_tls_failed", WARNING, each, reason=each.error)
         if survey.responding:
             yield finding("member_unreachable", WARNING, each, reason=each.error)
-    elif each.is_waiting and (has_fault or each.has_leader or not each.runs_raft):
+    elif each.is_waiting and (has_fault or is_joining or each.has_leader or not each.runs_raft):
         reason = ": ".join(filter(None, (state.phase, state.reason)))
         yield finding("member_starting", WARNING, each, reason=reason)
     elif health not in (HEALTHY, LAGGING) and survey.has_quorum:
@@ -118,16 +119,21 @@ def _check_links(survey: Survey) -> Results:
     for a, b in pairs:
         if not (a.member.isLearner or b.member.isLearner) and a.is_cut_off_from(b):
             yield finding("link_broken", WARNING, a, b, peer=b.name)
+    donors = [each for each in running if has_data(each)]
     for each in survey.members:
-        if (leader := survey.leader) and _cannot_reach(each, leader):
-            yield finding("link_broken", WARNING, each, leader, peer=leader.name)
+        if peers := [donor for donor in donors if _cannot_reach(each, donor)]:
+            yield finding("member_cannot_copy", WARNING, each, *peers, peer=names(peers))
 
 
-def _cannot_reach(joining: Surveyed, leader: Surveyed) -> bool:
-    """A member that has not joined yet has no links, and reports only a reason for waiting."""
-    reason = "" if joining.state.member_id else joining.state.reason
-    is_silent = f"{leader.client_url} does not respond" in reason or reason.startswith("timed out")
-    return is_silent or "no member responds at its peer URL" in reason
+def _cannot_reach(each: Surveyed, donor: Surveyed) -> bool:
+    """A member that joins or repairs itself has no links, and reports only why it waits."""
+    reason = "" if each.state.member_id else each.state.reason
+    if reason.startswith("timed out") or "no member responds at its peer URL" in reason:
+        return donor.has_leader
+    return (
+        "no other member of this cluster responds" in reason
+        or f"{donor.client_url} does not respond" in reason
+    )
 
 
 def check_history(survey: Survey, _: Options) -> Results:

@@ -186,13 +186,25 @@ class ClientSource:
             member.name = member.name or each.settings.get("name") or contact.url
             return each
         reasons = []
-        for url in member.clientURLs:
+        for url in member.clientURLs or self._silent_urls_on_host_of(member):
             contact = self._contacts.get(parse_endpoint(url).address)
             reason = "not tried, because only some of the URLs use TLS; add it to --endpoints"
             if contact is not None:
                 reason = contact.error or "another member responds there"
             reasons.append(f"{url}: {reason}")
         return Surveyed(member, error="; ".join(reasons) or "it has no client URL")
+
+    def _silent_urls_on_host_of(self, member: Member) -> list[str]:
+        """Return the endpoints that may belong to a member that has published no client URL."""
+        taken = {parse_endpoint(url).address for each in self._members for url in each.clientURLs}
+        hosts = {parse_endpoint(url).address.rpartition(":")[0] for url in member.peerURLs}
+        return [
+            contact.url
+            for address, contact in self._contacts.items()
+            if contact.facts is None
+            and address not in taken
+            and address.rpartition(":")[0] in hosts
+        ]
 
     def contact_of(self, member_id: int) -> Contact | None:
         """Return where a member responds. Advertised URLs precede possible load balancers."""

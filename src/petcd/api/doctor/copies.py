@@ -35,7 +35,7 @@ class Copies:
     def __init__(self, survey: Survey) -> None:
         self._survey = survey
         self.holders = holders = [each for each in survey.members if has_data(each)]
-        top = max(holders, key=lambda each: each.state.revision, default=None)
+        top = max(holders, key=lambda each: (each.state.revision, each.has_leader), default=None)
         shared = [each for each in holders if top and _share_history(each, top)]
         self.best = max(shared, key=lambda m: (m.state.last_term, m.state.last_index), default=None)
         self.revision = top.state.revision if top else 0
@@ -87,10 +87,14 @@ class Copies:
 
     @property
     def is_best_served(self) -> bool:
-        """Whether a quorum serves the better history, so that no other copy is needed."""
+        """Whether a quorum serves the better history, and no other history has writes."""
+        return self.is_best_led and set(self.rivals) <= set(self.empty)
+
+    @property
+    def is_best_led(self) -> bool:
+        """Whether the history with the highest revision of all copies has a quorum."""
         survey = self._survey
         is_doubtful = self.unread or self.foreign_backup or len(survey.clusters) > 1
-        is_doubtful = is_doubtful or not set(self.rivals) <= set(self.empty)
         is_led = any(each.has_leader for each in self.holders if each not in self.rivals)
         return survey.has_quorum and is_led and not is_doubtful
 

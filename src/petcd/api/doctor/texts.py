@@ -104,6 +104,11 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Check the member's disk, memory and --data-dir, and that its data volume is mounted. Then "
         "delete the record of the repairs, or let this finding expire after a day.",
     ),
+    "member_cannot_copy": (
+        "Member {member} needs a copy of the data, but cannot reach {peer}.",
+        "Check these members' URLs, firewall rules and peer certificates. The member then "
+        "continues by itself.",
+    ),
     "member_starting": (
         "Member {member} responds, but does not serve clients yet ({reason}).",
         "The member continues by itself. Resolve the named cause if it persists.",

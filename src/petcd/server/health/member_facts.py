@@ -134,13 +134,15 @@ class OwnFacts:
         *,
         tls: tuple[ServerTls | None, PeerTls],
         running: Callable[[], Running | None],
+        samples_disks: bool,
     ) -> None:
         self._config, self._state, self._running = config, state, running
         self._files = _certificate_files(*tls)
         self._settings = _settings(config, self._files)
         self._certificates()  # A large CA file is parsed now, not while the member serves.
         volumes = Volumes(data=config.data_dir, wal=config.wal_dir)
-        self._disks = Sampler(partial(read_disks, config.data_dir, volumes))
+        sample = partial(read_disks, config.data_dir, volumes)
+        self._disks = Sampler(sample) if samples_disks else None
         self._directory: Sampler[BackupDirectoryFacts] | None = None
         if config.backup is not None:
             from petcd.server.health.backup_directory import BackupDirectoryCheck  # optional part
@@ -149,13 +151,13 @@ class OwnFacts:
 
     def close(self) -> None:
         """Stop the threads."""
-        self._disks.close()
-        if self._directory is not None:
-            self._directory.close()
+        for sampler in (self._disks, self._directory):
+            if sampler is not None:
+                sampler.close()
 
     def note_repair(self) -> None:
         """Record the self-repair of this start, if there was one. Blocks."""
-        if self._state.repaired:
+        if self._state.repaired and self._disks is not None:
             repairs = record_repair(self._config.data_dir, self._state.repaired)
             if (disks := self._disks.latest) is not None:
                 disks.repairs = repairs
@@ -197,7 +199,7 @@ class OwnFacts:
             certificates=self._certificates(),
             invalid_settings=sorted({error.setting for error in config.errors}),
             has_open_peer_port=not authenticates_peers(config),
-            disks=self._disks.latest,
+            disks=self._disks.latest if self._disks else None,
             backup_directory=self._directory.latest if self._directory else None,
         )
         if running is not None:

@@ -144,10 +144,19 @@ def test_a_rebuild_moves_no_data_that_it_has_not_examined() -> None:
 def test_a_history_with_writes_is_never_given_up_silently() -> None:
     def beside(revision: int) -> d.Finding:
         new = [up(n, revision=revision, timeline=NEW) for n in (1, 2)]
-        return incidents(*new, up(3, leader=0))[0]
+        waiting = up(3, leader=0)
+        waiting.member.clientURLs = []  # It has never run in the new cluster.
+        return incidents(*new, waiting)[0]
 
     assert "give up all writes that m1, m2" in beside(40).fallback_if
     assert not beside(60).fallback and not hosts(beside(40).commands, "stop")
+
+
+def test_a_repair_that_cannot_reach_a_running_member_is_a_second_incident() -> None:
+    corrupt = empty(1, "waiting")
+    corrupt.state.reason = "the database is corrupt; no other member of this cluster responds"
+    assert "member_cannot_copy" in outline(incidents(corrupt, up(2), up(3)))
+    assert "member_cannot_copy" not in outline(incidents(corrupt, down(2), down(3)))
 
 
 def test_nothing_is_rebuilt_while_a_member_is_still_loading() -> None:

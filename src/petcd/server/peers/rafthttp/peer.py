@@ -136,6 +136,10 @@ class Peer:
         self._messages.tick(now)
         for reader in self._readers:
             reader.tick(now)
+        # A request can fail after the streams have opened. Nothing else would then mark the peer
+        # active again, because open streams carry all further messages.
+        if self.streaming and all(reader.reading for reader in self._readers):
+            self.status.activate()
 
     def _report_if_gone(self) -> None:
         """After a refused connection, tell the member if nothing shows that the peer is running."""

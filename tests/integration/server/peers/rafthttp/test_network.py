@@ -15,6 +15,7 @@ from petcd.core.raft.types import Entry, Message, MessageType, Snapshot, Snapsho
 from petcd.server.peers.rafthttp import incoming_file
 from petcd.server.peers.rafthttp.snapshot_upload import CHUNK_BYTES
 from petcd.server.peers.rafthttp.stream_writer import STREAM_BYTES_MAX
+from testkit.polling import async_wait_until
 
 A, B = 0xAAAA000000000001, 0xB2
 
@@ -378,6 +379,19 @@ def test_a_snapshot_to_an_unknown_member_fails(tmp_path: Path) -> None:
         a.network.send_snapshot(snapshot_message(), tmp_path / "db", 1)
         await a.news.until(lambda: bool(a.news.snapshots_sent))
         assert a.news.snapshots_sent == [(B, False)]
+
+    run(tmp_path, scenario)
+
+
+def test_a_peer_with_open_streams_is_active_again_after_a_failed_request(tmp_path: Path) -> None:
+    async def scenario(a: Endpoint, b: Endpoint) -> None:
+        await connect(a, b)
+        peer = a.network.peer(B)
+        assert peer is not None
+        await async_wait_until(lambda: all(reader.reading for reader in peer._readers))
+        peer.status.deactivate("write", "pipeline", "i/o timeout")
+        peer.tick(asyncio.get_running_loop().time())
+        assert a.network.active_since_s(B) is not None
 
     run(tmp_path, scenario)
 
