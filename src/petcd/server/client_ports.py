@@ -7,6 +7,7 @@ console's pages. All other requests wait for `ClientPorts.serve`.
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
@@ -56,7 +57,9 @@ class ClientPorts:
         self._metrics_urls = config.listen_metrics_urls
         self._client_urls = config.advertise_client_urls
         self._has_console = config.console and config.enable_grpc_gateway
-        console = PublicRoutes(OriginPolicy(hosts=config.pages.hosts), report)
+        console = PublicRoutes(
+            OriginPolicy(hosts=config.pages.hosts), report, can_log_in=partial(_can_log_in, state)
+        )
         self.endpoints = endpoints = HttpEndpoints(
             state=state,
             facts=facts,
@@ -130,6 +133,10 @@ class ClientPorts:
             connections_max=self.listener.limits.max_connections,
             advice="raise the open file limit (ulimit -n) to accept more clients",
         )
+
+
+def _can_log_in(state: MemberState) -> bool:
+    return not state.why_not_ready() and bool(state.member and state.member.leader_id)
 
 
 def _console_url(port: ClientPort, advertised_urls: Sequence[str]) -> str:

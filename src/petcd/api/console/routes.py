@@ -34,13 +34,21 @@ ELSEWHERE: Final = "cross-origin requests are not allowed: open the console at i
 
 
 class PublicRoutes:
-    """Serves the files and the public health `report`. Neither needs a login or a ready member."""
+    """Serves the files and the public health `report`. Neither needs a login or a ready member.
+
+    The report queries the other members, so it is served only while nobody `can_log_in`.
+    """
 
     def __init__(
-        self, pages: OriginPolicy, report: Callable[[], Awaitable[DoctorResponse]]
+        self,
+        pages: OriginPolicy,
+        report: Callable[[], Awaitable[DoctorResponse]],
+        *,
+        can_log_in: Callable[[], bool],
     ) -> None:
         self._pages = pages
         self._report = report
+        self._can_log_in = can_log_in
         self._tasks: set[asyncio.Task[None]] = set()
 
     def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
@@ -49,11 +57,13 @@ class PublicRoutes:
             return
         if request.path() != "/console/health":
             _send_file(request, respond, request.path(), INDEX)
-            return
-        task = asyncio.create_task(self._send_report(respond))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        respond.on_close = task.cancel
+        elif self._can_log_in():
+            respond.send(204, PROTECTION, b"")
+        else:
+            task = asyncio.create_task(self._send_report(respond))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+            respond.on_close = task.cancel
 
     async def _send_report(self, respond: HttpResponder) -> None:
         body = write_message(shape_of(DoctorResponse), (await self._report()).encode())

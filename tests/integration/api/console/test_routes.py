@@ -45,6 +45,11 @@ def test_the_page_has_a_strict_content_security_policy(petcd_server: petcd.Serve
     assert "access-control-allow-origin" not in answer.headers
 
 
+def test_a_member_that_accepts_logins_serves_no_public_report(petcd_server: petcd.Server) -> None:
+    response, data = ask(petcd_server, "GET", "/console/health")
+    assert (response.status, data) == (204, b"")
+
+
 def test_a_file_in_the_browser_cache_is_not_sent_again(petcd_server: petcd.Server) -> None:
     answer, data = ask(petcd_server, "GET", "/console/main.js")
     assert answer.headers["content-type"].startswith("text/javascript") and data

@@ -150,9 +150,9 @@ export async function toClipboard(text) {
   return note(t("Copied."));
 }
 
-/** A shell command with a button that copies it. */
+/** A shell command with a button that copies it. A refresh can replace the text and keep the button. */
 export const commandBox = (text) =>
-  h("div", { class: "command", "data-key": text }, h("pre", {}, text), iconButton("copy", t("Copy the command"), () => toClipboard(text)));
+  h("div", { class: "command" }, h("pre", {}, text), iconButton("copy", t("Copy the command"), (event) => toClipboard(event.currentTarget.previousSibling.textContent)));
 
 /** Run `work`, and show a notification if it fails. */
 export async function attempt(work) {

@@ -34,14 +34,17 @@ function textsOf({ code, params = [], problem, advice }) {
 
 export const problemOf = (finding) => textsOf(finding)[0];
 
-const steps = (list = []) => list.map(({ host, command }, at) => [
-  host !== list[at - 1]?.host && h("small", {}, host ? t("On {host}:", { host }) : t("On any host:")), commandBox(command)]);
+const steps = (list) => list.map(({ host, command }, at) => [
+  (at === 0 || host !== list[at - 1].host) && h("small", {}, host ? t("On {host}:", { host }) : t("On any host:")), commandBox(command)]);
 
-/** The commands that move or replace data are collapsed under their condition. */
+/** The `fallback` steps, which replace data, are left to `petcd doctor`. They stop the member that serves this page,
+ * must not change halfway, and must not rest on the view of one member, which may be partitioned. */
 function adviceOf(finding) {
-  const [, advice] = textsOf(finding);
-  return h("div", { class: "advice" }, h("p", {}, advice), steps(finding.commands),
-    finding.fallback && h("details", {}, h("summary", {}, finding.fallback_if), h("div", { class: "advice" }, steps(finding.fallback))));
+  const { commands = [], consequences = [], fallback } = finding;
+  const mayNeedRecovery = Boolean(fallback) || [finding, ...consequences].some(({ check, severity }) => check === "quorum" && severity === "critical");
+  return h("div", { class: "advice" }, h("p", {}, textsOf(finding)[1]), steps(commands),
+    commands.some(({ command }) => command.includes("${ETCD_")) && h("small", {}, t("Set the ETCD_ variables to the member's settings first.")),
+    mayNeedRecovery && h("p", { class: "quiet" }, withCode(t("If these steps cannot help, run petcd doctor with all client URLs in --endpoints. It compares the copies of the data, and prints the recovery steps."))));
 }
 
 export const incidentCard = (incident) =>
@@ -50,9 +53,9 @@ export const incidentCard = (incident) =>
       incident.consequences.length > 0 && h("ul", { "aria-label": t("Consequences") }, incident.consequences.map((each) => h("li", {}, problemOf(each))))),
     h("div", { class: "stack" }, h("h3", {}, t("What to do")), adviceOf(incident)));
 
-/** Return the setup advice that this browser has not dismissed for this cluster. */
+/** Return the setup advice that this browser has not dismissed for this cluster. Advice returns when its facts change. */
 export function setupAdvice({ header, findings = [] }, redraw) {
-  const keyOf = ({ code, member_id: id = 0 }) => `dismissed ${header?.cluster_id} ${code} ${id}`;
+  const keyOf = ({ code, params = [] }) => `dismissed ${header?.cluster_id} ${code} ${params.filter(({ name }) => name !== "age").map(({ value }) => value)}`;
   const all = findings.filter(({ kind }) => kind === "setup");
   const { shown = [], dismissed } = Object.groupBy(all, (each) => (localStorage.getItem(keyOf(each)) ? "dismissed" : "shown"));
   const mark = (some, value) => () => {

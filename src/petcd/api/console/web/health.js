@@ -25,6 +25,8 @@ export const health = {
   /** The incidents that the banner shows. */
   urgent: [],
   banner: h("div", { class: "banner", role: "alert" }),
+  /** The hexadecimal ID of the member that serves an incomplete report, if it has one. */
+  ownId: "",
   isStarting: false,
   get needsLogin() { return this.error instanceof LoginError; },
   /** A login needs a leader. */
@@ -40,9 +42,10 @@ async function load() {
     const report = await call("console/api/doctor", {}, { timeoutMs: TIMEOUT_MS, isBackground: true });
     return { report, error: null, isStarting: false, isLoginImpossible: !report.has_quorum };
   } catch (error) {
-    const { state = "ready", has_leader: hasLeader = true } = (error.status && (await getPublic("petcd/state"))) || {};
+    const { state = "ready", has_leader: hasLeader = true, member_id: ownId } = (error.status && (await getPublic("petcd/state"))) || {};
     const isLoginImpossible = state !== "ready" || !hasLeader;
-    return { report: isLoginImpossible ? await getPublic("console/health") : null, error, isStarting: state !== "ready", isLoginImpossible };
+    const report = isLoginImpossible ? (await getPublic("console/health")) ?? health.report : null;
+    return { report, error, ownId, isStarting: state !== "ready", isLoginImpossible };
   }
 }
 
@@ -70,7 +73,7 @@ const noResponse = () => ({
   code: "server_unreachable",
   severity: "critical",
   problem: t("The server of this console is not responding, so the data on this page may be outdated."),
-  advice: t("Start the server again, or open the console of another member."),
+  advice: t("Check that the server is running, or open the console of another member."),
 });
 
 /** The banner has the first cause and the critical consequences. The overview has the rest. */

@@ -7,7 +7,14 @@ import { isUp, nameOf } from "./members.js";
 import { count, t } from "./words.js";
 
 const paragraph = (text, kind = "") => h("p", { class: kind }, text);
-const otherVoters = (member) => (health.report?.members ?? []).filter((each) => !each.is_learner && each.ID !== member.ID);
+const otherVoters = (member) => health.report.members.filter((each) => !each.is_learner && each.ID !== member.ID);
+
+/** Return the member's entry in the health report. Throws if there is none, because the effect of an action is then unknown. */
+function healthOf(member) {
+  const reported = health.of(member.ID);
+  if (!reported) throw new Error(t("The cluster's health is unknown. Try again in a few seconds."));
+  return reported;
+}
 
 /** Describe the quorum of a cluster with these voters. `spare` is the number of failures that it tolerates. */
 function quorumOf(voters) {
@@ -22,8 +29,12 @@ function quorumOf(voters) {
 }
 
 function effectOfRemoving(member) {
-  if (!health.report?.has_quorum) return { spare: -1, text: t("The membership cannot change without a quorum.") };
-  return health.of(member.ID)?.is_learner ? { spare: Infinity, text: t("A learner does not count toward quorum.") } : quorumOf(otherVoters(member));
+  const { is_learner: isLearner } = healthOf(member);
+  if (!health.report.has_quorum) return { spare: -1, text: t("The membership cannot change without a quorum.") };
+  if (isLearner) return { spare: Infinity, text: t("A learner does not count toward quorum.") };
+  const remains = ({ code, params }) => code === "link_broken" && params.every(({ value }) => value !== nameOf(member));
+  if (health.report.findings?.some(remains)) return { spare: -1, text: t("Some members cannot reach each other, so the remaining voters may have no quorum. Repair the network first.") };
+  return quorumOf(otherVoters(member));
 }
 
 const showEffect = ({ spare, text }) => paragraph(text, spare < 0 ? "fault" : spare === 0 ? "notice" : "");
@@ -37,13 +48,13 @@ export function remove(member) {
     return call("v3/cluster/member/remove", { ID: member.ID });
   };
   const body = h("div", {}, paragraph(t("The member stops, and its data directory cannot be reused.")),
-    health.of(member.ID)?.is_leader && paragraph(t("{member} is the leader, so writes pause until another member leads.", names)), showEffect(effect));
+    healthOf(member).is_leader && paragraph(t("{member} is the leader, so writes pause until another member leads.", names)), showEffect(effect));
   return ask(t("Remove {member}?", names), body, [[t("Remove"), "danger", start]]);
 }
 
 export function promote(member) {
   const text = t("The learner becomes a voting member and counts toward quorum. Promotion fails if the learner has not caught up with the leader.");
-  const body = h("div", {}, paragraph(text), showEffect(quorumOf([...otherVoters(member), health.of(member.ID)])));
+  const body = h("div", {}, paragraph(text), showEffect(quorumOf([healthOf(member), ...otherVoters(member)])));
   return ask(t("Promote {member}?", { member: nameOf(member) }), body, [[t("Promote"), "primary", () => call("v3/cluster/member/promote", { ID: member.ID })]]);
 }
 
@@ -54,11 +65,11 @@ export function makeLeader(member) {
 
 /** A member's own console can defragment only that member. */
 export async function defragment(member) {
-  const reported = health.of(member.ID);
-  const isBlocking = !reported?.petcd_version;
+  const reported = healthOf(member);
+  const isBlocking = !reported.petcd_version;
   const body = h("div", {}, paragraph(t("Defragmentation releases the unused disk space of this member only.")),
     paragraph(isBlocking ? t("An etcd member blocks all requests until it finishes.") : t("The member keeps serving, so the quorum is not affected.")),
-    isBlocking && !reported?.is_learner && !health.report?.failure_tolerance && paragraph(t("The quorum needs this member, so the whole cluster may pause."), "notice"));
+    isBlocking && !reported.is_learner && !health.report.failure_tolerance && paragraph(t("The quorum needs this member, so the whole cluster may pause."), "notice"));
   const [path, request] = session.isStandalone ? ["console/api/defragment", { ID: member.ID }] : ["v3/maintenance/defragment", {}];
   const isDone = await ask(t("Defragment {member}?", { member: nameOf(member) }), body, [[t("Defragment"), "primary", () => call(path, request, { timeoutMs: 0 })]]);
   if (isDone) note(t("Member defragmented."), null, "good");

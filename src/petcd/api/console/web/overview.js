@@ -1,5 +1,6 @@
 // The overview page: the incidents and setup advice of `petcd doctor`, the members, charts, usage, top clients and backups.
 
+import { session } from "./api.js";
 import { fromPath, size } from "./bytes.js";
 import { Charts, QUOTA_WARNING, numbers } from "./charts.js";
 import { fill, h } from "./dom.js";
@@ -51,7 +52,7 @@ export class OverviewPage {
     const members = sorted(report?.members ?? []);
     const isComplete = Boolean(report) && !error && (report.has_quorum || members.some((member) => member.db_bytes));
     fill(this.element, this.#title, this.#notice, this.#tiles, this.#incidents, members.length > 0 && this.#membersCard, isComplete && this.#details);
-    update(this.#notice, whyUnavailable() || (error ? error.status > 0 && error.message : !report && t("Loading…")));
+    update(this.#notice, whyUnavailable() || (error ? error.status > 0 && error.message : !report && t("Loading…")), report && error && ownIdentity(members));
     update(this.#tiles, report && [healthTile(report, incidents), quorumTile(report), isComplete && [databaseTile(members), backupTile(report, members)]]);
     update(this.#incidents, incidents.map(incidentCard));
     update(this.#members, members.map((member) => h("tr", { "data-key": member.ID }, memberCells(member), spaceCell(member))));
@@ -66,6 +67,12 @@ export class OverviewPage {
   }
 }
 
+/** Without a login, the report has IDs or numbers in place of names. */
+function ownIdentity(members) {
+  if (health.ownId) return [" ", t("This member has the ID {id}.", { id: health.ownId })];
+  return members.some(({ name }) => name === "#1") && [" ", t("This member is #1. The others are numbered in the order of its --join URLs.")];
+}
+
 // -- tiles ----------------------------------------------------------------------------------------
 
 const tile = (title, value, ...details) => h("div", { class: "card" }, h("dt", {}, title), h("dd", { class: "figure" }, value), h("dd", {}, details));
@@ -76,8 +83,8 @@ function healthTile({ verdict }, incidents) {
 }
 
 function quorumTile({ has_quorum: hasQuorum, voters = 0, healthy_voters: healthy = 0, failure_tolerance: tolerance = 0 }) {
-  if (!voters) return tile(t("Quorum"), hasQuorum ? t("Available") : t("Unknown"));
-  if (!hasQuorum) return tile(t("Quorum"), t("Lost"), t("Needs {needed} connected voters", { needed: Math.floor(voters / 2) + 1 }));
+  if (!hasQuorum) return tile(t("Quorum"), t("Not reachable"), session.isStandalone ? t("As seen from this machine") : t("As seen from this member"));
+  if (!voters) return tile(t("Quorum"), t("Available"));
   const details = tolerance ? count(tolerance, "Tolerates {n} failure", "Tolerates {n} failures") : t("Tolerates no failure");
   return tile(t("Quorum"), t("{healthy} of {voters} voters", { healthy, voters }), details);
 }
@@ -96,7 +103,16 @@ function databaseTile(members) {
 
 const isBackupMissing = ({ findings = [] }) => findings.some(({ code }) => code === "backup_missing");
 
+/** Return the state of the backup of one member, or of all members, or null if no finding concerns it. */
+function backupProblem({ findings = [] }, memberId) {
+  const found = findings.filter(({ code, kind, member_id: id }) => code.startsWith("backup_") && kind !== "setup" && (!id || !memberId || id === memberId));
+  if (!found.length) return null;
+  return found.some(({ severity }) => severity === "critical") ? status("bad", t("Failing")) : status("warn", t("Needs attention"));
+}
+
 function backupTile(report, members) {
+  const problem = backupProblem(report);
+  if (problem) return tile(t("Latest backup"), problem, t("See the incidents"));
   const ages = members.filter(({ backup }) => backup).map(({ backup }) => Number(backup.age_ms ?? 0));
   if (!ages.length) return tile(t("Latest backup"), isBackupMissing(report) ? t("None") : t("Unknown"));
   return tile(t("Latest backup"), ago(Math.min(...ages)), count(ages.length, "Continuous, on {n} member", "Continuous, on {n} members"));
@@ -119,12 +135,11 @@ function spaceCell({ volumes = [] }) {
 function backupsOf(report, members) {
   const rows = members.filter(({ backup }) => backup).map((member) => {
     const { age_ms: ageMs, snapshot_unix_s: snapshotS } = numbers(member.backup, ["age_ms", "snapshot_unix_s"]);
-    const isStale = report.findings?.some(({ code, member_id: id }) => code === "backup_stale" && id === member.ID);
-    const state = member.backup.is_verification_failing ? status("bad", t("Verification failed")) : isStale ? status("warn", t("Stale")) : status("good", t("Current"));
+    const state = backupProblem(report, member.ID) ?? status("good", t("Current"));
     return h("tr", { "data-key": member.ID }, h("td", {}, h("b", {}, nameOf(member))), h("td", { class: "number" }, state),
-      h("td", { class: "number", "data-name": t("Restorable to") }, ago(ageMs)),
+      h("td", { class: "number", "data-name": t("Last written") }, ago(ageMs)),
       h("td", { class: "number", "data-name": t("Last snapshot") }, snapshotS ? new Date(1000 * snapshotS).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" }) : "–"));
   });
-  if (rows.length) return table([t("Member"), t("State"), t("Restorable to"), t("Last snapshot")], h("tbody", {}, rows));
+  if (rows.length) return table([t("Member"), t("State"), t("Last written"), t("Last snapshot")], h("tbody", {}, rows));
   return remark(withCode(isBackupMissing(report) ? t("No member writes a continuous backup. To start one, set --backup-dir.") : t("No reachable member reports a backup.")));
 }
