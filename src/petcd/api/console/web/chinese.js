@@ -508,7 +508,6 @@ export const CHINESE = {
   "This key will be deleted from the whole cluster:": "将从整个集群中删除此键:",
   "Compaction permanently discards earlier values of all keys, on every member. Clients that are watching from an older revision must read the keys again. Current values and the quorum are not affected.": "压缩会在每个成员上永久丢弃所有键的旧值。从较早修订版本开始监听的客户端必须重新读取键。当前值和法定人数不受影响。",
   "Compact the whole cluster's history?": "压缩整个集群的历史?",
-  "Quorum then requires {needed} of {voters} voters.": "之后,法定人数为 {voters} 个投票成员中的 {needed} 个。",
   "Not available: {members}.": "不可用:{members}。",
   "The cluster would lose its quorum. Repair or remove the unavailable members first.": "集群将失去法定人数。请先修复或移除不可用的成员。",
   "The failure of one more voter would stop the cluster.": "再有一个投票成员故障,集群就会停止服务。",
@@ -564,4 +563,6 @@ export const CHINESE = {
   "Failing": "异常",
   "See the incidents": "请查看故障",
   "Last written": "最近写入",
+  "This member reaches no other member. If its own network or certificate is the cause, the others may still be serving: open their consoles.": "该成员无法访问任何其他成员。如果原因在于它自己的网络或证书,其他成员可能仍在提供服务:请打开它们的控制台。",
+  "Quorum would require {needed} of {voters} voters.": "法定人数将为 {voters} 个投票成员中的 {needed} 个。",
 };

@@ -83,7 +83,7 @@ export class ClusterPage {
     const isHealthy = reported.health === "healthy";
     const act = (text, action, kind) => this.#button(text, () => action(member), kind);
     return h("tr", { "data-key": `${member.ID} ${member.name ?? ""}` },
-      memberCells(reported, isHere && t("(this member)")),
+      memberCells(reported, health.urgent, isHere && t("(this member)")),
       h("td", { class: "number", "data-name": t("On disk") }, reported.db_bytes ? size(Number(reported.db_bytes)) : "–",
         reported.db_in_use_bytes && h("span", { class: "under" }, t("{size} in use", { size: size(Number(reported.db_in_use_bytes)) }))),
       h("td", { class: "urls" }, [...(member.clientURLs ?? []), ...member.peerURLs].map((url) => h("code", {}, url))),

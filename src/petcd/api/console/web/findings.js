@@ -22,8 +22,8 @@ export function incidentsOf({ findings = [] }) {
   return incidents;
 }
 
-/** Set the flags in a text as code. */
-export const withCode = (text = "") => text.split(/((?<![\w-])--[a-z][a-z-]+)/).map((part, at) => (at % 2 ? h("code", {}, part) : part));
+/** Set the flags and command names in a text as code. */
+export const withCode = (text = "") => text.split(/((?<![\w-])--[a-z][a-z-]+|petcd (?:doctor|init|recover))/).map((part, at) => (at % 2 ? h("code", {}, part) : part));
 
 /** Return a finding's problem and advice in the user's language. */
 function textsOf({ code, params = [], problem, advice }) {
@@ -44,7 +44,7 @@ function adviceOf(finding) {
   const mayNeedRecovery = Boolean(fallback) || [finding, ...consequences].some(({ check, severity }) => check === "quorum" && severity === "critical");
   return h("div", { class: "advice" }, h("p", {}, textsOf(finding)[1]), steps(commands),
     commands.some(({ command }) => command.includes("${ETCD_")) && h("small", {}, t("Set the ETCD_ variables to the member's settings first.")),
-    mayNeedRecovery && h("p", { class: "quiet" }, withCode(t("If these steps cannot help, run petcd doctor with all client URLs in --endpoints. It compares the copies of the data, and prints the recovery steps."))));
+    mayNeedRecovery && h("small", {}, withCode(t("If these steps cannot help, run petcd doctor with all client URLs in --endpoints. It compares the copies of the data, and prints the recovery steps."))));
 }
 
 export const incidentCard = (incident) =>

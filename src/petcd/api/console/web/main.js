@@ -1,6 +1,6 @@
 // The application shell: navigation, login and connection status. The URL fragment selects the page.
 
-import { call, hooks, LoginError, session } from "./api.js";
+import { call, hooks, session } from "./api.js";
 import { ask, attempt, button, fill, h, icon, iconButton, labelled, note } from "./dom.js";
 import { AuditPage } from "./audit.js";
 import { ClusterPage } from "./cluster.js";
@@ -86,6 +86,7 @@ async function route() {
 // -- login ----------------------------------------------------------------------------------------
 
 let login = null;
+let isLoginCanceled = false;
 let lastUser = session.user; // whose data the pages hold, even after a canceled login
 const hasHealth = new Promise((resolve) => health.listen(resolve));
 
@@ -110,6 +111,7 @@ async function askForLogin(why) {
   };
   const body = h("div", {}, h("p", { class: "quiet", title: why }, text), labelled(t("User"), name), labelled(t("Password"), password));
   const isIn = await ask(t("Log in"), body, [[t("Log in"), "primary", enter]]);
+  isLoginCanceled = !isIn;
   if (isIn) health.refresh();
   if (isIn && before !== session.user) setTimeout(reloadForUser, 0, before);
   return Boolean(isIn);
@@ -141,7 +143,7 @@ async function begin() {
     showState();
     if (keysState === "ready") return;
     do await new Promise((go) => setTimeout(go, 1000));
-    while (health.isStarting || (health.needsLogin && keysState instanceof LoginError));
+    while (health.isStarting || (health.needsLogin && (health.isLoginImpossible || isLoginCanceled)));
   }
 }
 

@@ -19,7 +19,7 @@ function healthOf(member) {
 /** Describe the quorum of a cluster with these voters. `spare` is the number of failures that it tolerates. */
 function quorumOf(voters) {
   const [needed, down] = [Math.floor(voters.length / 2) + 1, voters.filter((each) => !isUp(each))];
-  const sentences = [t("Quorum then requires {needed} of {voters} voters.", { needed, voters: voters.length })];
+  const sentences = [t("Quorum would require {needed} of {voters} voters.", { needed, voters: voters.length })];
   if (down.length) sentences.push(t("Not available: {members}.", { members: down.map(nameOf).join(", ") }));
   const spare = voters.length - down.length - needed;
   if (spare < 0) sentences.push(t("The cluster would lose its quorum. Repair or remove the unavailable members first."));
@@ -33,8 +33,9 @@ function effectOfRemoving(member) {
   if (!health.report.has_quorum) return { spare: -1, text: t("The membership cannot change without a quorum.") };
   if (isLearner) return { spare: Infinity, text: t("A learner does not count toward quorum.") };
   const remains = ({ code, params }) => code === "link_broken" && params.every(({ value }) => value !== nameOf(member));
-  if (health.report.findings?.some(remains)) return { spare: -1, text: t("Some members cannot reach each other, so the remaining voters may have no quorum. Repair the network first.") };
-  return quorumOf(otherVoters(member));
+  const effect = quorumOf(otherVoters(member));
+  if (effect.spare < 0 || !health.report.findings?.some(remains)) return effect;
+  return { spare: 0, text: t("Some members cannot reach each other, so the remaining voters may have no quorum. Repair the network first.") };
 }
 
 const showEffect = ({ spare, text }) => paragraph(text, spare < 0 ? "fault" : spare === 0 ? "notice" : "");

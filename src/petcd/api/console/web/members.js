@@ -28,14 +28,17 @@ export const status = (kind, text) => h("span", { class: `status ${kind}` }, tex
 
 export const MEMBER_HEADS = [t("Member"), t("Role"), t("Health"), t("Lag"), t("Version")];
 
-/** Return the cells under `MEMBER_HEADS` for a member of the health report. `remark` follows the name. */
-export function memberCells(member, remark = "") {
+/** Return the cells under `MEMBER_HEADS` for a member of the health report. `remark` follows the name.
+ * A member that one of the `incidents` names is not shown as healthy. */
+export function memberCells(member, incidents, remark = "") {
   const { is_leader: isLeader, is_learner: isLearner, petcd_version: petcd, etcd_version: etcd, lag = 0 } = member;
+  const isNamed = member.health === "healthy" && incidents.some(({ member_id: id }) => id && id === member.ID);
+  const state = isNamed ? ["warn", t("Needs attention")] : STATES[member.health] ?? ["", t("Unknown")];
   const role = isLearner ? t("Learner") : isLeader && isUp(member) ? t("Leader") : isUp(member) ? t("Follower") : t("Voter");
   return [
-    h("td", {}, h("b", {}, nameOf(member)), remark && h("span", { class: "quiet" }, ` ${remark}`), member.ID && nameOf(member) !== hexId(member.ID) && h("code", { class: "under" }, hexId(member.ID))),
+    h("td", {}, h("b", {}, nameOf(member)), remark && h("small", {}, ` ${remark}`), member.ID && nameOf(member) !== hexId(member.ID) && h("code", { class: "under" }, hexId(member.ID))),
     h("td", { class: "number" }, h("span", { class: isLeader && isUp(member) ? "role" : "" }, role)),
-    h("td", { class: "number" }, status(...(STATES[member.health] ?? ["", t("Unknown")])),
+    h("td", { class: "number" }, status(...state),
       member.health === "waiting" && h("span", { class: "under reason" }, member.reason || member.state)),
     h("td", { class: "number", "data-name": t("Lag"), title: t("Committed entries that the member has not applied yet") }, Number(lag) < 0 ? "–" : Number(lag).toLocaleString()),
     h("td", { class: "number", title: etcd && `etcd ${etcd}` }, petcd ? `petcd ${petcd}` : etcd ? `etcd ${etcd}` : "–"),

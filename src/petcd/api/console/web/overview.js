@@ -6,7 +6,7 @@ import { Charts, QUOTA_WARNING, numbers } from "./charts.js";
 import { fill, h } from "./dom.js";
 import { checksOf, incidentCard, setupAdvice, withCode } from "./findings.js";
 import { health, whyUnavailable } from "./health.js";
-import { MEMBER_HEADS, memberCells, nameOf, sorted, status, table } from "./members.js";
+import { MEMBER_HEADS, isUp, memberCells, nameOf, sorted, status, table } from "./members.js";
 import { update } from "./refresh.js";
 import { TopCard, UsageCard, meter } from "./usage.js";
 import { count, duration, t } from "./words.js";
@@ -54,8 +54,8 @@ export class OverviewPage {
     fill(this.element, this.#title, this.#notice, this.#tiles, this.#incidents, members.length > 0 && this.#membersCard, isComplete && this.#details);
     update(this.#notice, whyUnavailable() || (error ? error.status > 0 && error.message : !report && t("Loading…")), report && error && ownIdentity(members));
     update(this.#tiles, report && [healthTile(report, incidents), quorumTile(report), isComplete && [databaseTile(members), backupTile(report, members)]]);
-    update(this.#incidents, incidents.map(incidentCard));
-    update(this.#members, members.map((member) => h("tr", { "data-key": member.ID }, memberCells(member), spaceCell(member))));
+    update(this.#incidents, isolationNotice(members), incidents.map(incidentCard));
+    update(this.#members, members.map((member) => h("tr", { "data-key": member.ID }, memberCells(member, health.urgent), spaceCell(member))));
     update(this.#checks, isComplete && checksOf(report));
     if (!isComplete) return;
     update(this.#setup, setupAdvice(report, () => this.#draw()));
@@ -65,6 +65,11 @@ export class OverviewPage {
     this.#charts.poller.run();
     this.#top.poller.run();
   }
+}
+
+function isolationNotice(members) {
+  const isAlone = !session.isStandalone && members.length > 2 && !members.some(isUp) && members.filter((member) => member.health !== "unreachable").length === 1;
+  return isAlone && h("p", { class: "notice" }, t("This member reaches no other member. If its own network or certificate is the cause, the others may still be serving: open their consoles."));
 }
 
 /** Without a login, the report has IDs or numbers in place of names. */
