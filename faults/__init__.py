@@ -20,6 +20,6 @@
   applied twice.
 * `local` runs an interactive cluster: `./dev cluster 3`.
 
-This package does not import the server, so it can test any binary that takes etcd's flags. It is
-not part of the wheel.
+Except for `incidents`, which judges `petcd doctor`, this package does not import the server, so it
+can test any binary that takes etcd's flags. It is not part of the wheel.
 """

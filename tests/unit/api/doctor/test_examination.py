@@ -238,5 +238,5 @@ def test_every_finding_is_documented_and_tested() -> None:
     page = (ROOT / "docs/operating/doctor.md").read_text()
     assert {*FINDINGS, *CHECKS} <= set(re.findall(r"`(\w+)`", page))
     tests = (ROOT / "tests/conformance/test_doctor.py").read_text()
-    tests += Path(__file__).with_name("test_incidents.py").read_text()
+    tests += Path(__file__).with_name("test_advice.py").read_text()
     assert FINDINGS.keys() <= set(re.findall(r'"(\w+)"', tests))
