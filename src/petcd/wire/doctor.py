@@ -89,7 +89,7 @@ class Setting(Message):
 class StateFacts(Message):
     """A member's startup state and data. The numbers are 0 until the data is loaded.
 
-    Until then, ``set_aside_for`` is the `Fault` because of which this start gave up its old data.
+    Until Raft runs, ``set_aside_for`` is the `Fault` for which this start replaces its data.
     """
 
     phase: str = field(1, STRING)

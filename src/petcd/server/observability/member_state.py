@@ -97,6 +97,7 @@ class MemberState:
         return StateFacts(
             phase=str(self._phase),
             reason=reason,
+            set_aside_for="" if self._network else str(self.repaired),
             member_id=member.id,
             cluster_id=member.membership.cluster_id,
             timeline_id=member.timeline_id,
