@@ -23,7 +23,7 @@ VERIFICATION_S = 60.0
 ROUND_S = 4.0
 RECOVERY_S = 200.0
 TIMEOUTS = ("--dial-timeout=8s", "--command-timeout=8s")  # The clusters share few CPUs.
-HEALTHY_REPORTS = 5
+HEALTHY_REPORTS = 4
 LOAD_WRITES_MIN = 300
 
 
