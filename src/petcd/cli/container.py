@@ -20,6 +20,7 @@ import sys
 from collections.abc import Mapping, Sequence
 
 from petcd.base.saved_text import variables
+from petcd.cli import bitnami
 
 DEFAULTS = "--defaults"
 _ETCD = ("etcd", "/usr/local/bin/etcd")
@@ -46,11 +47,32 @@ def etcd_arguments(words: Sequence[str], environment: Mapping[str, str]) -> list
     return list(words) if words[0].startswith("-") or words[0] in _SUBCOMMANDS else None
 
 
+def check_bitnami_settings(arguments: list[str], environment: Mapping[str, str]) -> None:
+    """Print the settings for Bitnami's image that a member would ignore. Exit if it has no data."""
+    if not bitnami.has_settings(environment):
+        return
+    # Other containers do not spend their startup time on these imports.
+    from petcd.server.config.environment import config_file_variable
+    from petcd.server.config.flag_texts import ConfigError
+    from petcd.server.config.settings import load_config
+
+    try:
+        data_dir = load_config(arguments, dict(environment)).data_dir
+    except ConfigError:
+        return  # `etcd` reports the error, or runs a subcommand
+    has_file = bool(config_file_variable(environment)) or "-config-file" in " ".join(arguments)
+    errors = list(bitnami.ignored_settings(data_dir, environment, has_config_file=has_file))
+    sys.stderr.writelines(f"error: {error}\n" for error in errors)
+    if errors and not os.path.exists(os.path.join(data_dir, "member", "format")):
+        sys.exit(1)
+
+
 def main() -> None:
     """Replace this process with the program that the command line asks for."""
     words = sys.argv[1:]
     arguments = etcd_arguments(words, os.environ)
     if arguments is not None:
+        check_bitnami_settings(arguments, os.environ)
         words = [os.path.join(os.path.dirname(sys.executable), "etcd"), *arguments]
     try:
         os.execvp(words[0], words)
