@@ -5,7 +5,7 @@ ARG BASE=docker.io/library/python:${PYTHON}-slim
 
 # The first stage compiles petcd, and installs it and its dependencies below /staging.
 FROM ${BASE} AS build
-RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev
+RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev tini
 COPY pyproject.toml README.md LICENSE /source/
 COPY src /source/src
 # With 1, the build fails if petcd cannot be compiled. With 0, it builds plain Python.
@@ -17,6 +17,7 @@ FROM ${BASE}
 # The commands go to /usr/local/bin, as in etcd's official image. Do not install them with
 # `RUN --mount`: Buildah 1.28 reuses that layer even after the mounted wheels have changed.
 COPY --from=build /staging/usr/local /usr/local
+COPY --from=build /usr/bin/tini-static /usr/local/bin/tini
 # The base image has no bytecode for the standard library, and the user etcd cannot write any.
 RUN python -m compileall -q -x '/(tests?|site-packages)/' \
         "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
@@ -30,6 +31,7 @@ VOLUME /var/lib/etcd
 EXPOSE 2379 2380
 # The entry point accepts bare flags, or a program with its arguments as etcd's image does.
 # -P keeps the working directory, which is the data volume, off the module search path.
-ENTRYPOINT ["python", "-P", "-m", "petcd.cli.container"]
+# The kernel drops a signal to process 1 unless it has a handler, which Python installs too late.
+ENTRYPOINT ["tini", "-s", "--", "python", "-P", "-m", "petcd.cli.container"]
 # Each of these flags applies unless its ETCD_* variable is set.
 CMD ["--defaults", "--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://localhost:2379"]

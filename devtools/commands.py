@@ -147,8 +147,11 @@ def faults(arguments: list[str]) -> int:
 
 
 def kubernetes(arguments: list[str]) -> int:
-    os.environ |= {"PETCD_KUBERNETES": "all", "CI": "true"}  # a missing tool is a failure
-    return testing.test(["tests/robustness/test_kubernetes.py", "-n0", "-sv", *arguments])
+    ensure("runtime", "dev")
+    os.chdir(ROOT)
+    env = testing.pytest_environment(VENV)
+    env["PYTHONPATH"] += f"{os.pathsep}{ROOT / 'tests' / 'support'}"
+    exec_command([str(PYTHON), "-m", "local_kubernetes", *arguments], env)
 
 
 def soak(arguments: list[str]) -> int:
@@ -221,7 +224,7 @@ COMMANDS = {
         faults, "faults [OPTIONS]", "inject faults into a local cluster", "faults/__main__.py"
     ),
     "kubernetes": Command(
-        kubernetes, "kubernetes [-k NAME]", "test the Helm chart on a local control plane"
+        kubernetes, "kubernetes [-k NAME]", "test the Helm chart on an isolated Kubernetes node"
     ),
     "soak": Command(
         soak, "soak [OPTIONS]", "check a local cluster for leaks", "tools/leaks/__main__.py"

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from package.steps import Failed, check, step
 from package.trial import debootstrap
+from petcd.version import PETCD_VERSION
 from testkit.polling import wait_until
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -114,15 +115,20 @@ def main() -> None:
     """Build and test the image. Raises Failed."""
     parser = argparse.ArgumentParser(prog="./dev image", description=__doc__)
     parser.add_argument("--pure", action="store_true", help="do not compile petcd")
-    compiled = not parser.parse_args().pure
+    parser.add_argument("--archive", help="save the image to this file, instead of testing it")
+    options = parser.parse_args()
+    compiled = not options.pure
     missing = " ".join(tool for tool in TOOLS if not shutil.which(tool))
     check(not missing, f"required tools are missing; on Debian, run: apt-get install {missing}")
     check(not os.geteuid(), "image requires root, because it bootstraps a Debian system")
-    if not succeeds(*PODMAN, "image", "exists", BASE):
+    if not succeeds("buildah", "inspect", "--type=image", BASE):
         with step(f"creating {BASE} (some minutes)"), tempfile.TemporaryDirectory() as directory:
             create_base(Path(directory, "debian"))
     with step(f"building {IMAGE} (some minutes)"):
         build(compiled=compiled)
+    if options.archive:
+        run("buildah", "push", IMAGE, f"docker-archive:{options.archive}:petcd:{PETCD_VERSION}")
+        return
     volume = run(*PODMAN, "volume", "create")
     try:
         with step("running a member as non-root on a read-only root filesystem"):

@@ -1,55 +1,71 @@
-"""Installs the Helm chart on a real Kubernetes control plane, and injects faults under write load.
+"""Installs the Helm chart on a real Kubernetes node, and injects faults under write load.
 
 `local_kubernetes.release` lists the invariants. CI runs the first test, and `./dev kubernetes`
 runs all tests.
 """
 
+import compileall
 import contextlib
-import itertools
 import os
-import signal
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 from deployment_files import DEPLOY
-from external_tools import etcd_release, require_tool
-from local_kubernetes.control_plane import ControlPlane, Rejected
-from local_kubernetes.release import CHART, Release
+from external_tools import etcd_release, missing_tool
+from local_kubernetes.images import petcd_image
+from local_kubernetes.node import (
+    NODE_IP,
+    NODE_VARIABLE,
+    Node,
+    Rejected,
+    machine_obstacle,
+    missing_tools,
+    running_node,
+)
+from local_kubernetes.release import CHART, TEST_VALUES, Release
+from local_kubernetes.sequences import Sequence
 from released import extract_release
 
 import petcd
+from petcd.version import PETCD_VERSION
+from testkit.polling import wait_until
 from testkit.ports import free_ports
 
-pytestmark = pytest.mark.timeout(900)
-on_request = pytest.mark.skipif(
-    os.environ.get("PETCD_KUBERNETES") != "all", reason="run `./dev kubernetes`"
-)
+pytestmark = pytest.mark.timeout(1800)
+on_request = pytest.mark.skipif(NODE_VARIABLE not in os.environ, reason="run `./dev kubernetes`")
+IMAGE = f"petcd:{PETCD_VERSION}"
+# A pod that is gone after less than its grace period has stopped by itself.
+GRACE_S = 90
 DELAYING = "delaying the shutdown to keep the quorum"
 BACKUP_WINDOW_S = 2.0
 MUTUAL_TLS = (
     *("auth.existingSecret=own", "tls.client.existingSecret=own"),
     *("tls.client.enabled=true", "tls.client.requireCertificate=true"),
 )
-_numbers = itertools.count()
 
 
 @pytest.fixture(scope="module")
-def plane(tmp_path_factory):
-    for tool in ("helm", "kubectl", "kube-apiserver", "kube-controller-manager"):
-        require_tool(tool)
-    with contextlib.ExitStack() as stack:
-        yield ControlPlane(tmp_path_factory.mktemp("kubernetes"), stack)
+def node(tmp_path_factory):
+    if shared := os.environ.get(NODE_VARIABLE):
+        yield Node(Path(shared))
+        return
+    if why := machine_obstacle():
+        pytest.skip(why)
+    if why := missing_tools():
+        missing_tool(why)
+    with running_node(tmp_path_factory.mktemp("node"), dns_ttl_s=1) as node:
+        node.load(petcd_image(node.directory, IMAGE, Path(petcd.__file__).parent))
+        yield node
 
 
 @pytest.fixture
-def release(plane, tmp_path):
-    release = Release(plane, f"shop{next(_numbers)}", tmp_path)
-    with contextlib.closing(release.kubelet):
+def release(node, tmp_path):
+    with contextlib.closing(Release(node, tmp_path)) as release:
         yield release
-    print(f" {len(release.acknowledged)} writes, {release.anonymous_rejected} anonymous rejected")
-    assert not release.kubelet.failures
-    assert release.anonymous_rejected or not release.root_secret
+    print(f"{len(release.acknowledged)} writes; stops in s:", *map(round, release.stops_s))
+    assert release.anonymous_rejected or not (release.root_secret and release.acknowledged)
 
 
 def changed(before, after):
@@ -58,21 +74,15 @@ def changed(before, after):
 
 def break_pod(release, ordinal):
     pod = release.pod(ordinal)
-    release.kubelet.broken.add(pod.name)
-    pod.kill()
+    pod.partition()
     release.wait(lambda: not pod.is_ready, "the pod is still ready")
+    return pod
 
 
-def assert_keeps_running(release, pod, why=DELAYING):
-    release.wait(lambda: why in pod.log() or not pod.is_running, f"{pod.name} is not deleted")
-    assert pod.is_running, f"{pod.name} has stopped"
+def assert_keeps_running(release, pod):
+    release.wait(lambda: DELAYING in pod.log() or pod.is_gone, f"{pod.name} is not deleted")
     release.wait_for_writes()
-
-
-def evict(release, ordinal):
-    name = f"petcd-{ordinal}"
-    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
-    return release.kubelet.api("POST", f"pods/{name}/eviction", eviction)
+    assert pod.pid(), f"{pod.name} has stopped"
 
 
 def wipe(release, ordinal):
@@ -81,36 +91,71 @@ def wipe(release, ordinal):
     release.wait(lambda: pod.is_gone, "the pod has not stopped")
 
 
-def stop_all(release, command):
-    with release.outage():
-        command()
-        release.wait(lambda: not release.pods(), "the pods have not stopped")
-
-
 def wait_for_job(release):
     def result():
-        jobs = release.plane.request("GET", f"/apis/batch/v1/namespaces/{release.namespace}/jobs")
-        status = jobs["items"][0]["status"]
+        status = release.api("GET", "jobs", group="apis/batch/v1")["items"][0]["status"]
         return next((each for each in ("succeeded", "failed") if status.get(each)), None)
 
     return release.wait(result, "the Job has not finished")
 
 
-def test_a_plain_install_is_secure_and_survives_a_rollout_while_pod_0_is_unready(release):
-    release.helm("install", "petcd", CHART)
+def load_release(release, version, tag):
+    """Put an earlier release's image on the node, and return its deployment files."""
+    old = extract_release("src", "deploy", version=version)
+    compileall.compile_dir(old / "src", quiet=1)
+    release.node.load(petcd_image(release.directory, tag, old / "src" / "petcd"))
+    return old / "deploy"
+
+
+def apply(release, manifests):
+    release.kubectl("apply", "-f-", text=manifests.replace("cpu: 500m", "cpu: 1m"))
+
+
+def test_a_plain_install_is_secure_survives_a_rollout_and_ends_with_its_namespace(release):
+    release.upgrade()
     members = release.settle(3)
     listed = release.wait(lambda: release.call(release.pod(0), "cluster/member/list"), "no list")
     assert all(each["peerURLs"][0].startswith("https://") for each in listed["members"])
-    secrets = {name: release.kubelet.secret(name) for name in ("petcd-root", "petcd-peer-tls")}
+    secrets = {name: release.secret(name) for name in ("petcd-root", "petcd-peer-tls")}
     old = release.pods()
 
-    break_pod(release, 0)
-    last = release.pod(2)
     release.upgrade("podAnnotations.rollout=a")
-    assert_keeps_running(release, last)
-    release.kubelet.broken.clear()
     assert release.settle(3) == members and all(pod.is_gone for pod in old)
-    assert {name: release.kubelet.secret(name) for name in secrets} == secrets
+    assert {name: release.secret(name) for name in secrets} == secrets
+
+    release.stop_all(lambda: release.api("DELETE", ""))
+    assert max(release.stops_s) < GRACE_S
+
+
+@on_request
+def test_a_rollout_while_pod_0_is_unready_is_rejected_or_waits(release):
+    release.upgrade()
+    members = release.settle(3)
+    broken = break_pod(release, 0)
+    release.upgrade("service.annotations.restarts=nothing")
+    with pytest.raises(Rejected, match="cannot restart the members while petcd-0 is not ready"):
+        release.upgrade("podAnnotations.rollout=a")
+    assert not release.evict(release.pod(1))
+
+    release.upgrade("podAnnotations.rollout=a", "updateStrategy.type=OnDelete")
+    with pytest.raises(Rejected, match="cannot restart"):
+        release.upgrade("updateStrategy.type=RollingUpdate")
+    release.delete(last := release.pod(2))  # as a rollout without Helm's checks does
+    assert_keeps_running(release, last)
+    release.delete(broken)
+    release.wait(lambda: release.upgrade("updateStrategy.type=RollingUpdate"), "no upgrade")
+    assert release.settle(3) == members
+
+
+@on_request
+def test_evictions_during_a_rollout_keep_the_quorum(release):
+    release.upgrade("minReadySeconds=10")
+    members, old = release.settle(3), release.pods()
+    first, last = release.pod(0), release.pod(2)
+    release.upgrade("minReadySeconds=3", "podAnnotations.rollout=a")
+    release.wait(lambda: last.is_gone, "the rollout has not begun")
+    release.wait(lambda: release.evict(first), "the budget allows no eviction")
+    assert release.settle(3) == members and all(pod.is_gone for pod in old)
 
 
 @on_request
@@ -122,13 +167,12 @@ def test_scaling_from_3_to_5_to_3_to_5_reuses_the_volumes(release):
     assert not any(pod.is_deleted for pod in first)
 
     release.upgrade("replicaCount=3")
-    release.wait(lambda: evict(release, 1), "the budget allows no eviction")
-    release.wait(lambda: release.pod(1) not in first, "the evicted pod has not stopped")
+    release.wait(lambda: release.evict(release.pod(1)), "the budget allows no eviction")
     assert release.settle(3) == three
 
     release.upgrade("replicaCount=5")
     assert changed(five, release.settle(5)) == ["petcd-3", "petcd-4"]
-    assert (release.kubelet.volume("data-petcd-4") / "data" / "member.old-1").exists()
+    assert (release.volume("data-petcd-4") / "data" / "member.old-1").exists()
 
     break_pod(release, 4)
     release.upgrade("replicaCount=3", "podAnnotations.rollout=a")
@@ -136,25 +180,29 @@ def test_scaling_from_3_to_5_to_3_to_5_reuses_the_volumes(release):
 
 
 @on_request
-def test_kubectl_scale_keeps_the_quorum(release):
-    release.upgrade("replicaCount=5")
-    release.settle(5)
-    break_pod(release, 0)
-    with pytest.raises(Rejected, match="petcd-0 is not ready"):
+def test_kubectl_scale_keeps_the_quorum_for_the_grace_period_and_helm_continues(release):
+    release.upgrade("replicaCount=6")
+    release.settle(6)
+    with pytest.raises(Rejected, match="scale to 4 first"):
         release.upgrade("replicaCount=3")
+    broken = break_pod(release, 0)
+    with pytest.raises(Rejected, match="petcd-0 is not ready"):
+        release.upgrade("replicaCount=5")
     release.kubectl("scale", "statefulset/petcd", "--replicas=3")
-    release.wait(lambda: len(release.pods()) == 4, "no pod has stopped")
+    release.wait(lambda: len(release.pods()) == 4, "two pods have not stopped")
     (held,) = (pod for pod in release.pods() if pod.is_deleted)
-    assert_keeps_running(release, held, "2 of 4 voting members")
-    release.kubelet.broken.clear()
+    assert_keeps_running(release, held)
+    broken.heal()
     members = release.settle(3)
+    assert not release.quorum_losses
 
     release.kubectl("scale", "statefulset/petcd", "--replicas=1")
-    for ordinal in (1, 2):
-        assert_keeps_running(release, release.pod(ordinal), "cannot shrink")
-    release.kubectl("scale", "statefulset/petcd", "--replicas=3")
-    release.upgrade("replicaCount=3")
+    release.wait(lambda: len(release.pods()) == 1, "the pods have not stopped")
+    assert release.stops_s[-1] > GRACE_S - 5
+    release.upgrade("replicaCount=3", "--force-conflicts")
     assert release.settle(3) == members
+    release.wait(lambda: release.quorum_losses, "the check has missed the outage").pop()
+    release.stop_all(lambda: release.upgrade("replicaCount=0"))
 
 
 @on_request
@@ -171,6 +219,12 @@ def test_unsafe_changes_are_rejected(release):
     with pytest.raises(Rejected, match="cannot shrink below 3"):
         release.kubectl("scale", "statefulset/petcd", "--replicas=2")
     release.kubectl("scale", "statefulset/petcd", "--replicas=0", "--dry-run=server")
+    quota = {"metadata": {"name": "full"}, "spec": {"hard": {"pods": "3"}}}
+    created = release.api("POST", "resourcequotas", quota)
+    status = {"hard": {"pods": "3"}, "used": {"pods": "3"}}  # The node has no quota controller.
+    release.api("PUT", "resourcequotas/full/status", created | {"status": status})
+    for size in (7, 3):  # A scale-up that creates no pods can be undone.
+        release.upgrade(f"replicaCount={size}")
     release.kubectl("delete", "secret/petcd-peer-tls")
     with pytest.raises(Rejected, match="petcd-peer-tls is missing"):
         release.upgrade()
@@ -185,37 +239,84 @@ def test_the_cluster_survives_a_wiped_pod_0_and_restarts_of_everything(release):
     members = release.settle(3)
     assert changed(before, members) == ["petcd-0"]
 
-    release.kubectl("delete", "pods", "--all", "--timeout=180s")
+    release.stop_all(lambda: release.api("DELETE", "pods"))
     assert release.settle(3) == members
 
     for ordinal in (0, 1):  # A lost quorum must not restart the survivor.
         break_pod(release, ordinal)
-    survivor = release.pod(2)
-    release.wait(lambda: not survivor.is_ready, "the survivor is still ready")
-    assert survivor.passes("livenessProbe")
-    with release.outage():
-        release.kubectl("delete", "pods", "--all", "--timeout=180s")
-    release.kubelet.broken.clear()
+    release.wait(lambda: not release.pod(2).is_ready, "the survivor is still ready")
+    livez = f"/api/v1/namespaces/{release.namespace}/pods/petcd-2:2381/proxy/livez"
+    assert release.kubectl("get", "--raw", livez).strip() == "ok"
+    release.stop_all(lambda: release.api("DELETE", "pods"))
     assert release.settle(3) == members
 
-    stop_all(release, lambda: release.helm("uninstall", "petcd"))
+    release.stop_all(lambda: release.helm("uninstall", "petcd"))
     release.upgrade()
+    assert release.settle(3) == members and max(release.stops_s) < GRACE_S
+
+
+@on_request
+def test_a_pod_that_is_deleted_while_it_starts_stops(release):
+    release.upgrade()
+    members = release.settle(3)
+    for options in ({}, {"gracePeriodSeconds": 0}):  # The second is `--force`.
+        release.delete(old := release.pod(2))
+        release.wait(lambda old=old: old.is_gone, "the pod has not stopped")
+        new = release.pod(2)
+        wait_until(new.pid, "the container has not started", timeout_s=300, interval_s=0.02)
+        assert not new.log()
+        release.delete(new, **options)
+        assert release.settle(3) == members
+    assert max(release.stops_s) < GRACE_S
+
+
+@on_request
+def test_the_api_neither_delays_nor_causes_a_stop(release):
+    release.upgrade()
+    members = release.settle(3)
+    release.allow_api(False)
+    release.delete(release.pod(1))
+    release.settle(3)
+
+    release.allow_api(True)
+    release.kubectl("delete", "rolebinding/petcd")
+    broken = break_pod(release, 0)
+    release.delete(held := release.pod(2))
+    assert_keeps_running(release, held)
+    time.sleep(20)
+    assert_keeps_running(release, held)
+    broken.heal()
+    assert release.settle(3) == members and max(release.stops_s) < GRACE_S
+
+
+@on_request
+def test_a_scale_down_completes_without_the_api(release):
+    release.upgrade("replicaCount=4")
+    release.settle(4)
+    release.allow_api(False)
+    release.upgrade("replicaCount=3")
+    members = release.settle(3)
+    release.wait(lambda: release.evict(release.pod(1)), "the budget allows no eviction")
     assert release.settle(3) == members
 
 
 @on_request
-def test_a_member_keeps_running_while_the_api_server_does_not_respond(release):
+def test_a_frozen_member_is_killed_when_its_grace_period_ends(release):
     release.upgrade()
-    release.settle(3)
-    process = release.pod(1).process
-    release.plane.api_server.send_signal(signal.SIGSTOP)
-    try:
-        process.terminate()
-        assert_keeps_running(release, release.pod(1))
-    finally:
-        release.plane.api_server.send_signal(signal.SIGCONT)
-    assert process.wait() == 0
-    release.settle(3)
+    members = release.settle(3)
+    release.pod(1).signal("STOP")
+    release.delete(release.pod(1))
+    assert release.settle(3) == members
+
+
+@on_request
+def test_a_frozen_member_restarts_before_a_rollout_costs_the_quorum(release):
+    release.upgrade()
+    members, frozen = release.settle(3), release.pod(0)
+    frozen.signal("STOP")
+    release.kubectl("rollout", "restart", "statefulset/petcd")
+    release.wait(lambda: not frozen.is_broken, "the liveness probe has not failed")
+    assert release.settle(3) == members
 
 
 @on_request
@@ -225,19 +326,22 @@ def test_a_backup_is_restored_after_the_loss_of_all_data_volumes(release):
     release.settle(3)
     release.upgrade("podAnnotations.rollout=a")
     release.settle(3)
-    lost_s, old = time.monotonic(), release.pods()
-    with release.outage():
-        release.kubelet.broken |= {pod.name for pod in old}
+    old = release.pods()
+    release.api("DELETE", "persistentvolumeclaims?labelSelector=app.kubernetes.io/name=petcd")
+    lost_s = time.monotonic()
+
+    def lose_pods():
         for pod in old:
-            pod.kill()
-        release.kubectl("delete", "pvc,pods", "-l", "app.kubernetes.io/name=petcd")
-    release.kubelet.broken.clear()
+            pod.signal("STOP")
+        release.api("DELETE", "pods", {"gracePeriodSeconds": 1})
+
+    release.stop_all(lose_pods)
     release.wait(
         lambda: sum(p not in old and "waiting to join the" in p.log() for p in release.pods()) == 3,
         "the empty pods do not wait",
     )
 
-    stop_all(release, lambda: release.upgrade("replicaCount=0"))
+    release.stop_all(lambda: release.upgrade("replicaCount=0"))
     release.kubectl("delete", "pvc", "-l", "app.kubernetes.io/name=petcd")
     release.upgrade("restore.enabled=true", "restore.directory=wrong")
     assert wait_for_job(release) == "failed"
@@ -256,53 +360,103 @@ def test_a_backup_is_restored_after_the_loss_of_all_data_volumes(release):
     assert window_s <= BACKUP_WINDOW_S and release.cluster_ids != {old_id}
 
 
-@on_request
-def test_a_snapshot_of_etcd_is_restored_only_if_it_has_authentication(release, tmp_path):
-    release.upgrade("replicaCount=0", "backup.enabled=true")
-    volume, tools = release.kubelet.volume("petcd-backup"), etcd_release("3.6")
+def write_etcd_data(directory, *commands):
+    """Run etcd with a key in `directory`/data, and run etcdctl `commands` against it."""
+    tools = etcd_release("3.6")
     url, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     flags = f"--listen-client-urls={url} --advertise-client-urls={url} --listen-peer-urls={peer}"
-    quiet = {"cwd": tmp_path, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    with subprocess.Popen([tools / "etcd", *flags.split()], **quiet) as etcd:
+    quiet = {"cwd": directory, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+    with subprocess.Popen([tools / "etcd", "--data-dir=data", *flags.split()], **quiet) as etcd:
         try:
             with petcd.Client(url, timeout=60) as client:
                 client["old"] = "value"
-            root = "root:" + release.kubelet.secret("petcd-root")["password"]
-            for words in (
-                ("snapshot", "save", volume / "open.db"),
-                ("user", "add", root),
-                ("auth", "enable"),
-                ("--user", root, "snapshot", "save", volume / "etcd.db"),
-            ):
+            for words in commands:
                 subprocess.run([tools / "etcdctl", "--endpoints", url, *words], check=True, **quiet)
         finally:
-            etcd.kill()
+            etcd.terminate()
+
+
+@on_request
+def test_a_snapshot_of_etcd_is_restored_with_bitnamis_values_if_it_has_authentication(release):
+    release.upgrade("replicaCount=0", "backup.enabled=true")
+    root = "root:" + release.secret("petcd-root")["password"]
+    write_etcd_data(
+        release.volume("petcd-backup"),
+        ("snapshot", "save", "open.db"),
+        ("user", "add", root),
+        ("auth", "enable"),
+        ("--user", root, "snapshot", "save", "etcd.db"),
+    )
     release.helm("uninstall", "petcd")
-    source = ("restore.existingClaim=petcd-backup", "restore.snapshot=open.db")
-    release.upgrade("restore.enabled=true", *source)
+    release.upgrade(
+        "restore.enabled=true,restore.existingClaim=petcd-backup,restore.snapshot=open.db",
+        "autoCompactionRetention=12h,service.type=NodePort,service.port=12379",
+        "global.storageClass=-,global.imageRegistry=docker.io/library",
+        "extraEnv[0].name=ETCD_QUOTA_BACKEND_BYTES,extraEnv[0].value=4294967296",
+    )
     assert wait_for_job(release) == "failed"
-    assert any("authentication disabled" in pod.log() for pod in release.kubelet.pods.values())
+    assert "authentication disabled" in release.kubectl("logs", "job/petcd-restore")
     release.kubectl("delete", "job/petcd-restore", "pvc/data-petcd-0")
     release.upgrade("restore.snapshot=etcd.db")
     assert wait_for_job(release) == "succeeded"
     release.upgrade("restore.enabled=false")
     release.settle(3)
-    assert "b2xk" in release.keys(release.pod(2))
+    assert '"auto-compaction":"periodic 12h"' in release.pod(0).log()
+    service = release.api("GET", "services/petcd")["spec"]
+    for address in ((service["clusterIP"], 12379), (NODE_IP, service["ports"][0]["nodePort"])):
+        with release.session(*address) as send:
+            assert send("kv/range", key="b2xk")["kvs"]
+
+
+@on_request
+def test_the_image_rejects_a_volume_of_bitnamis_image_until_it_may_take_it_over(release):
+    release.root_secret = ""
+    release.upgrade("replicaCount=0", "backup.enabled=true")
+    write_etcd_data(volume := release.volume("petcd-backup"))
+    subprocess.run(["chown", "-R", "1001:0", volume], check=True)
+    found = release.api("GET", "statefulsets/petcd", group="apis/apps/v1")
+    restricted = found["spec"]["template"]["spec"]["containers"][0]["securityContext"]
+
+    def run(ordinal, user, **variables):
+        container = {
+            "name": "petcd",
+            "image": IMAGE,
+            "env": [{"name": name, "value": value} for name, value in variables.items()],
+            "volumeMounts": [{"name": "data", "mountPath": "/bitnami/etcd"}],
+            "securityContext": restricted | {"runAsUser": user, "readOnlyRootFilesystem": False},
+        }
+        spec = {
+            "containers": [container],
+            "restartPolicy": "Never",
+            "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "petcd-backup"}}],
+        }
+        release.api("POST", "pods", {"metadata": {"name": f"petcd-{ordinal}"}, "spec": spec})
+        return release.pod(ordinal)
+
+    swapped = run(0, 999, ALLOW_NONE_AUTHENTICATION="yes")
+    release.wait(lambda: "ETCD_TAKE_OVER" in swapped.log() and not swapped.pid(), "no rejection")
+    advised = run(1, 1001, ETCD_DATA_DIR="/bitnami/etcd/data", ETCD_TAKE_OVER="true")
+    assert "b2xk" in release.keys(advised)
 
 
 def create_secret(release, name, source=None):
     """Create a Secret with a password, and with a new CA or the CA of the Secret `source`."""
+    cert, key = (release.directory / f"{source or name}.{kind}" for kind in ("crt", "key"))
     if source is None:
-        source = name
-        release.plane.self_signed(name, f"DNS:petcd,DNS:*.petcd-members.{release.namespace}.svc")
-    files = f"--from-file=ca.crt={source}.crt,tls.crt={source}.crt,tls.key={source}.key"
+        release.node.run(
+            *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}"),
+            *("-keyout", key, "-out", cert, "-addext"),
+            f"subjectAltName=DNS:petcd,DNS:*.petcd-members.{release.namespace}.svc",
+        )
+    files = f"--from-file=ca.crt={cert},tls.crt={cert},tls.key={key}"
     release.kubectl("create", "secret", "generic", name, files, "--from-literal=password=secret")
 
 
 def wait_for_client_ca(release, secret):
-    expected = {"ca.crt": release.kubelet.secret(secret)["ca.crt"]}
+    expected = {"ca.crt": release.secret(secret)["ca.crt"]}
     release.wait(
-        lambda: release.kubelet.api("GET", "configmaps/petcd-client-ca").get("data") == expected,
+        lambda: release.api("GET", "configmaps/petcd-client-ca").get("data") == expected,
         "the client CA is not published",
     )
 
@@ -324,54 +478,65 @@ def test_one_member_grows_to_three_with_mutual_tls_and_existing_secrets(release)
 
 @on_request
 def test_a_release_of_the_previous_chart_upgrades_although_its_values_have_mistakes(release):
-    old = extract_release("src", "deploy", version="0.3.0")
+    old = load_release(release, "0.3.0", "petcd:0.3.0")
     release.certificate = release.root_secret = "own"
-    release.kubelet.images["petcd:0.3.0"] = old / "src"
     create_secret(release, "own")
     values = (
         *MUTUAL_TLS,
         "tls.peer.existingSecret=own",
         "backup.enabled=true",
-        "minReadySeconds=0",
+        "global.storageClass=ignored",
+        TEST_VALUES,
     )
-    release.helm("install", "petcd", old / "deploy/helm/petcd", "--set", ",".join(values))
+    release.helm("install", "petcd", old / "helm/petcd", "--set", ",".join(values))
     members = release.settle(3)
     notes = release.helm("upgrade", "petcd", CHART, "--reuse-values")
     assert "has the same CA" in notes and "backup.keySecret is blank" in notes
     assert release.settle(3) == members
     wait_for_client_ca(release, "own")
+    assert release.api("GET", "pods/petcd-0")["spec"]["terminationGracePeriodSeconds"] == GRACE_S
+    release.upgrade("updateStrategy.type=OnDelete")
     with pytest.raises(Rejected, match="extraEnv overrides ETCD_CLIENT_CERT_AUTH"):
         release.upgrade("extraEnv[0].name=ETCD_CLIENT_CERT_AUTH")
 
 
 @on_request
 def test_a_second_rendering_cannot_replace_the_generated_secrets(release):
-    release.kubectl("apply", "-f-", text=release.helm("template", "petcd", CHART))
+    apply(release, release.helm("template", "petcd", CHART))
     release.settle(3)
     with pytest.raises(Rejected, match="immutable"):
-        release.kubectl("apply", "-f-", text=release.helm("template", "petcd", CHART))
-    release.kubectl("apply", "-f", DEPLOY / "kubernetes" / "secure")
+        apply(release, release.helm("template", "petcd", CHART))
+    apply(release, (DEPLOY / "kubernetes/secure/petcd.yaml").read_text())
     wipe(release, 1)
     release.settle(3)
 
 
 @on_request
 def test_the_released_manifests_upgrade_to_the_new_manifests_and_to_the_chart(release):
-    old = extract_release("src", "deploy", version="0.2.0")
-    release.root_secret, release.kubelet.images["petcd"] = "", old / "src"
-    release.kubectl("create", "-f", old / "deploy/kubernetes/bootstrap.yaml")
+    release.root_secret, old = "", load_release(release, "0.2.0", "petcd:latest")
+    release.kubectl("create", "-f", old / "kubernetes/bootstrap.yaml")
     assert wait_for_job(release) == "succeeded"
     release.kubectl("delete", "jobs", "--all")
-    release.kubectl("apply", "-f", old / "deploy/kubernetes/petcd.yaml")
+    apply(release, (old / "kubernetes/petcd.yaml").read_text())
     members = release.settle(3)
     assert '"caller":"peer/' in release.pod(0).log()  # only 0.2.0 has this package
 
-    release.kubectl("apply", "-f", DEPLOY / "kubernetes")
+    apply(release, (DEPLOY / "kubernetes/petcd.yaml").read_text())
     assert release.settle(3) == members and '"caller":"peer/' not in release.pod(0).log()
 
     adopt = ("install", "petcd", CHART, "--take-ownership", "--server-side=false")
     with pytest.raises(Rejected, match="does not protect an existing cluster"):
         release.helm(*adopt, "--set=tls.peer.enabled=false")
-    release.helm(*adopt, "-f", CHART / "values-insecure.yaml")
+    release.helm(*adopt, "-f", CHART / "values-insecure.yaml", "--set", TEST_VALUES)
     release.upgrade("replicaCount=4")
     assert changed(members, release.settle(4)) == []
+
+
+@on_request
+@pytest.mark.parametrize("seed", range(30))
+def test_a_random_sequence_of_operations_keeps_the_invariants(release, seed):
+    sequence = Sequence(release, seed)
+    try:
+        sequence.run()
+    finally:
+        print(*sequence.history)

@@ -28,6 +28,8 @@ PASSWORD = "secret"
 CONTAINERFILE = (ROOT / "Containerfile").read_text()
 INSTRUCTIONS = dict(re.findall(r"^([A-Z]+) (.*)$", CONTAINERFILE, re.MULTILINE))
 ENTRYPOINT, CMD = json.loads(INSTRUCTIONS["ENTRYPOINT"]), json.loads(INSTRUCTIONS["CMD"])
+# The entry point on this machine, where the member is not process 1 and needs no init process.
+LOCAL_ENTRYPOINT = [sys.executable, *ENTRYPOINT[ENTRYPOINT.index("python") + 1 :]]
 
 
 @dataclass(frozen=True)
@@ -87,7 +89,7 @@ class Engine:
         arguments = [self.translate(container, word) for word in container.arguments]
         with open(self._folder / f"{container.host}.log", "wb") as log:
             process = self.running[container.host] = subprocess.Popen(
-                [sys.executable, *ENTRYPOINT[1:], *arguments],
+                [*LOCAL_ENTRYPOINT, *arguments],
                 env=environment,
                 cwd=volume,
                 stdout=log,

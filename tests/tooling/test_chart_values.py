@@ -18,6 +18,7 @@ from tools.generate_manifests import CHART
 pytestmark = pytest.mark.slow
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())
 SECRET = "Sw0rd fish!"
+DIGEST = "sha256:" + "a" * 64
 ISSUER = {"name": "ca", "kind": "Issuer", "group": "cert-manager.io"}
 # Valid values that enable every protection. With these, the chart generates no keys.
 PROTECTED = {
@@ -54,7 +55,8 @@ def render(changes, base=PROTECTED):
             section = section.setdefault(each, {})
         section[name] = value
     command = [require_tool("helm"), "template", "petcd", CHART, "--values=-"]
-    variables, text = os.environ | {"KUBECONFIG": os.devnull}, yaml.safe_dump(values)
+    less_cpu = {"GOGC": "off", "GOMAXPROCS": "1"}
+    variables, text = os.environ | less_cpu | {"KUBECONFIG": os.devnull}, yaml.safe_dump(values)
     return subprocess.run(
         command, env=variables, input=text, capture_output=True, text=True, check=False
     )
@@ -74,22 +76,34 @@ def test_every_value_declares_whether_it_protects_something():
     assert render({}).returncode == 0  # The schema also rejects a default that it does not declare.
 
 
-@pytest.mark.parametrize("path", MARKED)
-def test_a_blank_malformed_or_misspelled_value_is_rejected(path):
-    base = copy.deepcopy(PROTECTED)
-    if re.fullmatch(r"tls\.\w+\.existingSecret", path):
-        base["tls"][path.split(".")[1]] = {"enabled": True}
-    malformed = "3 days" if path == "backup.retention" else SECRET
-    for value in (None, " ", malformed, [SECRET], *([] if DEFAULTS_TO_EMPTY.match(path) else [""])):
-        assert_rejected({path: value}, path, base)
-    section, _, name = path.rpartition(".")
-    assert_rejected({f"{section}.{name.title()}": SECRET}, f"{section}.{name.title()}", base)
+def assert_each_is_rejected(changes):
+    """The schema reports all of its errors in one run. Only the other changes need their own."""
+    errors = render(changes).stderr
+    assert SECRET not in errors
+    for path, value in changes.items():
+        section, _, name = f"/{path}".replace(".", "/").rpartition("/")
+        if not re.search(f"at '{section}(/{name}'|': .*'{name}')", errors):
+            base = copy.deepcopy(PROTECTED)
+            if re.fullmatch(r"tls\.\w+\.existingSecret", path):
+                base["tls"][path.split(".")[1]] = {"enabled": True}
+            assert_rejected({path: value}, path, base)
 
 
-@pytest.mark.parametrize("path", SECTIONS)
-def test_a_blank_or_misspelled_section_is_rejected(path):
-    assert_rejected({path: None}, path)
-    assert_rejected({path + "s": {"enabled": True}}, path + "s")
+@pytest.mark.parametrize("value", [None, "", " ", SECRET, [SECRET]], ids=repr)
+def test_a_blank_or_malformed_value_is_rejected(value):
+    changes = {path: value for path in MARKED if value != "" or not DEFAULTS_TO_EMPTY.match(path)}
+    assert_each_is_rejected(changes | ({"backup.retention": "3 days"} if value == SECRET else {}))
+
+
+def test_a_misspelled_value_or_section_is_rejected():
+    names = [path.rpartition(".") for path in MARKED]
+    assert_each_is_rejected({f"{section}.{name.title()}": SECRET for section, _, name in names})
+    assert_each_is_rejected({path + "s": {"enabled": True} for path in SECTIONS})
+
+
+@pytest.mark.parametrize("depth", sorted({path.count(".") for path in SECTIONS}))
+def test_a_blank_section_is_rejected(depth):
+    assert_each_is_rejected({path: None for path in SECTIONS if path.count(".") == depth})
 
 
 # For each marked value, the other values that contradict it in `PROTECTED`, or None if none can.
@@ -140,8 +154,53 @@ def test_a_contradictory_value_is_rejected(path):
         ("extraEnv", [{"name": "ETCD_CLIENT_CERT_AUTH", "value": SECRET}], "ETCD_CLIENT_CERT_AUTH"),
         ("extraEnv", [{"name": "ETCD_CONFIG_FILE", "value": "/etcd.yaml"}], "ETCD_CONFIG_FILE"),
         ("restore.extraArgs", ["--require-auth=false"], "restore.extraArgs"),
+        ("image.repository", "docker.io/bitnami/etcd", "image.repository"),
+        ("image.repository", f"example.com/petcd@{DIGEST}", "image.digest"),
+        ("resources", {"requests": {"cpu": 2}, "limits": {"cpu": "1500m"}}, "resources.limits.cpu"),
+        ("image.registry", "docker.io", "image.registry"),
+        ("resources.limit", {"cpu": 1}, "resources.limit"),
+        ("service.peerPort", 12380, "service.peerPort"),
+        ("service.nodePorts.client", 31379, "service.nodePorts.client"),
+        ("autoCompactionMode", "revision", "autoCompactionRetention"),
         ("backup.keySecret", True, "backup.keySecret"),
     ],
 )
 def test_values_from_bitnami_and_overrides_of_a_protection_are_rejected(path, value, named):
     assert_rejected({path: value}, named)
+
+
+def test_values_from_bitnami_have_their_effect():
+    changes = {
+        "global": {
+            "storageClass": "fast",
+            "imageRegistry": "mirror.example.com",
+            "imagePullSecrets": ["one", {"name": "two"}],
+            "compatibility": {"openshift": {"adaptSecurityContext": "force"}},
+        },
+        "image": {"repository": "example.com:5000/team/petcd", "digest": DIGEST},
+        "backup.storageClass": "-",
+        "resources.limits": {"memory": "512Mi", "cpu": 1},
+        "autoCompactionMode": "revision",
+        "autoCompactionRetention": 1000000,
+        "extraEnv": [{"name": "NUMBER", "value": 2**32}, {"name": "BOOLEAN", "value": False}],
+        "service": {"type": "NodePort", "port": 80, "peerPort": 2380, "annotations": {"a": "b"}},
+        "service.nodePorts.client": "31379",
+    }
+    ended = render(changes)
+    assert not ended.returncode, ended.stderr
+    found = {(x["kind"], x["metadata"]["name"]): x for x in yaml.safe_load_all(ended.stdout)}
+    stateful, service = found["StatefulSet", "petcd"]["spec"], found["Service", "petcd"]
+    assert stateful["volumeClaimTemplates"][0]["spec"]["storageClassName"] == "fast"
+    assert found["PersistentVolumeClaim", "petcd-backup"]["spec"]["storageClassName"] == ""
+    pod = stateful["template"]["spec"]
+    assert pod["imagePullSecrets"] == [{"name": "one"}, {"name": "two"}]
+    assert "fsGroup" not in pod["securityContext"]
+    (container,) = pod["containers"]
+    assert container["image"] == f"mirror.example.com/team/petcd@{DIGEST}"
+    assert container["resources"]["requests"] == {"memory": "512Mi", "cpu": "500m"}
+    env = {each["name"]: each.get("value") for each in container["env"]}
+    names = ("NUMBER", "BOOLEAN", "ETCD_AUTO_COMPACTION_MODE", "ETCD_AUTO_COMPACTION_RETENTION")
+    assert [env[name] for name in names] == ["4294967296", "false", "revision", "1000000"]
+    (port,) = service["spec"]["ports"]
+    assert (service["spec"]["type"], port["port"], port["nodePort"]) == ("NodePort", 80, 31379)
+    assert service["metadata"]["annotations"] == {"a": "b"}

@@ -7,11 +7,30 @@ replicaCount: 3
 fullnameOverride: ""
 clusterDomain: cluster.local
 
+# The chart reads imageRegistry, imagePullSecrets, storageClass, defaultStorageClass and
+# compatibility.openshift.adaptSecurityContext. Other global values belong to a parent chart.
+global: {}
+
 image:
+  registry: "" # Replaces the registry in the repository. global.imageRegistry takes precedence.
   repository: petcd
   tag: "" # Default: the chart's appVersion.
+  digest: "" # sha256:..., instead of the tag.
   pullPolicy: "" # Default: IfNotPresent, but Never for a repository without a slash.
   pullSecrets: [] # Names of Secrets.
+
+# The Service for clients. It never exposes the peer port.
+service:
+  type: ClusterIP
+  ports:
+    client: 2379 # service.port is another name for this value.
+  nodePorts:
+    client: ""
+  annotations: {}
+
+# Default: 12 hours of history, but the whole history if the data comes from etcd.
+autoCompactionMode: "" # periodic or revision
+autoCompactionRetention: "" # For example, 12h. 0 disables automatic compaction.
 
 auth:
   enabled: true
@@ -35,7 +54,7 @@ tls:
 # Each member's data volume. Kubernetes does not allow changing these values later.
 persistence:
   size: 10Gi
-  storageClass: ""
+  storageClass: "" # Default: the global class, or the cluster's default. "-": no class.
 
 # Continuous backup to one ReadWriteMany volume that all members share.
 backup:
@@ -54,14 +73,17 @@ restore:
   snapshot: "" # A file from `etcdctl snapshot save` on that volume, instead of the directory.
   extraArgs: [] # For example, ["--to-revision=1234"].
 
-resources: # No CPU limit, because throttling delays heartbeats.
+resources: # No CPU limit, because throttling delays heartbeats. A lower limit lowers these requests.
   requests:
     cpu: 500m
     memory: 1Gi
 
 # The longest time for which the member of a deleted pod keeps running while the quorum needs it.
-terminationGracePeriodSeconds: 86400
+# Nothing can shorten this time after the deletion. 86400, the default of 0.3.0, counts as 90.
+terminationGracePeriodSeconds: 90
 minReadySeconds: 10
+updateStrategy:
+  type: RollingUpdate # With OnDelete, a pod gets new settings only when you delete it.
 
 # Makes the API server reject an unsafe `kubectl scale`. Installing the policy needs Kubernetes 1.30
 # and cluster-wide permissions.

@@ -30,8 +30,9 @@ metadata:
     app.kubernetes.io/name: petcd
 data:
   ETCD_BOOTSTRAP_EXPECT: "3"
+  REPLICAS: "3" # For members that cannot read the StatefulSet.
 ---
-# The members follow the number of replicas, stop in turn, and record that the cluster exists.
+# The members follow the number of replicas, and record that the cluster exists.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -40,7 +41,7 @@ metadata:
     app.kubernetes.io/name: petcd
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [petcd], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]} # Only for members of petcd 0.3.0.
   - {apiGroups: [""], resources: [configmaps], resourceNames: [petcd], verbs: [patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -61,10 +62,13 @@ metadata:
   labels:
     app.kubernetes.io/name: petcd
 spec:
+  type: ClusterIP
   selector:
     app.kubernetes.io/name: petcd
   ports:
-    - {name: client, port: 2379, targetPort: client}
+    - name: client
+      port: 2379
+      targetPort: client
 ---
 # Gives each pod a stable DNS name.
 apiVersion: v1
@@ -90,11 +94,14 @@ metadata:
   name: petcd
   labels:
     app.kubernetes.io/name: petcd
+  annotations:
+    petcd/rollout-checksum: "9889e032dc4e62d0"
 spec:
   replicas: 3
   serviceName: petcd-members
   # After an outage, no pod is ready until a majority runs, so the pods must not wait for each other.
   podManagementPolicy: Parallel
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   minReadySeconds: 10
   selector:
     matchLabels:
@@ -107,7 +114,7 @@ spec:
       serviceAccountName: petcd
       automountServiceAccountToken: true
       # A member stops within seconds, unless the quorum needs it.
-      terminationGracePeriodSeconds: 86400
+      terminationGracePeriodSeconds: 90
       enableServiceLinks: false # A Service named etcd would add ETCD_* variables.
       securityContext:
         fsGroup: 999
@@ -138,7 +145,7 @@ spec:
             capabilities:
               drop: [ALL]
           # An image that is too old rejects this flag. It would ignore a variable, and the password.
-          args: [--statefulset-credentials-dir=/var/run/secrets/kubernetes.io/serviceaccount]
+          args: [--statefulset-credentials-dir=/etc/petcd/statefulset]
           envFrom:
             - configMapRef: {name: petcd}
           env:
@@ -179,12 +186,13 @@ spec:
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
           # /livez needs no quorum, so an outage of the other members does not restart this member.
+          # A frozen member restarts within the grace period of a member that waits for it.
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 10
-            failureThreshold: 6
-            terminationGracePeriodSeconds: 30
+            failureThreshold: 5
+            terminationGracePeriodSeconds: 5
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2
@@ -193,10 +201,19 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
             - {name: tmp, mountPath: /tmp}
+            - {name: statefulset, mountPath: /etc/petcd/statefulset, readOnly: true}
             - {name: peer-tls, mountPath: /etc/petcd/peer-tls, readOnly: true}
             - {name: root, mountPath: /etc/petcd/root, readOnly: true}
       volumes:
         - {name: tmp, emptyDir: {}}
+        - name: statefulset
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              - configMap: {name: kube-root-ca.crt}
+              - configMap: {name: petcd}
+              - downwardAPI:
+                  items: [{path: namespace, fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}]
         - name: peer-tls
           secret: {secretName: "petcd-peer-tls"}
         - name: root

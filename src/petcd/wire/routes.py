@@ -199,6 +199,7 @@ PEERS: Final = (
     Route(["/petcd/facts"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/leadership"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/links"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
+    Route(["/petcd/stopping"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/log-position"], _GET, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/replace"], _POST, PEER, ANY_PEER, EXEMPT, AUDITED, EARLY),
     Route(["/petcd/state"], _GET, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),

@@ -16,7 +16,6 @@ def test_the_client_ca_is_published_without_keys_and_follows_renewals(tmp_path, 
     ca, published = tmp_path / "client.pem", []
     config = SimpleNamespace(
         name="petcd-0",
-        election_timeout_s=1.0,
         statefulset_credentials_dir=str(tmp_path),
         join=SimpleNamespace(tls=SimpleNamespace(trusted_ca_file=str(ca))),
     )
@@ -34,7 +33,7 @@ def test_the_client_ca_is_published_without_keys_and_follows_renewals(tmp_path, 
         member = statefulset.StatefulSet(config, variables, Mock())
         monkeypatch.setattr(member, "_request", request)
         engine = Mock(autopilot=Mock(reconciler=Mock(waiting=False)))
-        engine.member.membership.members.return_value = []
+        engine.tasks.serve = lambda operation, done, context: done()
         member.follow(engine)
         for count, text in enumerate(("old", "new"), 1):
             ca.write_text(pem("PRIVATE KEY", "secret") + pem("CERTIFICATE", text))

@@ -1,6 +1,8 @@
-"""Kubernetes on the loopback interface, for testing the Helm chart.
+"""A one-node Kubernetes cluster in private Linux namespaces, for the tests of the Helm chart.
 
-control_plane   the real kube-apiserver and kube-controller-manager, with kubectl and helm
-kubelet         a stand-in that runs each pod's container as a local process
-release         one installation of the chart, under write load
+node        starts the cluster (`node.sh`), and gives access to it
+images      image archives that need neither a registry nor a build
+pods        follows the pods of a namespace, and injects faults into them
+release     one installation of the chart under write load, and its invariants
+sequences   random sequences of operations on a release
 """

@@ -55,6 +55,12 @@
 - {name: ETCD_TRUSTED_CA_FILE, value: /etc/petcd/client-tls/ca.crt}
 - {name: ETCD_CLIENT_CERT_AUTH, value: "true"}
 {{- end }}
+{{- with .Values.autoCompactionMode }}
+- {name: ETCD_AUTO_COMPACTION_MODE, value: {{ . }}}
+{{- end }}
+{{- with toJson .Values.autoCompactionRetention | trimAll `"` | trimPrefix "null" }}
+- {name: ETCD_AUTO_COMPACTION_RETENTION, value: {{ quote . }}}
+{{- end }}
 {{- if .Values.backup.enabled }}
 - {name: ETCD_BACKUP_DIR, value: /var/backups/petcd/{{ $name }}}
 - {name: ETCD_BACKUP_RETENTION, value: {{ quote .Values.backup.retention }}}

@@ -42,20 +42,55 @@ annotations:
 {{- .Values.backup.existingClaim | default (print (include "petcd.name" .) "-backup") -}}
 {{- end -}}
 
+{{/*
+Takes the context, the volume's values, and the existing claim, if any. A claim's class cannot
+change, so a global class applies only to new claims. The class "-" disables dynamic provisioning.
+*/}}
 {{- define "petcd.storage" -}}
+{{- $global := (first .).Values.global | default dict }}
+{{- $volume := index . 1 }}
+{{- $class := $global.storageClass | default $global.defaultStorageClass }}
+{{- with and $class (last .) }}
+  {{- $class = and (hasKey .spec "storageClassName") (.spec.storageClassName | default "-") }}
+{{- end -}}
 resources:
   requests:
-    storage: {{ .size }}
-{{- with .storageClass }}
-storageClassName: {{ quote . }}
+    storage: {{ $volume.size }}
+{{- with $volume.storageClass | default $class }}
+storageClassName: {{ trimPrefix "-" . | quote }}
 {{- end }}
+{{- end -}}
+
+{{- define "petcd.dataStorage" -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "petcd.name" .) }}
+{{- include "petcd.storage" (list . .Values.persistence (dig "spec" "volumeClaimTemplates" list $running | first)) }}
+{{- end -}}
+
+{{- define "petcd.servicePort" -}}
+{{- (.Values.service).port | default ((.Values.service).ports).client | default 2379 | int -}}
+{{- end -}}
+
+{{/* 86400 was the default of the chart 0.3.0, which `helm upgrade --reuse-values` would keep. */}}
+{{- define "petcd.gracePeriod" -}}
+{{- $seconds := int .Values.terminationGracePeriodSeconds }}
+{{- eq $seconds 86400 | ternary 90 $seconds -}}
 {{- end -}}
 
 {{/* What the members' pods and the restore Job's pod have in common. */}}
 {{- define "petcd.pod" -}}
+{{- $context := .Values.podSecurityContext }}
+{{- $adapt := (((.Values.global).compatibility).openshift).adaptSecurityContext }}
+{{- if or (eq $adapt "force") (and (eq $adapt "auto") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+  {{- $context = omit $context "fsGroup" "runAsUser" "runAsGroup" }}
+{{- end -}}
 enableServiceLinks: false # A Service named etcd would add ETCD_* variables.
-securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- with .Values.image.pullSecrets }}
+securityContext: {{- toYaml $context | nindent 2 }}
+{{- $pullSecrets := .Values.image.pullSecrets | default list }}
+{{- $global := (.Values.global).imagePullSecrets | default list }}
+{{- range kindIs "slice" $global | ternary $global (list $global) }}
+  {{- $pullSecrets = append $pullSecrets (or (and (kindIs "map" .) .name) .) }}
+{{- end }}
+{{- with uniq $pullSecrets }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
@@ -66,19 +101,6 @@ imagePullSecrets:
 {{ dict $key . | toYaml }}
 {{- end }}
 {{- end }}
-{{- end -}}
-
-{{/* A bare repository name means a local image, which must not come from a public registry. */}}
-{{- define "petcd.container" -}}
-{{- $image := .Values.image -}}
-image: {{ $image.repository }}:{{ $image.tag | default .Chart.AppVersion }}
-imagePullPolicy: {{ $image.pullPolicy | default (contains "/" $image.repository | ternary "IfNotPresent" "Never") }}
-resources: {{- toYaml .Values.resources | nindent 2 }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities:
-    drop: [ALL]
 {{- end -}}
 
 {{/*

@@ -7,5 +7,6 @@ metadata: # Without the members' label, so that deleting their claims by label s
   {{- include "petcd.keep" . | nindent 2 }}
 spec:
   accessModes: [ReadWriteMany]
-  {{- include "petcd.storage" .Values.backup | nindent 2 }}
+  {{- $existing := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (include "petcd.backupClaim" .) }}
+  {{- include "petcd.storage" (list . .Values.backup $existing) | nindent 2 }}
 {{- end }}

@@ -57,6 +57,22 @@
 {{- if and .Values.metrics.prometheusRule.enabled (not .Values.metrics.podMonitor.enabled) }}
   {{- fail "the alert rules select the PodMonitor's job; set metrics.podMonitor.enabled=true" }}
 {{- end }}
+{{- range $key, $_ := omit (.Values.resources | default dict) "requests" "limits" "claims" }}
+  {{- fail (printf "resources.%s is unknown; use requests or limits" $key) }}
+{{- end }}
+{{- if not (has ((((.Values.global).compatibility).openshift).adaptSecurityContext | default "disabled") (list "auto" "force" "disabled")) }}
+  {{- fail "global.compatibility.openshift.adaptSecurityContext must be auto, force or disabled" }}
+{{- end }}
+{{- with .Values.service }}
+  {{- if and .port (not (has (int (.ports).client) (list 0 2379 (int .port)))) }}
+    {{- fail "service.port and service.ports.client differ; set only one" }}
+  {{- else if and (.nodePorts).client (eq (.type | default "ClusterIP") "ClusterIP") }}
+    {{- fail "service.nodePorts.client needs another service.type; set NodePort or LoadBalancer" }}
+  {{- end }}
+{{- end }}
+{{- if and (eq .Values.autoCompactionMode "revision") (not (regexMatch `^"?[0-9]+"?$` (toJson .Values.autoCompactionRetention))) }}
+  {{- fail "autoCompactionMode is revision; set autoCompactionRetention to a number of revisions" }}
+{{- end }}
 
 {{- $claims := list }}
 {{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
@@ -93,16 +109,5 @@
   {{- if and $.Values.auth.enabled (not (has "root" $volumes)) (not $.Values.auth.existingSecret) }}
     {{- fail "a generated password does not protect an existing cluster; run `etcdctl auth enable` and set auth.existingSecret, or set auth.enabled=false" }}
   {{- end }}
-  {{- if lt $wanted (int .spec.replicas) }}
-    {{- range until $wanted }}
-      {{- $pod := printf "%s-%d" $name . }}
-      {{- $isReady := false }}
-      {{- range lookup "v1" "Pod" $namespace $pod | dig "status" "conditions" list }}
-        {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
-      {{- end }}
-      {{- if not $isReady }}
-        {{- fail (printf "cannot scale down while the remaining pod %s is not ready; repair that pod first" $pod) }}
-      {{- end }}
-    {{- end }}
-  {{- end }}
+  {{- include "petcd.checkQuorum" (list $ .) }}
 {{- end }}

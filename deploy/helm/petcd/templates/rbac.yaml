@@ -3,13 +3,13 @@ apiVersion: v1
 kind: ServiceAccount
 {{ include "petcd.metadata" (list . "") }}
 ---
-# The members follow the number of replicas, stop in turn, and record that the cluster exists.
+# The members follow the number of replicas, and record that the cluster exists.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 {{ include "petcd.metadata" (list . "") }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]} # Only for members of petcd 0.3.0.
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}], verbs: [patch]}
   {{- if or .Values.tls.client.existingSecret .Values.tls.client.issuerRef }}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-client-ca], verbs: [patch]}

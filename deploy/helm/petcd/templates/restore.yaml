@@ -13,7 +13,7 @@ metadata:
   {{- include "petcd.keep" . | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
-  {{- include "petcd.storage" .Values.persistence | nindent 2 }}
+  {{- include "petcd.dataStorage" . | nindent 2 }}
 ---
 apiVersion: batch/v1
 kind: Job

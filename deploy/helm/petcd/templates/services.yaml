@@ -2,11 +2,22 @@
 apiVersion: v1
 kind: Service
 {{ include "petcd.metadata" (list . "") }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- with (.Values.service).type }}
+  type: {{ . }}
+  {{- end }}
   selector:
     {{ include "petcd.label" . }}
   ports:
-    - {name: client, port: 2379, targetPort: client}
+    - name: client
+      port: {{ include "petcd.servicePort" . }}
+      targetPort: client
+      {{- with ((.Values.service).nodePorts).client }}
+      nodePort: {{ int . }}
+      {{- end }}
 ---
 # Gives each pod a stable DNS name.
 apiVersion: v1

@@ -9,6 +9,7 @@ safety rules apply unchanged.
     cluster_view    what the leader observes about the members; approves promotions
     reconciler      removes dead and replaced members
     self_promotion  requests this member's promotion after it has joined and caught up
+    stop_delay      delays the shutdown of a StatefulSet's member while the quorum needs it
     fast_failover   starts an election early when the leader is known to be down
     leadership      transfers leadership; `leader_choice` decides, from the `disk_health` and the
                     `hold_down` periods that the members report in `leadership_messages`
