@@ -34,8 +34,9 @@ class Clock:
         """Move the server's time forward, and wait until everything that is due has expired.
 
         Leases expire and their keys are deleted, even if a client is renewing them, as if the
-        machine had been suspended. v2 keys with a TTL and auth tokens expire too, and automatic
-        compaction runs if it is due. Elections, timeouts and connections keep using real time.
+        machine had been suspended. v2 keys with a TTL and auth tokens expire too, except for a
+        simple token with an open stream. Automatic compaction runs if it is due. Elections,
+        timeouts and connections keep using real time.
 
         Args:
             seconds: How far to advance the clock.

@@ -9,6 +9,7 @@ from petcd.api.v3.election import ElectionService
 from petcd.api.v3.lock import LockService
 from petcd.api.v3.lock_queue import LEASE_TTL_S, Queues
 from petcd.api.v3.observation import Observations
+from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.transport.router import Router
 from petcd.wire import election as e
 from petcd.wire.fast.hot import internal_request
@@ -27,6 +28,7 @@ class Call:
     def __init__(self):
         self.identity = self.answer = self.on_cancel = self.on_message = self.on_drain = None
         self.has_ended = False
+        self.head = RequestHeaders([])
         self.queued_bytes = 0
         self.sent = []
 

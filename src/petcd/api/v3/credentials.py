@@ -29,6 +29,24 @@ def token_of(call: Call) -> bytes | None:
     return None if token is None else token.removeprefix(_BEARER)
 
 
+class TokenHold:
+    """Keeps a stream's simple token from expiring. Has no effect on other credentials."""
+
+    __slots__ = ("_host", "_token")
+
+    def __init__(self, host: Host, call: Call) -> None:
+        self._host = host
+        self._token = (token_of(call) or b"").decode("utf-8", "replace")
+        if self._token:
+            host.member.applier.users.tokens.hold(self._token, host.monotonic_s())
+
+    def release(self) -> None:
+        """Restart the token's TTL, because the stream has ended. Further calls do nothing."""
+        token, self._token = self._token, ""
+        if token:
+            self._host.member.applier.users.tokens.release(token, self._host.monotonic_s())
+
+
 class Credentials:
     """Identifies callers. `with_certificates` is the value of --client-cert-auth."""
 

@@ -11,6 +11,7 @@ from collections import deque
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
+from petcd.api.v3.credentials import TokenHold
 from petcd.api.v3.header import header_message
 from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
@@ -43,6 +44,8 @@ class Renewals:
         self._call = call
         self._pending: deque[_Renewal] = deque()
         self._half_closed = False
+        self._token = TokenHold(host, call)
+        call.on_cancel = self._token.release
         call.on_message = self._receive
         call.on_half_close = self._ended
 
@@ -51,7 +54,7 @@ class Renewals:
         try:
             request = LeaseKeepAliveRequest.decode(body)
         except DecodeError as error:
-            self._call.finish(*status_of(error))
+            self._finish(*status_of(error))
             return
         # Build the header before renewing. The lease may be revoked right after the renewal, and a
         # header built later could report a successful renewal at a revision after the revocation.
@@ -67,8 +70,7 @@ class Renewals:
     def _renew_if_allowed(self, renewal: _Renewal) -> None:
         """Renew the lease if the user has write permission for every key attached to it."""
         host, lease_id = self._host, renewal.lease_id
-        # Clear the cached user, so that the client's auth token is validated again. Validating a
-        # simple token also postpones the token's expiry.
+        # Clear the cached user, so that the client's auth token is validated again.
         self._call.identity = None
         host.callers.admit(
             self._call,
@@ -77,10 +79,14 @@ class Renewals:
             lambda rejection: self._renewed(renewal, rejection),
         )
 
+    def _finish(self, code: int = 0, message: str = "") -> None:
+        self._token.release()
+        self._call.finish(code, message)
+
     def _ended(self) -> None:
         self._half_closed = True
         if not self._pending:
-            self._call.finish()
+            self._finish()
 
     def _renewed(self, renewal: _Renewal, outcome: object) -> None:
         renewal.outcome = outcome
@@ -90,12 +96,12 @@ class Renewals:
             if len(pending) == PENDING_MAX // 2 and self._call.read_paused:
                 self._call.resume_reading()
         if self._half_closed and not pending:
-            self._call.finish()
+            self._finish()
 
     def _respond(self, renewal: _Renewal) -> None:
         outcome = renewal.outcome
         if isinstance(outcome, Exception):
-            self._call.finish(*status_of(outcome))
+            self._finish(*status_of(outcome))
             return
         assert isinstance(outcome, int), outcome
         response = LeaseKeepAliveResponse(header=renewal.header, ID=renewal.lease_id, TTL=outcome)

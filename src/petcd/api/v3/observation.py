@@ -11,6 +11,7 @@ stream ends with an error if the user loses read permission for the election's k
 from __future__ import annotations
 
 from petcd.api.errors import PERMISSION_DENIED, status_of
+from petcd.api.v3.credentials import TokenHold
 from petcd.api.v3.header import header_message
 from petcd.api.v3.inner_calls import CallError, InnerCall, error_status
 from petcd.api.v3.key_changes import KeyChanges
@@ -55,8 +56,17 @@ class _Observation:
         self._changes: KeyChanges | None = None
         self._unsent = b""
         self._has_begun = self._is_vacant = False
+        self._token = TokenHold(all_.queues.host, call)
         call.on_message = self._begin
-        call.on_cancel = self._stop_watching
+        call.on_cancel = self._close
+
+    def _close(self) -> None:
+        self._stop_watching()
+        self._token.release()
+
+    def _finish(self, code: int, message: str) -> None:
+        self._close()
+        self._call.finish(code, message)
 
     def _begin(self, body: bytes) -> None:
         if self._has_begun:
@@ -65,7 +75,7 @@ class _Observation:
         try:
             self._name = LeaderRequest.decode(body).name
         except DecodeError as error:
-            self._call.finish(*status_of(error))
+            self._finish(*status_of(error))
             return
         self._call.on_drain = self._drained
         self._read_leader()
@@ -80,7 +90,7 @@ class _Observation:
         if self._call.has_ended:
             return
         if isinstance(outcome, CallError):
-            self._call.finish(*error_status(outcome))
+            self._finish(*error_status(outcome))
             return
         assert isinstance(outcome, bytes), outcome
         found = RangeResponse.decode(outcome)
@@ -134,8 +144,7 @@ class _Observation:
         if response.compact_revision:
             self._read_leader()
         else:
-            self._stop_watching()
-            self._call.finish(PERMISSION_DENIED, response.cancel_reason)
+            self._finish(PERMISSION_DENIED, response.cancel_reason)
 
     def _send_leader(self, header: ResponseHeader, kv: KeyValue) -> None:
         encoded = LeaderResponse(header=header, kv=kv).encode()

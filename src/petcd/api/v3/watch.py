@@ -13,6 +13,7 @@ from collections import deque
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
+from petcd.api.v3.credentials import TokenHold
 from petcd.api.v3.watch_permissions import WatchPermissions, range_to_watch
 from petcd.base.memory_budget import Account, holder_of
 from petcd.core.mvcc.watch.hub import WatchHub
@@ -112,6 +113,7 @@ class _Requests:
         "_permissions",
         "_sink",
         "_stream",
+        "_token",
         "_waiting",
     )
 
@@ -124,6 +126,7 @@ class _Requests:
         self._memory = hub.memory
         self._sink = CallSink(call, hub.memory.watches)
         self._stream = hub.open(self._sink, holder_of(call))
+        self._token = TokenHold(host, call)
         self._waiting: deque[WatchRequest] = deque()
         self._is_checking = self._is_busy = False
         permissions.streams[self._stream] = call
@@ -164,7 +167,7 @@ class _Requests:
         keys = range_to_watch(request.create_request)
         check_range = self._host.member.applier.access.check_range
         # Clear the cached identity, so that the token is validated again for the new watch. If the
-        # token has expired, only the new watch is rejected: the callback `checked` below restores
+        # token is invalid, only the new watch is rejected: the callback `checked` below restores
         # the old identity from `call.context`, so the stream's existing watches continue.
         call = self._call
         call.context, call.identity = call.identity, None
@@ -186,6 +189,7 @@ class _Requests:
         self._stream.drained()
 
     def _close(self) -> None:
+        self._token.release()
         self._sink.settle(0)
         self._permissions.streams.pop(self._stream, None)
         self._stream.close()

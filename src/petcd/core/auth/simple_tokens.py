@@ -16,6 +16,10 @@ both forms, so that a client can use one token with petcd and etcd members.
 A token expires `ttl_s` seconds after its last use. Changing a password or deleting a user
 invalidates that user's tokens. Disabling authentication invalidates all tokens.
 
+Unlike in etcd, an open stream is a continuous use of its token on the member that serves it: a
+client cannot replace the token of a stream. etcd's TTL removes the tokens that clients have
+abandoned. It never limited the length of a login, because any request restarts it.
+
 Source: the behavior of etcd 3.5.
 """
 
@@ -23,7 +27,7 @@ from collections import OrderedDict
 from typing import Final
 
 # The maximum number of tokens that a member stores, at about 250 bytes each. At this limit, a new
-# token evicts the least recently used token. etcd has no limit.
+# token evicts the least recently used token without an open stream. etcd has no limit.
 TOKENS_MAX = 1_000_000
 _INDEX_DIGITS_MAX: Final = 20
 
@@ -54,6 +58,9 @@ class SimpleTokens:
         # tuples of strings and numbers, which Python's garbage collector does not track, so a large
         # number of tokens does not slow down garbage collection.
         self._tokens: OrderedDict[str, tuple[str, int, float]] = OrderedDict()
+        # The number of open streams by token, in the form that the client sent. A lagging member
+        # may learn of a token only after its stream has opened.
+        self._streams: dict[str, int] = {}
 
     def __len__(self) -> int:
         return len(self._tokens)
@@ -84,11 +91,27 @@ class SimpleTokens:
         if found is None:
             return None
         user, number, until_s = found
-        if self._numbers.get(user) != number or until_s <= now_s:
+        if self._numbers.get(user) != number or (until_s <= now_s and not self._is_held(token)):
+            del self._tokens[token]
             return None
         self._tokens[token] = user, number, now_s + self.ttl_s
         self._tokens.move_to_end(token)
         return user
+
+    def hold(self, token: str, now_s: float) -> None:
+        """Keep a token from expiring until the matching `release`."""
+        self.user_of(token, now_s)  # deletes an expired token, which must not become valid again
+        self._streams[token] = self._streams.get(token, 0) + 1
+
+    def release(self, token: str, now_s: float) -> None:
+        """Undo one `hold`, and restart the token's TTL."""
+        self.user_of(token, now_s)
+        self._streams[token] -= 1
+        if not self._streams[token]:
+            del self._streams[token]
+
+    def _is_held(self, token: str) -> bool:
+        return token in self._streams or etcd_form(token) in self._streams
 
     def skip(self, span_s: float) -> None:
         """Age all tokens by `span_s` seconds, as if that time had passed."""
@@ -106,9 +129,13 @@ class SimpleTokens:
 
     def _drop_old(self, now_s: float) -> None:
         tokens = self._tokens
-        while tokens:
-            user, number, until_s = next(iter(tokens.values()))
+        for _ in range(len(tokens)):
+            token = next(iter(tokens))
+            user, number, until_s = tokens[token]
             is_good = until_s > now_s and self._numbers.get(user) == number
             if is_good and len(tokens) < TOKENS_MAX:
                 return
-            tokens.popitem(last=False)
+            if self._streams and self._is_held(token):
+                self.user_of(token, now_s)  # moves the token to the end, or deletes it
+            else:
+                tokens.popitem(last=False)

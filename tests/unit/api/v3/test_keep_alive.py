@@ -5,12 +5,14 @@ import pytest
 from petcd.api.v3 import keep_alive
 from petcd.api.v3.keep_alive import PENDING_MAX, Renewals
 from petcd.core.member.errors import TimedOut
+from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.wire.header import ResponseHeader
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 
 class FakeCall:
     def __init__(self):
+        self.head = RequestHeaders([])
         self.answers = []
         self.status = None
         self.read_paused = False

@@ -49,3 +49,28 @@ def test_the_oldest_tokens_are_evicted_at_the_limit(monkeypatch: pytest.MonkeyPa
     assert len(tokens) == 3 and tokens.user_of(made[0], 0.0) is None
     tokens.assign("ann", "abc", 9, 10.0)
     assert len(tokens) == 1
+
+
+@pytest.mark.parametrize("token", ["abc.7", "abc.6"], ids=["petcd's form", "etcd's form"])
+def test_the_ttl_starts_when_the_last_stream_ends(token: str) -> None:
+    tokens = SimpleTokens(ttl_s=300.0)
+    tokens.hold(token, 0.0)  # on a member that has not applied the login yet
+    tokens.assign("ann", "abc", 7, 0.0)
+    tokens.assign("bob", "def", 8, 0.0)
+    tokens.hold(token, 0.0)
+    tokens.release(token, 0.0)
+    tokens.assign("bob", "ghi", 9, 1000.0)
+    assert len(tokens) == 2
+    tokens.release(token, 2000.0)
+    assert tokens.user_of(token, 2299.0) == "ann"
+    assert tokens.user_of(token, 2599.0) is None
+
+
+def test_a_stream_keeps_no_expired_or_invalidated_token_valid() -> None:
+    tokens = SimpleTokens(ttl_s=300.0)
+    expired, dropped = tokens.assign("ann", "abc", 1, 0.0), tokens.assign("bob", "def", 2, 0.0)
+    tokens.hold(dropped, 0.0)
+    tokens.drop_user("bob")
+    assert tokens.user_of(dropped, 1.0) is None
+    tokens.hold(expired, 300.0)
+    assert tokens.user_of(expired, 300.0) is None

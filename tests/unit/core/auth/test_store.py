@@ -140,3 +140,14 @@ def test_an_entry_with_neither_password_nor_hash_stores_no_hash(store: AuthStore
     store.add_user(AuthUserAddRequest(name="bob"))
     assert store.password_hash("ann") == store.password_hash("bob") == b""
     assert store.revision == revision + 2
+
+
+def test_tokens_survive_a_snapshot_unless_it_changes_users(store: AuthStore) -> None:
+    store.enable()
+    token = store.log_in("ann", "abc", 1, 0.0).token
+    store.load()
+    assert store.tokens.user_of(token, 0.0) == "ann"
+    leader = AuthStore(store._backend, str.encode)
+    leader.change_password(AuthUserChangePasswordRequest(name="ann", hashedPassword=HASHED))
+    store.load()
+    assert store.tokens.user_of(token, 0.0) is None
