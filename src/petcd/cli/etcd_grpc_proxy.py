@@ -414,14 +414,12 @@ def _warn_of_name(path: str, log: Logger) -> None:
     the user with that name. petcd members recognize proxied requests and do not use the proxy's
     common name for them.
     """
-    from cryptography import x509  # Slow to import, and few proxies have a client certificate.
+    from petcd.transport.tls.pem_files import read_certificates  # slow to import
 
-    with open(path, "rb") as file:
-        names = x509.load_pem_x509_certificate(file.read()).subject
-    for name in names.get_attributes_for_oid(x509.NameOID.COMMON_NAME):
+    if name := read_certificates(path)[0].identity.common_name:
         log.warn(
             "the client certificate in --cert has a common name",
-            common_name=str(name.value),
+            common_name=name,
             advice="with authentication and --client-cert-auth enabled, etcd members treat every "
             "client of this proxy as that user; use a certificate without a common name",
         )

@@ -17,7 +17,8 @@ USAGE = """Usage:
   etcd --config-file
     Path to the server configuration file. Note that if a configuration file is provided, other \
 command line flags and environment variables will be ignored.
-    The only exception is --take-over.
+    However, petcd's own flags and variables, such as --join, override the file, and so does \
+--initial-cluster-state=existing.
 
 Every flag can also be set with an environment variable: ETCD_ followed by the flag's name in upper
 case, with underscores for dashes. For example, ETCD_LISTEN_CLIENT_URLS sets --listen-client-urls.

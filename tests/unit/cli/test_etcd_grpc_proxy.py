@@ -1,5 +1,8 @@
 """The help and errors of `etcd grpc-proxy`."""
 
+import ssl
+from pathlib import Path
+
 import pytest
 from certificates import Authority
 
@@ -125,6 +128,15 @@ def test_a_common_name_that_etcd_members_would_authenticate_causes_a_warning(tmp
     log = Log(level="info", style="json", outputs=())
     etcd_grpc_proxy.tls_of(flags, ["https://127.0.0.1:2"], log)
     assert names == ["root"]
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_country_name_that_only_go_accepts_causes_no_python_warning(tmp_path):
+    path = Path(Authority(tmp_path).sign("USA").cert)
+    common_name, country = b"\6\3\x55\4\3", b"\6\3\x55\4\6"
+    der = ssl.PEM_cert_to_DER_cert(path.read_text()).replace(common_name, country)
+    path.write_text(ssl.DER_cert_to_PEM_cert(der))
+    etcd_grpc_proxy._warn_of_name(str(path), Logger(level="info", style="json", outputs=()))
 
 
 def test_a_wildcard_is_no_address_to_register():

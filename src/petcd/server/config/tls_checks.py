@@ -102,7 +102,8 @@ def check_tls(settings: Settings) -> None:
 
 
 def _check_url(settings: Settings, name: str, url: str) -> None:
-    role, who = ("peer-", "peer") if name == "listen-peer-urls" else ("", "client")
+    who = name.split("-")[1]  # peer, client or metrics
+    role = "peer-" if who == "peer" else ""
     pair = settings.text(f"{role}cert-file") and settings.text(f"{role}key-file")
     if not pair and not makes_certificates(settings, role):
         raise ConfigError(

@@ -168,7 +168,7 @@ def test_http_has_a_port_of_its_own_or_none(flags, text):
     [
         ("listen-client-urls", "TLS key/cert (--cert-file, --key-file) must be provided"),
         ("listen-client-http-urls", "TLS key/cert (--cert-file, --key-file) must be provided"),
-        ("listen-metrics-urls", "TLS key/cert (--cert-file, --key-file) must be provided"),
+        ("listen-metrics-urls", "(--cert-file, --key-file) must be provided for metrics url"),
         ("listen-peer-urls", "TLS key/cert (--peer-cert-file, --peer-key-file) must be provided"),
     ],
 )
