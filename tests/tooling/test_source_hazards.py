@@ -1,6 +1,7 @@
 """Finds constructs that cause hangs or memory leaks, and that ruff and mypy accept."""
 
 import ast
+import re
 from pathlib import Path
 
 from syntax_trees import statements
@@ -30,3 +31,11 @@ def test_compiled_modules_have_no_nested_functions() -> None:
         if isinstance(inner, ast.FunctionDef)
     ]
     assert not found
+
+
+def test_compiled_modules_name_themselves_in_their_log_lines() -> None:
+    """A compiled function has no stack frame, so the logger would name one of its callers."""
+    for path in hot_paths(str(ROOT / "src" / "petcd")):
+        source = Path(path).read_text()
+        lines = re.findall(r"log\.(?:debug|info|warn|error|fatal)\b.*", source)
+        assert len(lines) == source.count("caller=__name__"), path

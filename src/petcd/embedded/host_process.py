@@ -42,6 +42,7 @@ class HostLog(Logger):
 
     def _write(self, level: str, message: str, fields: dict[str, object]) -> None:
         number = _LEVELS.get(level, logging.ERROR)
+        fields.pop("caller", None)
         if _LOG.isEnabledFor(number):
             tail = "".join(f" {name}={value}" for name, value in fields.items())
             _LOG.log(number, "%s: %s", self._member, redact_urls(message + tail), stacklevel=3)

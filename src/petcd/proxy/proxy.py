@@ -24,7 +24,7 @@ from urllib.parse import urlsplit
 
 from petcd.proxy.grpc.forwarding import GrpcForwarding
 from petcd.proxy.http_forwarding import HttpForwarding, Timeouts
-from petcd.proxy.log import Log, rejections
+from petcd.proxy.log import Log
 from petcd.proxy.loop_detection import Address, own_address
 from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.membership import ClusterFile, MembersUnknown, ask_members
@@ -36,6 +36,7 @@ from petcd.transport.http import CROSS_ORIGIN, Header, HttpRequest, HttpResponde
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
+from petcd.transport.rejections import rejections
 
 CONFIG_PATH = "/v2/config/local/proxy"
 IDLE_CONNECTIONS_MAX = 128
@@ -110,7 +111,7 @@ class Proxy:
         methods, rejection = (READING, READ_ONLY_REJECTION) if settings.readonly else ({}, "")
         self._grpc = GrpcForwarding(self.upstreams, self._connections, methods, rejection)
         self._listener = Listener(self._grpc.router(), self.handle, settings.limits)
-        self._listener.on_rejected = rejections(log)
+        self._listener.on_rejected = rejections(log.warn)
         self._listening: list[Address] = []
         self._refreshing: asyncio.Task[None] | None = None
         self._found = False

@@ -22,11 +22,12 @@ from petcd.server.client_services import ClientServices
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.hosting.client_limits import transport_limits
-from petcd.server.observability.log import Logger, rejections
+from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState
 from petcd.server.process.listen_sockets import ClientPort, address_of
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
+from petcd.transport.rejections import rejections
 from petcd.transport.router import Router
 from petcd.transport.server_connection import Offer
 from petcd.transport.tcp_listening import address_text
@@ -79,7 +80,7 @@ class ClientPorts:
         listener.holds_http2 = True
         listener.on_refused = self._log_refused_connections
         listener.on_evicted = self._log_eviction
-        listener.on_rejected = self.metrics_listener.on_rejected = rejections(log)
+        listener.on_rejected = self.metrics_listener.on_rejected = rejections(log.warn)
 
     async def start(
         self,

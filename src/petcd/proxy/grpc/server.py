@@ -11,12 +11,13 @@ from urllib.parse import urlsplit
 
 from petcd.proxy.grpc.services import DIAL_TIMEOUT_S, GrpcProxySettings, GrpcServices
 from petcd.proxy.http_forwarding import HttpForwarding, Timeouts
-from petcd.proxy.log import Log, rejections
+from petcd.proxy.log import Log
 from petcd.proxy.metrics import ProxyMetrics
 from petcd.proxy.proxy import METRICS_TYPE, STOP_GRACE_S
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.listener import Listener
+from petcd.transport.rejections import rejections
 from petcd.transport.router import Router
 from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import WILDCARDS, address_text, bind_tcp
@@ -58,7 +59,7 @@ class GrpcProxy:
             rewrite=_omit_tenant_metrics if self._settings.namespace else None,
         )
         self._listener = Listener(self._services.router(), self.handle, self._settings.limits)
-        self._listener.on_rejected = rejections(self._log)
+        self._listener.on_rejected = rejections(self._log.warn)
         self.address = await _listen(self._listener, *self.address, self._tls.clients)
         if self._settings.metrics_url:
             await self._serve_metrics(self._settings.metrics_url)

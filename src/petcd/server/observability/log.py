@@ -5,13 +5,15 @@
 Lines go to standard error by default, or to files or standard output. As in etcd, lines with the
 same message text are sampled: in each second, the first 100 are written and then every 100th, so
 that a burst cannot fill the disk. Passwords in URLs are masked.
+
+A compiled function has no stack frame, so a module that mypyc compiles passes `caller=__name__`
+with each line. Such a caller has no line number.
 """
 
 import json
 import os
 import sys
 import time
-from collections.abc import Callable
 from functools import lru_cache
 from typing import Protocol, TextIO
 
@@ -101,8 +103,12 @@ class Logger:
     def _write(self, level: str, message: str, fields: dict[str, object]) -> None:
         if LEVELS[level] < self._level or not self._sampled(message):
             return
-        frame = sys._getframe(2)
-        caller = "/".join(frame.f_code.co_filename.split("/")[-2:]) + f":{frame.f_lineno}"
+        if module := fields.pop("caller", None):
+            path = str(module).replace(".", "/") + ".py"
+        else:
+            frame = sys._getframe(2)
+            path = f"{frame.f_code.co_filename}:{frame.f_lineno}"
+        caller = "/".join(path.split("/")[-2:])
         stamp = timestamp(time.time())
         named = {name.replace("_", "-"): value for name, value in fields.items()}
         if self._style == "console":
@@ -133,15 +139,6 @@ class Logger:
         count = self._counts.get(message, 0) + 1
         self._counts[message] = count
         return count <= SAMPLE_FIRST or (count - SAMPLE_FIRST) % SAMPLE_EVERY == 0
-
-
-def rejections(log: LogLines) -> Callable[[str, str, int], None]:
-    """Return a `Listener.on_rejected` callback that logs etcd's "rejected connection" line."""
-
-    def log_rejection(why: str, peer: str, count: int) -> None:
-        log.warn("rejected connection", remote_addr=peer, error=why, count=count)
-
-    return log_rejection
 
 
 def reason(error: BaseException) -> str:

@@ -12,7 +12,7 @@ class Member:
     def __init__(self) -> None:
         self.now_s = 100.0
         self.lines: list[dict[str, object]] = []
-        log: Any = SimpleNamespace(warn=lambda text, **fields: self.lines.append(fields))
+        log: Any = SimpleNamespace(warn=lambda text, caller, **fields: self.lines.append(fields))
         self.long_steps = LongSteps(log, lambda: self.now_s)
 
     def work(self, took_s: float) -> None:

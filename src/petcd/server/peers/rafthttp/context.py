@@ -74,6 +74,7 @@ class Context:
         if message.to != self.identity.member_id or self.events.is_removed(message.from_):
             self.log.warn(
                 "rejected Raft message",
+                caller=__name__,
                 sender=format_id(message.from_),
                 receiver=format_id(message.to),
             )
@@ -102,7 +103,7 @@ class PeerStatus:
         if self.since is None:
             self.since = self._context.clock.time()
             self._counters.active = True
-            self._context.log.info("peer became active", peer_id=self.id)
+            self._context.log.info("peer became active", caller=__name__, peer_id=self.id)
 
     def deactivate(self, action: str, channel: str, reason: object) -> None:
         """Mark the peer inactive after a failure, and log the reason.
@@ -112,11 +113,16 @@ class PeerStatus:
         """
         why = f"failed to {action} {self.id} on {channel} ({reason})"
         if self.since is None:
-            self._context.log.debug("peer deactivated again", peer_id=self.id, error=why)
+            self._context.log.debug(
+                "peer deactivated again", caller=__name__, peer_id=self.id, error=why
+            )
             return
         self.since = None
         self._counters.active = False
         self._counters.disconnected += 1
         self._context.log.warn(
-            "peer became inactive (message send to peer failed)", peer_id=self.id, error=why
+            "peer became inactive (message send to peer failed)",
+            caller=__name__,
+            peer_id=self.id,
+            error=why,
         )

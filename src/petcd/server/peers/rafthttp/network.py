@@ -227,6 +227,7 @@ class PeerNetwork:
     def _log(self, what: str, member_id: int, urls: Sequence[str]) -> None:
         self.context.log.info(
             what,
+            caller=__name__,
             local_member_id=format_id(self.context.identity.member_id),
             remote_peer_id=format_id(member_id),
             remote_peer_urls=list(urls),

@@ -152,6 +152,7 @@ class Peer:
         self.counters.sent_failures += 1
         self._context.log.warn(
             "dropped internal Raft message since sending buffer is full (overloaded network)",
+            caller=__name__,
             message_type=MESSAGE_TYPE_NAMES[message.type],
             remote_peer_id=self.status.id,
             remote_peer_active=self.status.active,

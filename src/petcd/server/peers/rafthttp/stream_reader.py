@@ -200,6 +200,7 @@ class StreamReader:
         write = self._context.log.info if what.startswith("established") else self._context.log.warn
         write(
             what,
+            caller=__name__,
             stream_reader_type=self._kind.name,
             local_member_id=format_id(self._context.identity.member_id),
             remote_peer_id=format_id(self._peer_id),
@@ -216,6 +217,7 @@ class StreamReader:
         if isinstance(error, PeerError) and not is_unavailable:
             self._context.log.warn(
                 "request sent was ignored by remote peer",
+                caller=__name__,
                 local_member_id=format_id(self._context.identity.member_id),
                 remote_peer_id=format_id(self._peer_id),
                 error=str(error),

@@ -132,6 +132,7 @@ class StreamWriter:
         write = self._context.log.info if what.startswith("established") else self._context.log.warn
         write(
             what,
+            caller=__name__,
             stream_writer_type=self._kind.name,
             local_member_id=format_id(self._context.identity.member_id),
             remote_peer_id=format_id(self._peer_id),
