@@ -88,6 +88,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
         "--user=root:p --max-recv-bytes=2000 get big",
         "--user=root:p --max-recv-bytes=10 --max-request-bytes=20 get big",
         "--user=root:p role get root",
+        "--user=root:p get big --hex -w fields",
     ],
     ids=lambda line: line[:70],
 )
@@ -152,3 +153,17 @@ def test_a_serializable_member_list_needs_no_quorum() -> None:
     finally:
         server.kill()
         server.close()
+
+
+def test_member_commands_print_hexadecimal_ids_as_in_etcdctl_3_7(server: Server) -> None:
+    start = (f"--endpoints=127.0.0.1:{server.port}", "--user=root:p", "-wjson", "--hex", "member")
+    urls = f"--peer-urls=http://127.0.0.1:{free_port()}"
+    member_id = json.loads(run(etcdctl, *start, "add", "m2", "--learner", urls).out)["member"]["ID"]
+    update = (*start, "update", member_id, urls)
+    ours, theirs = run(etcdctl, *start, "list"), real("etcdctl", *start, "list")
+    for got, wanted in zip(
+        *(json.loads(ran.out)["members"] for ran in (ours, theirs)), strict=True
+    ):
+        assert wanted.items() <= got.items()
+    assert run(etcdctl, *update) == real("etcdctl", *update)
+    assert run(etcdctl, *start, "remove", member_id).code == 0

@@ -17,6 +17,7 @@ HIDE_STATUS = (
     r", \d+, \d+, \n",
 )
 HIDE_HASH_REVISION = (r'(,"hash_revision":\d+)?}}',)  # of 3.6
+HIDE_IDS = (r'(ID|Lease)" : .*',)  # 3.5.1 ignores --hex; test_commands_of_3_7.py compares them
 DEAD = {"ETCDCTL_ENDPOINTS": "127.0.0.1:1"}
 SOON = "--command-timeout=300ms"
 
@@ -395,7 +396,7 @@ MAINTENANCE = [
     *[Step(f"put m {number}") for number in range(8)],
     Step("member list"),
     Step("member list -w json"),
-    Step("member list -w json --hex"),
+    Step("member list -w json --hex", hide=(r'(,"clientURLs":[^}]*)?}]',)),
     Step("member list -w fields"),
     Step("member list -w table", hide=(r"\+-+(?=(\+-+){5}\+)", r"\| +ID +\|")),
     Step("member list -w protobuf"),
@@ -459,7 +460,7 @@ ODD = [
     Step("get --prefix o --count-only -w json"),
     Step("get o1 --print-value-only --keys-only"),
     Step("get o1 --keys-only -w fields"),
-    Step("get o1 --hex -w fields"),
+    Step("get o1 --hex -w fields", hide=HIDE_IDS),
     Step("get o1 -w="),
     Step("get o1 --dial-timeout=-1s"),
     Step("get o1 --command-timeout=0"),
@@ -484,7 +485,7 @@ ODD = [
     Step("txn", stdin='mod("o1") = 1\n\n\n\n'),
     Step("txn", stdin='val("o1") = "a" "b"\n\n\n\n'),
     Step("txn", stdin='VAL("o1") = "a"\n\n\n\n'),
-    Step("txn --hex -w fields", stdin="\nget o1\nput o4 1\ndel o4\n\n\n"),
+    Step("txn --hex -w fields", stdin="\nget o1\nput o4 1\ndel o4\n\n\n", hide=HIDE_IDS),
 ]
 
 NO_SERVER = [

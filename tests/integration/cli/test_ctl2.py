@@ -48,6 +48,15 @@ def test_leading_v2_only_flags_select_v2_without_the_variable(etcdctl, http: Htt
     assert "unknown shorthand flag" in ran.err
 
 
+@pytest.mark.parametrize("line", ["set a 1", "get a", "ls a", "rm //a", "mkdir /a/", "watch a"])
+def test_an_inferred_v2_command_warns_if_it_uses_another_key(etcdctl, http: Http, line) -> None:
+    name, key, *rest = line.split()
+    start = ("--endpoint", http(one_member).url, name)
+    assert etcdctl(*start, key, *rest).err.count(f'v2 API, where the key "{key}" means "/a"') == 1
+    assert not etcdctl(*start, "/a", *rest).err
+    assert not etcdctl(*start, key, *rest, API="2").err
+
+
 def test_the_v2_flags_of_get_and_watch_need_no_variable(etcdctl, http: Http) -> None:
     def names(root, *inherited: Flag) -> set[str]:
         flags = [*root.child("get").load().flags, *root.child("watch").load().flags, *inherited]

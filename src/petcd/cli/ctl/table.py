@@ -29,7 +29,13 @@ GLOBAL_FLAGS = (
         "w",
         guard=None,
     ),
-    Flag("hex", BOOL, False, "print keys and values as \\xNN escapes", guard=None),
+    Flag(
+        "hex",
+        BOOL,
+        False,
+        "print keys and values as \\xNN escapes, and IDs in hexadecimal",
+        guard=None,
+    ),
     Flag(
         "dial-timeout",
         DURATION,

@@ -44,6 +44,7 @@ def _not_started(program: str, error: OSError) -> str:
 def run(session: Session) -> None:
     keys = session.keys()
     key, command = _key_and_command(session.args)
+    session.announce_key(key)
     end_on_interrupt()
     children = Children()
     after_index = session.flags.integer("after-index")

@@ -35,7 +35,7 @@ def run_get(session: Session) -> None:
 def run_ls(session: Session) -> None:
     keys, flags = session.keys(), session.flags
     event = keys.get(
-        session.args[0] if session.args else "/",
+        session.key() if session.args else "/",
         session.deadline(),
         recursive=flags.boolean("recursive"),
         sort=flags.boolean("sort"),

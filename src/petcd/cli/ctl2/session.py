@@ -18,7 +18,7 @@ from petcd.client.v2.errors import ClusterUnavailable, NoEndpoints, V2Failure, i
 from petcd.client.v2.exchange import Request
 from petcd.client.v2.keys import Keys
 from petcd.client.v2.members import sync_endpoints
-from petcd.client.v2.url import Url
+from petcd.client.v2.url import Url, clean_path
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -232,7 +232,17 @@ class Session:
         """Return the first argument. Raises CommandFailed if it is missing."""
         if not self.args:
             raise CommandFailed("Error:  key required", BAD_ARGUMENTS)
-        return self.args[0]
+        return self.announce_key(self.args[0])
+
+    def announce_key(self, key: str) -> str:
+        """Return `key`, after a warning if v2 was only inferred and v3 would use another key."""
+        path = clean_path(key).rstrip("/") or "/"
+        if path != key and not self.env.get("ETCDCTL_API"):
+            self.console.error_line(
+                f"Warning: this command or one of its flags exists only in the v2 API, where the "
+                f"key {quote(key)} means {quote(path)}. Set ETCDCTL_API to 2 or 3 to choose an API."
+            )
+        return key
 
     def value(self) -> str:
         """Return the value to store in a key: the command's second argument or, if there is none,

@@ -39,10 +39,13 @@ class FieldsPrinter(Printer):
             value = truth(value)
         self.console.line(f'"{name}" : {value}')
 
+    def _id(self, name: str, value: int, digits: int = 1) -> None:
+        self._field(name, f"{value:0{digits}x}" if self.hex_bytes else value)
+
     def _header(self, header: ResponseHeader | None) -> None:
         shown = header or ResponseHeader()
-        self._field("ClusterID", shown.cluster_id)
-        self._field("MemberID", shown.member_id)
+        self._id("ClusterID", shown.cluster_id)
+        self._id("MemberID", shown.member_id)
         self._field("Revision", shown.revision)
         self._field("RaftTerm", shown.raft_term)
 
@@ -52,7 +55,7 @@ class FieldsPrinter(Printer):
         self._field(f"{before}ModRevision", pair.mod_revision)
         self._field(f"{before}Version", pair.version)
         self._field(f"{before}Value", quote(pair.value))
-        self._field(f"{before}Lease", pair.lease)
+        self._id(f"{before}Lease", pair.lease, digits=16)
 
     def get(self, response: RangeResponse) -> None:
         self._header(response.header)
@@ -93,7 +96,7 @@ class FieldsPrinter(Printer):
 
     def grant(self, response: LeaseGrantResponse) -> None:
         self._header(response.header)
-        self._field("ID", response.ID)
+        self._id("ID", response.ID, digits=16)
         self._field("TTL", response.TTL)
 
     def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
@@ -101,12 +104,12 @@ class FieldsPrinter(Printer):
 
     def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
         self._header(response.header)
-        self._field("ID", response.ID)
+        self._id("ID", response.ID, digits=16)
         self._field("TTL", response.TTL)
 
     def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
         self._header(response.header)
-        self._field("ID", response.ID)
+        self._id("ID", response.ID, digits=16)
         self._field("TTL", response.TTL)
         self._field("GrantedTTL", response.grantedTTL)
         for key in response.keys:
@@ -115,12 +118,12 @@ class FieldsPrinter(Printer):
     def leases(self, response: LeaseLeasesResponse) -> None:
         self._header(response.header)
         for lease in response.leases:
-            self._field("ID", lease.ID)
+            self._id("ID", lease.ID, digits=16)
 
     def member_list(self, response: MemberListResponse) -> None:
         self._header(response.header)
         for member in response.members:
-            self._field("ID", member.ID)
+            self._id("ID", member.ID)
             self._field("Name", quote(member.name))
             for url in member.peerURLs:
                 self._field("PeerURL", quote(url))
@@ -132,7 +135,7 @@ class FieldsPrinter(Printer):
     def alarms(self, response: AlarmResponse) -> None:
         self._header(response.header)
         for alarm in response.alarms:
-            self._field("MemberID", alarm.memberID)
+            self._id("MemberID", alarm.memberID)
             self._field("AlarmType", alarm_name(alarm.alarm))
             self.console.line()
 
