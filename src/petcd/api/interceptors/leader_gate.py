@@ -22,6 +22,8 @@ from typing import Any
 from petcd.api.errors import FAILED_PRECONDITION, status_of
 from petcd.api.interceptors.access_gate import AccessGate
 from petcd.api.service_host import Host
+from petcd.api.v3.client_version import client_version
+from petcd.core.cluster.versions import OLDEST
 from petcd.core.member.errors import NoLeader, NotServedByLearner
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method
@@ -97,7 +99,7 @@ class Gate:
         self, method: Method, handler: Callable[..., Any]
     ) -> Callable[[Call, bytes], None]:
         def guarded(call: Call, body: bytes) -> None:
-            rejection = self._rejection(call, self._is_for_learners(method, body))
+            rejection = self._rejection(method, call, self._is_for_learners(method, body))
             if rejection is None:
                 handler(call, body)
             else:
@@ -107,7 +109,7 @@ class Gate:
 
     def _stream_guard(self, method: Method, handler: Callable[..., Any]) -> Callable[[Call], None]:
         def guarded(call: Call) -> None:
-            rejection = self._rejection(call, RPCS[method.path].served_by is ANY)
+            rejection = self._rejection(method, call, RPCS[method.path].served_by is ANY)
             if rejection is not None:
                 call.finish(*rejection)
                 return
@@ -118,12 +120,18 @@ class Gate:
 
         return guarded
 
-    def _rejection(self, call: Call, is_for_learners: bool) -> tuple[int, str] | None:
+    def _rejection(
+        self, method: Method, call: Call, is_for_learners: bool
+    ) -> tuple[int, str] | None:
         """Return the gRPC status with which to reject the call, or None to serve the call."""
         member = self._host.member
         if member.node.raft.is_learner and not is_for_learners:
             code, text = status_of(NotServedByLearner())
-            return FAILED_PRECONDITION if member.membership.etcd_version >= (3, 6) else code, text
+            # etcd 3.6 changed the code. The Go client retries a write on another endpoint only if
+            # the code is that of its own version. That rule does not apply to streams.
+            declared = client_version(call) if method.kind == UNARY else None
+            version = max(member.membership.etcd_version, declared or OLDEST)
+            return FAILED_PRECONDITION if version >= (3, 6) else code, text
         if not member.leader_id and needs_leader(call) and not self._host.expects_leader:
             return status_of(NoLeader())
         return None
