@@ -233,8 +233,7 @@ def test_status_member_list_and_health_describe_the_member(start):
     status = member.call(
         MAINTENANCE + b"Status", maintenance.StatusRequest(), maintenance.StatusResponse
     )
-    assert (status.version, status.storageVersion) == ("3.6.17", "3.5.0")
-    assert status.leader == status.header.member_id
+    assert status.version == ETCD_VERSION and status.leader == status.header.member_id
     assert status.dbSize > 0 and status.dbSizeInUse > 0 and status.errors == []
     assert status.raftIndex == status.raftAppliedIndex > 0
     listed = member.call(

@@ -20,7 +20,8 @@ def client_version(call: Call) -> Minor | None:
 def status_version(*, in_effect: Minor, client: Minor | None) -> str:
     """Return the version for a Status response: the lowest that `RejectOldCluster` accepts.
 
-    The result is never below the version in effect. An unknown client may be a current one.
+    The result is never below the version in effect. A client that declares no version gets the
+    version in effect, because every Go client that would reject that version declares its own.
 
     The option protects a client from a server that lacks its RPCs, and petcd has them. The response
     equals that of a newer etcd in a cluster that is not upgraded yet: `storageVersion` remains the
@@ -28,5 +29,5 @@ def status_version(*, in_effect: Minor, client: Minor | None) -> str:
     change the snapshots. Peers, Patroni and APISIX read `/version`, which does not depend on the
     client. kube-apiserver reads Status, but treats all versions since 3.5.13 alike.
     """
-    major, minor = client or NEWEST
+    major, minor = client or in_effect
     return RELEASES[min(max(in_effect, (major, minor - 1)), NEWEST)]
