@@ -275,7 +275,7 @@ class Run:
         runtime, member = engine.runtime, engine.member
         for service in (AuthService, LoginService):
             service(runtime).register(self.router)
-        gate = Gate(runtime, self.config.election_ms / 1000)
+        gate = Gate(runtime, self.config.election_ms / 1000, engine.context.log.warn)
         self.router = intercepted(self.router, [gate.intercept])
         engine.cycles.hooks += [watches.refresh, gate.refresh]
         users, number = member.applier.users, self.slot.number

@@ -85,7 +85,7 @@ class ClientServices:
         host, slow_s = engine.runtime, config.warning_unary_request_s
         sampler = self._sampler = Sampler(slow_s) if config.request_accounting else None
         tenants = self._tenants = self._tenant_limits()
-        gate = Gate(host, config.election_timeout_s)
+        gate = Gate(host, config.election_timeout_s, log.warn)
         # A call passes the interceptors from top to bottom.
         self._interceptors: list[Interceptor | None] = [
             None if sampler is None else partial(sampled, sampler),

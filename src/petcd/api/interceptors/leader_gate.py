@@ -26,6 +26,7 @@ from petcd.api.v3.client_version import client_version
 from petcd.core.cluster.versions import OLDEST
 from petcd.core.member.errors import NoLeader, NotServedByLearner
 from petcd.transport.http2.call import Call
+from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.router import UNARY, Method
 from petcd.wire.codec import DecodeError
 from petcd.wire.kv import RangeRequest
@@ -34,6 +35,7 @@ from petcd.wire.rpcs import ANY, IF_SERIALIZABLE, RPCS
 # Once the member has had no leader for this many election timeouts, it closes every stream that was
 # opened with the gRPC metadata `hasleader: true`.
 ELECTIONS_WITHOUT_LEADER = 3
+WARNING_INTERVAL_S = 10.0
 
 
 class Gate:
@@ -42,8 +44,10 @@ class Gate:
     Call `refresh` after every Raft cycle (one batch of messages, proposals and reads).
     """
 
-    def __init__(self, host: Host, election_timeout_s: float) -> None:
+    def __init__(self, host: Host, election_timeout_s: float, warn: Callable[..., None]) -> None:
         self._host = host
+        self._warn = warn
+        self._next_warning_s = 0.0
         self._access = AccessGate(host)
         self._leaderless_timeout_s = ELECTIONS_WITHOUT_LEADER * election_timeout_s
         self._unary: list[tuple[Method, Method]] = []  # (guarded method, inner method)
@@ -112,6 +116,8 @@ class Gate:
             rejection = self._rejection(method, call, RPCS[method.path].served_by is ANY)
             if rejection is not None:
                 call.finish(*rejection)
+                if self._host.member.node.raft.is_learner:
+                    self._reconnect_go_client(call)
                 return
             if needs_leader(call):
                 self._forget_ended_streams()
@@ -119,6 +125,27 @@ class Gate:
             handler(call)
 
         return guarded
+
+    def _reconnect_go_client(self, call: Call) -> None:
+        """Send GOAWAY to a Go client whose stream this learner has rejected. Open calls finish.
+
+        etcd's Go client retries watch and keep-alive streams silently, and logs in before every
+        attempt. It uses its endpoints in turn, so with two endpoints every login can reach the
+        voter and every stream the learner. After a GOAWAY, grpc-go continues at a random endpoint.
+        A status that stops the retries would also end the watches of clients that do move on.
+        """
+        if b"grpc-go/" not in (call.head.first(b"user-agent") or b""):
+            return
+        if isinstance(call.engine, Http2ServerEngine):  # not a call of the JSON gateway
+            call.engine.drain("the member closed the connection")
+        now_s = self._host.monotonic_s()
+        if now_s >= self._next_warning_s:
+            self._next_warning_s = now_s + WARNING_INTERVAL_S
+            self._warn(
+                "rejected a stream on a learner",
+                remote_addr=call.peer,
+                advice="the client may wait without an error unless it can reach a voting member",
+            )
 
     def _rejection(
         self, method: Method, call: Call, is_for_learners: bool

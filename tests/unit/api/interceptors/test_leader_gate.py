@@ -1,9 +1,12 @@
 """Which calls are rejected without a leader, and on a learner."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from petcd.api.interceptors import intercepted
 from petcd.api.interceptors.leader_gate import ELECTIONS_WITHOUT_LEADER, Gate
+from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.wire.kv import RangeRequest
 
@@ -39,7 +42,8 @@ class FakeHost:
 class FakeCall:
     def __init__(self, **metadata):
         self._metadata = {key.encode(): value.encode() for key, value in metadata.items()}
-        self.answer = None
+        self.head = RequestHeaders(list(self._metadata.items()))
+        self.engine = self.peer = self.answer = None
         self.has_ended = False
         self.handler_knows = False
 
@@ -67,7 +71,8 @@ class Rig:
         router.add(Method(b"/etcdserverpb.Maintenance/Status", UNARY, self._serve_unary))
         router.add(Method(b"/etcdserverpb.Watch/Watch", BIDI, self.served.append))
         router.add(Method(b"/etcdserverpb.Maintenance/Snapshot", BIDI, self.served.append))
-        self.gate = Gate(self.host, ELECTION_S)
+        self.warn = Mock()
+        self.gate = Gate(self.host, ELECTION_S, self.warn)
         self.router = intercepted(router, [self.gate.intercept])
         self.plain = router.find(b"/etcdserverpb.KV/Put").handler
 
@@ -145,6 +150,14 @@ def test_a_learner_serves_status_serializable_reads_and_snapshots(rig):
     assert rig.call(b"Maintenance/Snapshot") is None
     rig.set()
     assert rig.call(b"KV/Put") is None
+
+
+def test_a_learner_warns_of_the_streams_of_go_clients_at_intervals(rig):
+    attempts = [(0, "petcd/1", 0), (0, "grpc-go/1", 1), (9, "grpc-go/1", 1), (10, "a grpc-go/1", 2)]
+    for now_s, agent, warnings in attempts:
+        rig.set(is_learner=True, now_s=now_s)
+        rig.call(b"Watch/Watch", **{"user-agent": agent})
+        assert rig.warn.call_count == warnings
 
 
 def test_streams_that_ended_are_forgotten(rig):
