@@ -23,6 +23,7 @@ from petcd.client.aio.io import Io
 from petcd.client.codecs import TEXT
 from petcd.client.dialing import DialError
 from petcd.client.endpoint import Endpoint, parse_endpoint
+from petcd.client.liveness import CHECK_S, Check
 from petcd.client.methods import Metadata
 from petcd.client.requests.view import View
 from sim.calls import Connection, ServerCall
@@ -219,13 +220,22 @@ class Link:
         return not self.closed
 
     async def unary(
-        self, path: bytes, request: bytes, timeout_s: float | None = None, metadata: Metadata = ()
+        self,
+        path: bytes,
+        request: bytes,
+        timeout_s: float | None = None,
+        metadata: Metadata = (),
+        check: Check | None = None,
     ) -> bytes:
         """The response's bytes. Raises ClientError."""
         stream = self.stream(path, metadata)
         stream.send(request)
         try:
-            answer = await stream.receive(timeout_s)
+            began = self.io.now()
+            until = inf if timeout_s is None else began + timeout_s
+            while check and self.io.now() + CHECK_S < until and not await stream.ready(CHECK_S):
+                check(self.io.now() - began)
+            answer = await stream.receive(None if until == inf else max(until - self.io.now(), 0))
             assert answer is not None
             return answer
         finally:

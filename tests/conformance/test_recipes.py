@@ -55,8 +55,7 @@ def test_recipes_work_in_the_blocking_client(name: str, endpoint: str) -> None:
 @pytest.mark.parametrize("endpoint", ["petcd"], indirect=True)
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_recipes_tolerate_lost_responses(name: str, endpoint: str, monkeypatch) -> None:
-    for module in ("context", "writer"):
-        monkeypatch.setattr(f"petcd.client.aio.recipes.{module}.PAUSE_S", 0.0)
+    monkeypatch.setattr("petcd.client.backoff.FIRST_S", 0.0)
 
     async def main() -> None:
         async with LossyClient(endpoint, 1) as ann, LossyClient(endpoint, 2) as bob:

@@ -23,7 +23,8 @@ import secrets
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
 from importlib import import_module
 from pathlib import Path
 
@@ -37,15 +38,18 @@ from slow_link import SlowLink
 import petcd
 from petcd.client.aio import recipes
 from testkit.clusters import Cluster, fresh_members
+from testkit.ports import free_ports
+from testkit.proxied_cluster import ProxiedCluster
 
 SUPPORT = Path(__file__).resolve().parents[1] / "support"
 RECIPES = os.environ.get("PETCD_HAZARD_RECIPES", "").split() or list(SCENARIOS)
 MODES = ("blocking", "asyncio")
 FLAGS = ("--unsafe-no-fsync", "--bcrypt-cost=4")
-HAZARDS = ("fork", "cancellation", "interrupt", *FAULTS)
+ON_ONE_MEMBER = ("fork", "cancellation", "interrupt", "foreign key")
+HAZARDS = (*ON_ONE_MEMBER, *FAULTS)
 IN_BOTH = ("expired token", "frozen member", "outage", "restart")
 DEFAULT = {
-    "petcd": ("fork", "cancellation", "interrupt", *IN_BOTH, "reset"),
+    "petcd": (*ON_ONE_MEMBER, *IN_BOTH, "reset", "partitioned member", "request rate"),
     "etcd-3.7": (*IN_BOTH, "machine sleep"),
 }
 COLUMNS = [
@@ -85,8 +89,8 @@ def run_fault(hazard: str, site: Site, workers: list[Worker], log) -> None:
         ports = worker.wait()
         # On an overloaded machine, a client may have left the first member before the fault.
         has_left = b"failing over" in os.pread(log.fileno(), 1 << 20, 0)
-        # Only a frozen member leaves the connections to the other members unaffected.
-        members = site.members[:1] if hazard == "frozen member" else site.members
+        # Only the fault of one member leaves the connections to the other members unaffected.
+        members = site.members[:1] if hazard.endswith(" member") else site.members
         affected = site.link.ports if site.link else [member.port for member in members]
         assert set(affected) & set(ports) or has_left, "no connection to break"
     with FAULTS[hazard](site):
@@ -99,10 +103,38 @@ def run_fault(hazard: str, site: Site, workers: list[Worker], log) -> None:
 
 
 @contextlib.contextmanager
-def cluster_for(server: str, hazard: str) -> Iterator[list]:
-    """Yields the members. The first member of three is a follower, and the three have users."""
+def running_proxies(cluster: ProxiedCluster) -> Iterator[Callable[[str], None]]:
+    """Starts the cluster, and yields a function that partitions a member from its peers."""
+
+    async def isolate(name: str) -> None:
+        for member in cluster.members:
+            for link in cluster.network.both(name, member.name):
+                link.held = True
+        cluster.network.changed()
+
+    def run(work) -> None:
+        asyncio.run_coroutine_threadsafe(work, loop).result()
+
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        loop = runner.get_loop()
+        thread = threading.Thread(target=loop.run_forever)
+        thread.start()
+        try:
+            run(cluster.start())
+            yield lambda name: run(isolate(name))
+        finally:
+            run(cluster.network.close())
+            loop.call_soon_threadsafe(loop.stop)
+            thread.join()
+
+
+@contextlib.contextmanager
+def cluster_for(server: str, hazard: str) -> Iterator[tuple[list, Callable[[str], None] | None]]:
+    """Yields the members and `Site.isolate`. Three members have users, and the first follows."""
     kind = "petcd" if server == "petcd" else etcd_kind("3.7")
-    cluster = Cluster(fresh_members([kind] * (3 if hazard in FAULTS else 1), *FLAGS))
+    members = fresh_members([kind] * (3 if hazard in FAULTS else 1), *FLAGS)
+    has_proxies, isolate, stack = hazard == "partitioned member", None, contextlib.ExitStack()
+    cluster = ProxiedCluster(members, free_ports(3)) if has_proxies else Cluster(members)
     try:
         if hazard == "expired token":  # Unlike a simple token, a JWT expires while it is in use.
             key = cluster.members[0].folder / "key"
@@ -113,25 +145,31 @@ def cluster_for(server: str, hazard: str) -> Iterator[list]:
         if hazard == "full quota":
             for member in cluster.members:
                 member.flags += (f"--quota-backend-bytes={faults.QUOTA_BYTES}",)
-        asyncio.run(cluster.start())
+        if has_proxies:
+            isolate = stack.enter_context(running_proxies(cluster))
+        else:
+            asyncio.run(cluster.start())
         leader = asyncio.run(cluster.leader())
         if hazard == "reset":
             asyncio.run(faults.advance_revision(cluster.members))
         if hazard in FAULTS:
             faults.enable_authentication(cluster.members)
-        yield sorted(cluster.members, key=lambda member: member is leader)
+        yield sorted(cluster.members, key=lambda member: member is leader), isolate
     finally:
         for member in cluster.members:
             member.kill()
+        stack.close()
         cluster.close()
 
 
-def site_for(hazard: str, members, stack: contextlib.ExitStack) -> tuple[Site, dict[str, str]]:
+def site_for(
+    hazard: str, members, isolate, stack: contextlib.ExitStack
+) -> tuple[Site, dict[str, str]]:
     """Returns the site, and the environment that describes the site to the workers."""
     path = members[0].folder / "slept"
     path.write_bytes(bytes(8))
     with path.open("r+b") as file:
-        site = Site(members, None, stack.enter_context(mmap.mmap(file.fileno(), 8)))
+        site = Site(members, None, stack.enter_context(mmap.mmap(file.fileno(), 8)), isolate)
     if hazard != "latency":
         return site, {"HAZARD_SLEPT": str(path)}
     site.link = SlowLink(*(member.port for member in members))
@@ -145,8 +183,8 @@ def results_of(server: str, hazard: str) -> tuple[dict[str, dict[str, str]], str
     workers = {}
     with tempfile.TemporaryFile("w+") as log:
         try:
-            with cluster_for(server, hazard) as members, contextlib.ExitStack() as stack:
-                site, environment = site_for(hazard, members, stack)
+            with cluster_for(server, hazard) as (members, isolate), contextlib.ExitStack() as stack:
+                site, environment = site_for(hazard, members, isolate, stack)
                 for mode in MODES:
                     workers[mode] = Worker(mode, hazard, members, log, environment)
                     site.workers.append(workers[mode].process)

@@ -24,7 +24,7 @@ class LossyCalls(Calls):
         self._late: list[Call] = []
         self.lost = 0
 
-    async def send(self, call: Call, timeout: float | None = None):
+    async def send(self, call: Call, timeout: float | None = None, idempotent: bool = False):
         if call.reads:
             return await super().send(call, timeout)
         if self._late and self._chance.random() < 0.5:
@@ -48,4 +48,4 @@ class LossyClient(petcd.AsyncClient):
         self.lossy = LossyCalls(self._calls, seed)
 
     def _recipe_context(self) -> RecipeContext:
-        return RecipeContext(self, self.lossy, self._view, self._leases.expiry_leases)
+        return RecipeContext(self, self.lossy, self._view, self._leases)

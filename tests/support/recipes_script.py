@@ -3,6 +3,8 @@
 Each function is a separate test that runs on an empty store.
 """
 
+import pytest
+
 import petcd
 from petcd import errors
 
@@ -575,3 +577,63 @@ async def closing_or_resigning_ends_a_wait(ann: petcd.AsyncClient, bob: petcd.As
             await end()
             await job.join()
     assert results == [False, [], [], False] and not await bob.range(prefix="w/")
+
+
+async def a_key_without_a_lease_fails_a_waiter_only_after_the_holder_has_left(
+    ann: petcd.AsyncClient, bob: petcd.AsyncClient
+) -> None:
+    failures = []
+
+    async def wait_for_it() -> None:
+        try:
+            await bob.lock("door").acquire(timeout=20)
+        except errors.FailedPrecondition as error:
+            failures.append(str(error))
+
+    async with ann.lease(60) as lease:
+        async with ann.lock("door"):
+            await ann.put("door/state", "")
+            # A Go waiter stays behind the key, so the key is never directly ahead of bob.
+            put = await ann.put(f"door/{lease.id:x}", "", lease=lease)
+            async with ann.watch(prefix="door/", revision=put.revision + 1) as events:
+                waiting = bob._recipe_context().io.spawn(wait_for_it)
+                await anext(events)
+            assert not await bob.lock("door").acquire(timeout=0.1) and not failures
+        await waiting.join()
+    assert "'door/state'" in failures[0]
+    async with bob.semaphore("door", 2):
+        assert not await ann.semaphore("door", 2).acquire(timeout=0)
+
+
+async def a_claim_without_a_lease_holds_no_job(
+    ann: petcd.AsyncClient, bob: petcd.AsyncClient
+) -> None:
+    async with ann.queue("q") as mine, bob.queue("q") as theirs:
+        await mine.push("job")
+        await ann.put(mine.claim_of((await ann.range(prefix="q/jobs/"))[0].key), "copied")
+        async with await theirs.pull(0):
+            assert await mine.pull(0) is None
+
+
+async def a_participant_does_not_wait_for_a_key_without_a_lease_to_leave(
+    ann: petcd.AsyncClient, bob: petcd.AsyncClient
+) -> None:
+    async with bob.lease(60) as lease:
+        await bob.put("step/waiters/bob", "", lease=lease)
+        with pytest.raises(errors.FailedPrecondition, match="step/waiters/bob"):
+            async with ann.double_barrier("step", 2):
+                await bob.put("step/waiters/bob", "")
+
+
+async def a_created_key_expires_and_a_failed_creation_leaves_no_lease(
+    ann: petcd.AsyncClient, bob: petcd.AsyncClient
+) -> None:
+    assert await ann.create("claim", "ann", ttl=600)
+    leases = set(await ann.leases.list())
+    assert not await bob.create("claim", "bob", ttl=900)
+    assert set(await ann.leases.list()) <= leases
+    status = await ann.leases.status((await ann.get("claim")).lease)
+    assert status.ttl == 600
+    with pytest.raises(TypeError, match="only one of"):
+        await ann.create("other", "", ttl=1, lease=status.id)
+    await ann.leases.revoke(status.id)

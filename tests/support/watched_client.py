@@ -16,7 +16,7 @@ class WatchedCalls(Calls):
 
     __slots__ = ("hook",)
 
-    async def send(self, call: Call, timeout: float | None = None):
+    async def send(self, call: Call, timeout: float | None = None, idempotent: bool = False):
         return await self.hook(call, lambda: super(WatchedCalls, self).send(call, timeout))
 
 
@@ -29,7 +29,7 @@ class WatchedClient(petcd.AsyncClient):
         self.calls.hook = as_it_is
 
     def _recipe_context(self) -> RecipeContext:
-        return RecipeContext(self, self.calls, self._view, self._leases.expiry_leases)
+        return RecipeContext(self, self.calls, self._view, self._leases)
 
 
 async def as_it_is(call: Call, send: Send) -> object:

@@ -121,7 +121,7 @@ def _run(words: Sequence[str], env: Mapping[str, str], console: Console) -> None
 
 def _find(words: Sequence[str]) -> Found:
     try:
-        return find_strictly(ROOT, words)
+        return find_strictly(ROOT, words, [("ctl", ETCDCTL)])
     except UnknownCommand as error:
         raise CommandError(UsageError.EXIT_CODE, str(error)) from None
 

@@ -24,6 +24,9 @@ the server gets this much more time, once."""
 UPLOAD_BYTES_MIN = 16 << 10
 """On a slow network, a ping waits behind a large request. The timeout starts again for as long as
 at least this many bytes of that backlog reach the server per timeout."""
+CHECK_S = 0.2
+Check = Callable[[float], None]
+"""Called every `CHECK_S` with the time that a request has waited. Raises to end the request."""
 UNRESPONSIVE = f"the member did not respond to a ping within {TIMEOUT_S:g} s"
 
 

@@ -11,6 +11,7 @@ from typing import Any, Self, TypeVar, overload
 
 from petcd.client.aio.client import AsyncClient
 from petcd.client.codecs import Codec
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.settings import Tls
 from petcd.client.simulated_time import report_advance
@@ -46,7 +47,7 @@ class AsyncClock:
     def __init__(self, server: "AsyncServer") -> None:
         self._server = server
 
-    async def advance(self, seconds: float) -> None:
+    async def advance(self, seconds: Duration) -> None:
         """Move the server's time forward, and wait until due leases, v2 keys and tokens expire.
 
         Args:
@@ -55,7 +56,7 @@ class AsyncClock:
         Raises:
             ServerError: `seconds` is negative, or the cluster has no quorum.
         """
-        await self._server._advance(seconds)
+        await self._server._advance(to_seconds(seconds))
 
 
 class AsyncServer:
@@ -153,7 +154,7 @@ class AsyncServer:
             if failure is not None:
                 raise failure
 
-    async def wait(self, timeout: float | None = None) -> bool:
+    async def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until a production member has stopped permanently.
 
         Args:
@@ -213,7 +214,7 @@ class AsyncServer:
         password: str | Callable[[], str] = ...,
         tls: Tls | None = ...,
         namespace: str | bytes = ...,
-        timeout: float = ...,
+        timeout: Duration = ...,
     ) -> AsyncClient[str]: ...
 
     @overload
@@ -225,7 +226,7 @@ class AsyncServer:
         password: str | Callable[[], str] = ...,
         tls: Tls | None = ...,
         namespace: str | bytes = ...,
-        timeout: float = ...,
+        timeout: Duration = ...,
     ) -> AsyncClient[V]: ...
 
     def client(
@@ -367,7 +368,7 @@ class AsyncServer:
         """Remove all partitions."""
         self._links.heal()
 
-    async def slow_disk(self, seconds: float, *members: str) -> None:
+    async def slow_disk(self, seconds: Duration, *members: str) -> None:
         """Simulate a slow disk by delaying each WAL sync.
 
         Args:
@@ -375,7 +376,7 @@ class AsyncServer:
             *members: Member names. With no names, all members are affected.
         """
         for member in self._named(members):
-            member.slow_disk(seconds)
+            member.slow_disk(to_seconds(seconds))
 
     # -- contents and time --------------------------------------------------------------------
 

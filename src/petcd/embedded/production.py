@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from types import TracebackType
 from typing import NoReturn
 
+from petcd.client.durations import Duration, to_seconds
 from petcd.embedded.async_server import AsyncServer
 from petcd.embedded.errors import ServerError
 from petcd.embedded.options import Options
@@ -38,9 +39,9 @@ class ProductionServer(AsyncServer):
         """Stop the member gracefully. A leader first transfers leadership."""
         await self.supervisor.close()
 
-    async def wait(self, timeout: float | None = None) -> bool:
+    async def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until the member has stopped permanently. Return False if `timeout` passes first."""
-        return await self.supervisor.wait(timeout)
+        return await self.supervisor.wait(to_seconds(timeout))
 
     async def __aexit__(
         self,

@@ -11,6 +11,7 @@ from typing import Any, Self, TypeVar, overload
 
 from petcd.client.blocking.client import Client
 from petcd.client.codecs import Codec
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.settings import Tls
 from petcd.embedded.async_server import NOT_FOR_TESTS, AsyncServer
 from petcd.embedded.errors import ServerError
@@ -30,7 +31,7 @@ class Clock:
     def __init__(self, server: "Server") -> None:
         self._server = server
 
-    def advance(self, seconds: float) -> None:
+    def advance(self, seconds: Duration) -> None:
         """Move the server's time forward, and wait until everything that is due has expired.
 
         Leases expire and their keys are deleted, even if a client is renewing them, as if the
@@ -101,7 +102,7 @@ class Server:
         tls: bool = False,
         users: Mapping[str, str] | None = None,
         process: bool | None = None,
-        start_timeout: float | None = None,
+        start_timeout: Duration | None = None,
         **settings: Setting,
     ) -> None:
         self.clock = Clock(self)
@@ -111,7 +112,7 @@ class Server:
             member = production_options(
                 data_dir=data_dir,
                 process=process is None or process,
-                start_timeout_s=start_timeout,
+                start_timeout_s=to_seconds(start_timeout),
                 test_arguments=given,
                 settings=settings,
             )
@@ -176,7 +177,7 @@ class Server:
             self._thread.join()
             loop.close()
 
-    def wait(self, timeout: float | None = None) -> bool:
+    def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until a production member has stopped permanently.
 
         A crash does not end the wait, because the member is restarted. `wait(0)` checks for a
@@ -195,7 +196,7 @@ class Server:
         """
         if not isinstance(self._members_on_loop, ProductionServer):
             raise ServerError(NOT_FOR_TESTS)
-        return self._members_on_loop.supervisor.wait_blocking(timeout)
+        return self._members_on_loop.supervisor.wait_blocking(to_seconds(timeout))
 
     def __enter__(self) -> Self:
         return self.start()
@@ -269,7 +270,7 @@ class Server:
         password: str | Callable[[], str] = ...,
         tls: Tls | None = ...,
         namespace: str | bytes = ...,
-        timeout: float = ...,
+        timeout: Duration = ...,
     ) -> Client[str]: ...
 
     @overload
@@ -281,7 +282,7 @@ class Server:
         password: str | Callable[[], str] = ...,
         tls: Tls | None = ...,
         namespace: str | bytes = ...,
-        timeout: float = ...,
+        timeout: Duration = ...,
     ) -> Client[V]: ...
 
     def client(
@@ -386,7 +387,7 @@ class Server:
         """Remove all partitions, so that all members reach each other again."""
         self._wait_for(self._members_on_loop.heal())
 
-    def slow_disk(self, seconds: float, *members: str) -> None:
+    def slow_disk(self, seconds: Duration, *members: str) -> None:
         """Simulate a slow disk by delaying each WAL sync, and therefore each write.
 
         Args:

@@ -1,4 +1,4 @@
-"""Determines a waiter's position in a lock queue, for both `etcdctl` and the client's recipes.
+"""Determines a waiter's position in a lock queue, for `etcdctl`.
 
 One transaction checks that the waiter's key still exists and lists the waiters ahead of it, so both
 results come from the same revision. The `lock_queue` module describes the keys. This module keeps

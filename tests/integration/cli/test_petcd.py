@@ -222,6 +222,8 @@ def test_failed_attempts_are_not_logged_and_variable_problems_are_warnings() -> 
 
 def test_a_nested_command_is_suggested_and_can_be_abbreviated() -> None:
     assert 'did you mean "queue pull" or "topic pull"?' in run(program, "pull").err
+    for command in ("put", "get"):
+        assert f'did you mean "ctl {command}"?' in run(program, command, "a").err
     assert run(program, "queue", "rev", "-h") == run(program, "queue", "revive", "-h")
 
 
@@ -278,3 +280,8 @@ def test_the_process_passes_the_variables_of_a_member_to_its_commands(tmp_path) 
         check=False,
     )
     assert "from-variable" in ran.stderr
+
+
+def test_the_package_runs_as_a_module() -> None:
+    output = subprocess.check_output([sys.executable, "-m", "petcd", "ctl", "version"], text=True)
+    assert output.startswith("etcdctl version")

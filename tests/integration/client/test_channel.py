@@ -95,7 +95,7 @@ def test_a_call_fails_over_from_a_learner_to_a_voter(serve, open_channel) -> Non
 
 
 def test_retries_are_bounded(serve, open_channel, monkeypatch) -> None:
-    monkeypatch.setattr("petcd.client.blocking.channel.BACKOFF_S", 0.0)
+    monkeypatch.setattr("petcd.client.backoff.FIRST_S", 0.0)
     get = Scripted(*[NO_LEADER] * (RETRIES_MAX + 1))
     channel = open_channel(serve().unary(GET, get).start())
     with pytest.raises(e.Unavailable):
@@ -380,3 +380,23 @@ def test_a_deadline_after_a_disconnect_reports_the_disconnect(open_channel) -> N
             channel.unary(GET, b"", 1.0)
         assert "error reading from server" in caught.value.message
         silent.result(20).close()
+
+
+@pytest.mark.parametrize("has_quorum", [True, False])
+def test_a_slow_read_stays_unless_only_another_member_has_a_quorum(
+    serve, open_channel, monkeypatch, has_quorum: bool
+) -> None:
+    monkeypatch.setattr("petcd.client.blocking.isolation.INTERVAL_S", 0.0)
+    reads, probes = [], []
+
+    def probe(call, body: bytes) -> None:
+        probes.append(call)
+        call.reply(b"") if has_quorum else call.fail(*NO_LEADER)
+        if len(probes) == 7:
+            reads[0].reply(b"slow")
+
+    server = serve().unary(GET, lambda call, body: reads.append(call))
+    server.unary(methods.MEMBER_LIST, probe).start()
+    channel = open_channel(server, parse_endpoint(f"localhost:{server.address[1]}"))
+    assert channel.unary(GET, b"", 60.0, repeatable=True, idempotent=True) == b"slow"
+    assert len(reads) == 1

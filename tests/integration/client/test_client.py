@@ -270,7 +270,7 @@ class LateMember(VirtualIo):
             raise DialError("nobody listens")
         return self
 
-    async def unary(self, path: bytes, request: bytes, timeout_s, metadata) -> bytes:
+    async def unary(self, path: bytes, request: bytes, timeout_s, metadata, check) -> bytes:
         assert timeout_s is None
         if path == methods.AUTHENTICATE:
             return AuthenticateResponse(token="T").encode()

@@ -109,12 +109,12 @@ def test_retries_reuse_their_connection_while_there_is_no_leader(serve, open_cha
 
     def respond(call, body: bytes) -> None:
         calls.append(body)
-        call.finish(14, errors.NO_LEADER) if len(calls) < 200 else call.reply(b"")
+        call.finish(14, errors.NO_LEADER) if sum(pauses) < 10 else call.reply(b"")
 
     channel, pauses = open_channel(serve().unary(methods.RANGE, respond).start()), []
     channel.io.sleep, channel.io.now = pauses.append, lambda: sum(pauses)
     channel.unary(methods.RANGE, b"", None, methods.REQUIRE_LEADER)
-    assert 3 < channel._pool.generation < 10
+    assert 3 < channel._pool.generation < 10 < len(calls) < 30
 
 
 def test_blocking_objects_work_without_a_with_block(petcd_client: petcd.Client) -> None:

@@ -269,7 +269,7 @@ def test_a_watch_cancelled_during_a_resync_leaks_nothing(history) -> None:
 
 def test_a_received_event_is_delivered_before_the_stream_reconnects(history, monkeypatch) -> None:
     """Otherwise a consumer that is cancelled during the backoff would lose the event."""
-    monkeypatch.setattr(aio_watcher, "BACKOFF_FIRST_S", 60.0)
+    monkeypatch.setattr("petcd.client.backoff.FIRST_S", 60.0)
 
     def put_and_end() -> None:
         history.revision += 1

@@ -3,11 +3,21 @@
 import asyncio
 import threading
 import types
+from asyncio import Event as Gate
 from asyncio import run, sleep
 
 from petcd import AsyncClient as Client
 
-__all__ = ["CANCELLATIONS", "Background", "Client", "activities", "interrupted", "run", "sleep"]
+__all__ = [
+    "CANCELLATIONS",
+    "Background",
+    "Client",
+    "Gate",
+    "activities",
+    "interrupted",
+    "run",
+    "sleep",
+]
 
 HANG_S = 30
 INTERRUPTS = 4

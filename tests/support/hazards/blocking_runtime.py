@@ -8,12 +8,22 @@ import sys
 import threading
 import traceback
 from contextlib import suppress
+from threading import Event as Gate
 from time import sleep
 
 from petcd import Client
 from petcd.client.blocking.io import Event
 
-__all__ = ["CANCELLATIONS", "Background", "Client", "activities", "interrupted", "run", "sleep"]
+__all__ = [
+    "CANCELLATIONS",
+    "Background",
+    "Client",
+    "Gate",
+    "activities",
+    "interrupted",
+    "run",
+    "sleep",
+]
 
 WAITING_CALLS = ("poll", "select", "recv", "recv_into")
 INTERRUPTS = 12

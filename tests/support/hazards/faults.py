@@ -9,7 +9,7 @@ import signal
 import struct
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from slow_link import SlowLink
@@ -30,6 +30,7 @@ class Site:
     members: list
     link: SlowLink | None
     slept: mmap.mmap
+    isolate: Callable[[str], None] | None
     workers: list[subprocess.Popen] = field(default_factory=list)
 
 
@@ -72,6 +73,12 @@ def expired_token(site: Site) -> Iterator[None]:
 
 def frozen_member(site: Site) -> Iterator[None]:
     site.members[0].process.send_signal(signal.SIGSTOP)
+    yield
+
+
+def partitioned_member(site: Site) -> Iterator[None]:
+    """The clients still reach the first member, but its peers do not."""
+    site.isolate(site.members[0].name)
     yield
 
 
@@ -142,7 +149,7 @@ def machine_sleep(site: Site) -> Iterator[None]:
 FAULTS = {
     fault.__name__.replace("_", " "): contextlib.contextmanager(fault)
     for fault in (
-        *(expired_token, frozen_member, restart, lost_quorum, reset),
+        *(expired_token, frozen_member, partitioned_member, restart, lost_quorum, reset),
         *(latency, denial, full_quota, machine_sleep),
     )
-} | {"outage": contextlib.contextmanager(lost_quorum)}
+} | dict.fromkeys(("outage", "request rate"), contextlib.contextmanager(lost_quorum))

@@ -49,6 +49,8 @@ class Scenario:
     """The methods of the client and of its recipes that this scenario tests."""
     is_reader = False
     """Whether a forked child can keep using the inherited object."""
+    blocked_by = ()
+    """Keys under the recipe's name that make `use` fail if they have no lease."""
 
     def __init__(self, name, rival, ttl):
         self.name, self.rival, self.ttl = name, rival, ttl
@@ -114,7 +116,7 @@ class Scenario:
         self.steps += 1
         return f"{os.getpid()}-{self.steps}"
 
-    async def put(self, key, value):
+    async def put(self, key, value, **options):
         while True:
             with suppress(errors.OutcomeUnknown):
-                return await self.rival.put(key, value)
+                return await self.rival.put(key, value, **options)

@@ -11,6 +11,8 @@ from petcd import Put, errors
 class Holding(Scenario):
     """A recipe whose user owns `self.held`, which has `lost` and `guard`."""
 
+    blocked_by = ("state",)
+
     async def verify(self, client):
         assert not self.held.lost and not self.losses
         assert await self.is_valid(self.held.guard)
@@ -62,6 +64,7 @@ class Lock(Holding):
 
 class ReadLock(Lock):
     covers = ("read_lock",)
+    blocked_by = ("write/state",)
     held_kind, rival_kind = "read_lock", "write_lock"
 
 
@@ -72,6 +75,7 @@ class WriteLock(Lock):
 
 class Semaphore(Lock):
     covers = ("semaphore",)
+    blocked_by = ("1", "2")
 
     @asynccontextmanager
     async def use(self, client):
@@ -113,6 +117,7 @@ class Election(Holding):
 
 class Singleton(Scenario):
     covers = ("singleton",)
+    blocked_by = ("last_run",)
 
     async def prepare(self):
         self.terms, self.running, self.overlaps = {}, set(), []
@@ -242,9 +247,10 @@ class DoubleBarrier(Scenario):
     """The rival plays the other participant by writing the keys that a Go client would write."""
 
     covers = ("double_barrier",)
+    blocked_by = ("waiters/state",)
 
     async def prepare(self):
-        await self.put(f"{self.name}/waiters/partner", "")
+        await self.put(f"{self.name}/waiters/partner", "", ttl=3600)
 
     @asynccontextmanager
     async def use(self, client):
@@ -254,7 +260,7 @@ class DoubleBarrier(Scenario):
 
     async def verify(self, client):
         waiters = await client.range(prefix=f"{self.name}/waiters/")
-        assert sum(1 for kv in waiters if kv.lease) == 1
+        assert sum(1 for kv in waiters if not kv.key.endswith("/partner")) == 1
 
     async def follow(self, client):
         async with client.double_barrier(f"{self.name}-other", 2, ttl=self.ttl):

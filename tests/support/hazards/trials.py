@@ -14,7 +14,8 @@ import sys
 import threading
 import time
 import traceback
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
+from unittest import mock
 
 from hazards import asyncio_runtime as runtime
 from hazards.asyncio_runtime import Background, sleep
@@ -33,6 +34,15 @@ HANDOVER_S = 0.01
 """How long a rival stays in its block, so that the interrupted client has to wait for the rival."""
 FAILOVER_LIMIT_S = 15.0
 """The client abandons a frozen member within 3 seconds. The rest is for a loaded machine."""
+PARTITION_TIMEOUT_S = 6.5
+"""Shorter than the 7 s after which a partitioned member fails a read by itself."""
+BACKED_OFF_S, COUNTED_S, RATE_MAX = 9, 5, 5
+"""After BACKED_OFF_S without a quorum, a recipe's holder and waiter together may send RATE_MAX
+requests per second."""
+FOREIGN_KEYS = (
+    *("state", "waiters/1", "waiters/2", "claims/state", "writers/state", "web/state"),
+    *("groups/group/waiters/1", "groups/group/waiters/2"),
+)
 WAITS_MAX = 200
 UNHANDLED = []
 
@@ -127,6 +137,9 @@ class Trials:
         scenario = SCENARIOS[name](f"{name}-{next(self.numbers):04}", self.rival, self.ttl)
         scenario.is_warned = self.hazard not in ("reset", "machine sleep")
         scenario.may_relist = self.hazard in ("reset", "full quota")
+        if self.hazard == "foreign key" and not scenario.blocked_by:
+            for key, suffix in itertools.product(FOREIGN_KEYS, ("", "-other")):
+                await scenario.put(f"{scenario.name}{suffix}/{key}", "")
         await scenario.prepare()
         return scenario
 
@@ -135,7 +148,9 @@ class Trials:
 
         async def no_key_is_leased():
             for kv in await self.rival.range(prefix=scenario.name):
-                if kv.lease and "/jobs/" not in kv.key and "/messages/" not in kv.key:
+                if kv.lease and not any(
+                    part in kv.key for part in ("/jobs/", "/messages/", "/partner")
+                ):
                     raise AssertionError(f"leaked the key {kv.key}")
 
         await scenario.settle(is_exact=self.hazard != "interrupt")
@@ -150,25 +165,26 @@ class Trials:
         with suppress(AssertionError):  # The caller reports where the follower is waiting.
             await eventually(has_returned)
 
-    async def follow(self, scenario):
+    async def follow(self, scenario, client):
         """A call that starts during a rejection raises the rejection, so it is repeated."""
         while True:
             with suppress(REJECTIONS.get(self.hazard, ())):
-                return await scenario.follow(self.client)
+                return await scenario.follow(client)
             await sleep(0.3)
 
-    async def run_through(self, name, hazard):
+    async def run_through(self, name, hazard, client=None):
         """Uses a recipe from start to end, and calls `hazard(scenario, block)` inside the block."""
         scenario = await self.prepared(name)
-        block = scenario.use(self.client)
+        client = self.client if client is None else client
+        block = scenario.use(client)
         async with block:
-            follower = Background(lambda: self.follow(scenario))
-            await scenario.verify(self.client)
+            follower = Background(lambda: self.follow(scenario, client))
+            await scenario.verify(client)
             await hazard(scenario, block)
             if follower.is_done() and self.hazard not in LOSSES:
                 await follower.result(0)
                 raise AssertionError("the follower did not wait")
-        await self.unblock(scenario, self.client, follower.is_done)
+        await self.unblock(scenario, client, follower.is_done)
         await follower.result(0)
         await self.settle(scenario)
 
@@ -271,17 +287,47 @@ class Trials:
                 pass
         await self.run_through(name, lambda *_: sleep(0))  # The client still works.
 
+    async def foreign_key(self, name):
+        """A recipe either works in spite of keys without a lease, or names the key that blocks."""
+        if not SCENARIOS[name].blocked_by:
+            idle_s = 0.5 if name in ("queue", "topic.group") else 0  # A worker joins `waiters/`.
+            await self.run_through(name, lambda *_: sleep(idle_s))
+            return
+        scenario = await self.prepared(name)
+        keys = [f"{scenario.name}/{key}" for key in scenario.blocked_by]
+
+        async def use():
+            async with scenario.use(self.client):
+                await scenario.verify(self.client)
+
+        for key in keys:
+            await scenario.put(key, "")
+        try:
+            await Background(use).result(WAIT_S)
+        except errors.FailedPrecondition as error:
+            assert repr(keys[0]) in str(error)
+        else:
+            raise AssertionError("a key that Go clients wait for was skipped")
+        for key in keys:
+            assert (await self.rival.delete(key)).deleted
+        await use()
+        await self.settle(scenario)
+
     async def one_at_a_time(self, names):
         for name in names:
             async with reported(name), self.checked_for_leaks():
-                await getattr(self, self.hazard)(name)
+                await getattr(self, self.hazard.replace(" ", "_"))(name)
         emit(cell="leaks", failure="")
 
     # -- faults of the cluster ---------------------------------------------------------------------
 
-    async def during_fault(self, scenario):
+    async def during_fault(self, scenario, client):
         began = time.monotonic()
-        if self.hazard == "frozen member":
+        if self.hazard == "request rate":
+            await sleep(BACKED_OFF_S)
+            rate = await request_rate(client)
+            assert rate <= RATE_MAX, f"{rate:.1f} requests per second"
+        elif self.hazard in ("frozen member", "partitioned member"):
             await scenario.verify(self.client)
             assert time.monotonic() - began < FAILOVER_LIMIT_S, "the failover took too long"
         elif self.hazard == "outage":
@@ -320,22 +366,24 @@ class Trials:
 
     async def all_at_once(self, names):
         """Runs all scenarios on one client through one fault, which the test starts and ends."""
-        arrivals, passed = dict.fromkeys(names, 0), [0]
+        arrivals, gates = dict.fromkeys(names, 0), {1: runtime.Gate(), 2: runtime.Gate()}
 
         async def gate(name):
             arrivals[name] += 1
-            while passed[0] < arrivals[name]:
-                await sleep(0.05)
+            await gates[arrivals[name]].wait()
 
         async def cell(name):
             async def fault(scenario, block):
                 await gate(name)
-                await self.during_fault(scenario)
+                await self.during_fault(scenario, client)
                 await gate(name)
                 await self.after_fault(scenario)
 
-            await self.run_through(name, fault)
-            await self.run_through(name, lambda *_: sleep(0))  # New waits and watches also work.
+            is_counted = self.hazard == "request rate"
+            async with self.connect() if is_counted else nullcontext(self.client) as client:
+                await self.run_through(name, fault, client)
+            if not is_counted:  # New waits and watches also work.
+                await self.run_through(name, lambda *_: sleep(0))
 
         async def open_gate(number):
             until = time.monotonic() + WAIT_S + LATE_S
@@ -349,19 +397,35 @@ class Trials:
             while not select.select([0], [], [], 0)[0]:
                 await sleep(0.05)
             os.read(0, 1)
-            passed[0] = number
+            gates[number].set()
 
         async with reported("leaks"), self.checked_for_leaks():
+            is_partition = self.hazard == "partitioned member"
             async with self.connect(timeout=TIMEOUT_S) as self.hasty:
+                if is_partition:
+                    await self.hasty.ping(timeout=WAIT_S)
                 cells = {name: Background(lambda name=name: cell(name)) for name in names}
                 await open_gate(1)
                 logins = self.logins
+                if is_partition:
+                    await self.hasty.ping(timeout=PARTITION_TIMEOUT_S)
                 await open_gate(2)
                 until = time.monotonic() + 2 * WAIT_S
                 for name in names:
                     async with reported(name):
                         await cells[name].result(max(until - time.monotonic(), 0))
             assert self.logins > logins or self.hazard != "expired token", "no token expired"
+
+
+async def request_rate(client):
+    """Counts new calls, and the retries and streams, each of which asks for a connection."""
+    channel, began = client._calls.channel, time.monotonic()
+    with (
+        mock.patch.object(channel, "unary", wraps=channel.unary) as calls,
+        mock.patch.object(channel, "_connected", wraps=channel._connected) as attempts,
+    ):
+        await sleep(COUNTED_S)
+    return (calls.call_count + attempts.call_count) / (time.monotonic() - began)
 
 
 @asynccontextmanager

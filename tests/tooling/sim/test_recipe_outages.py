@@ -1,6 +1,8 @@
 """Client recipes during outages of a simulated cluster."""
 
 from collections.abc import Callable, Coroutine
+from functools import partial
+from itertools import permutations
 from typing import Any
 
 import pytest
@@ -16,8 +18,8 @@ pytestmark = pytest.mark.slow
 class FaultFree(Simulation):
     """A cluster whose members are either all running or all stopped."""
 
-    def __init__(self) -> None:
-        super().__init__(Options(seed=1, members=1, features="none", clients=0, watchers=0))
+    def __init__(self, members: int = 1) -> None:
+        super().__init__(Options(seed=1, members=members, features="none", clients=0, watchers=0))
         self._start()
 
     def end_members(self) -> None:
@@ -94,5 +96,119 @@ def test_a_push_fails_after_its_own_timeout() -> None:
         with pytest.raises(e.DeadlineExceeded):
             await queue.push("2", timeout=0.5)
         assert client.io.now() - before <= 0.6 < client._calls.timeout_s
+
+    sim.run_actor(client, main)
+
+
+TTL_S = 30
+
+
+async def outlast_the_ttl(sim: FaultFree, client: SimClient, give_up: Callable) -> None:
+    sim.end_members()
+    await client.io.sleep(TTL_S + 1)
+    await give_up()
+    await client.io.sleep(5)
+    sim.start_members()
+    await client.ping(timeout=10)
+
+
+@pytest.mark.parametrize("recipe", ["lock", "election", "double_barrier", "queue", "singleton"])
+def test_a_recipe_does_not_wait_behind_the_key_that_it_gave_up_in_an_outage(recipe: str) -> None:
+    sim = FaultFree()
+    client = SimClient(sim, "owner")
+
+    async def lock() -> None:
+        door = client.lock("a", ttl=TTL_S)
+        await door.acquire()
+        await outlast_the_ttl(sim, client, door.release)
+        assert await door.acquire(timeout=0)
+
+    async def election() -> None:
+        boss = client.election("a", ttl=TTL_S)
+        await boss.campaign("")
+        await outlast_the_ttl(sim, client, boss.resign)
+        assert await boss.campaign("", 0)
+
+    async def double_barrier() -> None:
+        step = client.double_barrier("a", 1, ttl=TTL_S)
+        await step.enter()
+        await outlast_the_ttl(sim, client, step.give_up)
+        assert await step.enter(0)
+
+    async def queue() -> None:
+        jobs = client.queue("a", ttl=TTL_S)
+        await jobs.push("")
+        await outlast_the_ttl(sim, client, (await jobs.pull()).again)
+        assert await jobs.pull(0)
+
+    async def singleton() -> None:
+        async def task(leadership) -> None:
+            pass
+
+        async with client.singleton("a", task, ttl=TTL_S) as running:
+            await outlast_the_ttl(sim, client, lambda: client.io.sleep(0))
+            await client.io.sleep(3)
+            assert running.is_leader
+
+    sim.run_actor(client, locals()[recipe])
+
+
+def test_a_lost_lock_or_job_is_not_handed_on_before_its_holder_gives_it_up() -> None:
+    sim = FaultFree()
+    client = SimClient(sim, "owner")
+
+    async def main() -> None:
+        jobs = client.queue("q", ttl=TTL_S)
+        await jobs.push("")
+        job = await jobs.pull()
+        async with client.lock("a", ttl=TTL_S) as lock:
+            await outlast_the_ttl(sim, client, lambda: client.io.sleep(0))
+            assert lock.lost and not await client.lock("a").acquire(timeout=5)
+        assert job.lost and await jobs.pull(0) is None and await job.done()
+
+    sim.run_actor(client, main)
+
+
+@pytest.mark.parametrize("is_leader", [False, True])
+@pytest.mark.parametrize("call", ["get", "grant", "renew", "revoke"])
+def test_a_call_that_is_safe_to_repeat_leaves_a_partitioned_member(call: str, is_leader) -> None:
+    sim = FaultFree(3)
+    client = SimClient(sim, "caller")
+
+    async def main() -> None:
+        lease, channel = await client.lease(60, renew=False, timeout=20), client._calls.channel
+        while (status := await client.maintenance.status()).is_leader != is_leader:
+            channel.leave(await channel._connected(None))
+        ids = [member.id for member in await client.members.list()]
+        cut = {link for link in permutations(ids, 2) if status.member_id in link}
+        sim.wires.cut_links(cut, sim.schedule.now_s)
+        calls = {"get": partial(client.get, "a"), "grant": partial(client.lease, 60)}
+        await (calls.get(call) or getattr(lease, call))(timeout=5 if is_leader else 1.5)
+        assert (await client.maintenance.status()).member_id != status.member_id
+
+    sim.run_actor(client, main)
+
+
+def test_a_started_singleton_reports_a_key_without_a_lease_until_it_is_deleted(caplog) -> None:
+    sim = FaultFree()
+    client = SimClient(sim, "second")
+
+    async def task(leadership) -> None:
+        pass
+
+    async def main() -> None:
+        singleton = client.singleton("a", task)
+        async with client.lock("a"):
+            await client.put("a/last_run", "")
+            singleton.start()
+            await client.io.sleep(1)
+        await client.io.sleep(10)
+        assert singleton.state == "recovering" and "'a/last_run'" in str(singleton.error)
+        assert [each.levelname for each in caplog.records if "last_run" in each.message] == [
+            "ERROR"
+        ]
+        await client.delete("a/last_run")
+        await client.io.sleep(3)
+        assert singleton.is_leader and await singleton.stop()
 
     sim.run_actor(client, main)

@@ -44,6 +44,12 @@ class FakeChannel:
 
     stream_failed = leave
 
+    def check_of(self, connection, timeout_s: float) -> None:
+        pass
+
+    async def sleep_until(self, moment: float) -> None:
+        await self.io.sleep(moment - self.io.now())
+
     async def prepare(self, until: float | None) -> None:
         pass
 

@@ -204,14 +204,17 @@ def find(root: Group, words: Sequence[str]) -> Found:
     return Found(path, left)
 
 
-def find_strictly(root: Group, words: Sequence[str]) -> Found:
+def find_strictly(
+    root: Group, words: Sequence[str], aliased: Sequence[tuple[str, Group]] = ()
+) -> Found:
     """Like `find`, but raise UnknownCommand for an unknown subcommand at any level.
 
     Top-level commands cannot be abbreviated. The error is one line and suggests similar names.
+    `aliased` has the top-level names that run another program, each with that program's commands.
     """
     position = _first_argument(words, [HELP, *root.flags])
     if position is not None and all(entry.name != words[position] for entry in root.entries):
-        raise UnknownCommand(_suggestion(root, root.name, words[position]))
+        raise UnknownCommand(_suggestion(root, root.name, words[position], aliased))
     found = find(root, words)
     if isinstance(found.target, Group):
         position = _first_argument(found.words, [HELP, *found.inherited(), *found.target.flags])
@@ -221,14 +224,17 @@ def find_strictly(root: Group, words: Sequence[str]) -> Found:
     return found
 
 
-def _suggestion(group: Group, command_line: str, word: str) -> str:
+def _suggestion(
+    group: Group, command_line: str, word: str, aliased: Sequence[tuple[str, Group]] = ()
+) -> str:
     """Return the error for an unknown subcommand of `group`, with the closest names."""
     similar = [entry.name for entry in group.entries if word and _is_similar(word, entry.name)]
     closest = sorted(similar, key=lambda name: _distance(word.lower(), name))
+    groups = [(entry.name, entry) for entry in group.entries if isinstance(entry, Group)]
     nested = [
-        f"{entry.name} {word}"
-        for entry in group.entries
-        if isinstance(entry, Group) and any(child.name == word for child in entry.entries)
+        f"{name} {word}"
+        for name, inner in (*aliased, *groups)
+        if any(child.name == word for child in inner.entries)
     ]
     text = f"unknown command {quote(shown_word(word))} for {quote(command_line)}"
     if names := nested or closest:

@@ -19,6 +19,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import DURATION, STRING, Flag
 from petcd.cli.recipes.cluster import open_client, seconds
 from petcd.cli.recipes.service_file import read_services
+from petcd.client.blocking.recipes.registry import CHECK_S
 from petcd.tools.health_checks import CHECKS, Check
 
 FIELDS = {"name", "address", "metadata", *CHECKS}
@@ -158,7 +159,7 @@ def run(session: Session) -> None:
                 ttl=ttl,
                 metadata=one.metadata,
                 check=reporting(one, report),
-                every=every,
+                every=CHECK_S if one.check is None else every,
             )
             registered.enter_context(registration)
         wakeup.wait()

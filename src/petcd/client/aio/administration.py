@@ -14,6 +14,7 @@ from typing import Any
 
 from petcd.client import methods
 from petcd.client.aio.calls import Calls
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.errors import (
     AUTH_NOT_ENABLED,
     ClientError,
@@ -69,7 +70,7 @@ class Members(_Group):
     __slots__ = ()
 
     async def list(
-        self, *, linearizable: bool = True, timeout: float | None = None
+        self, *, linearizable: bool = True, timeout: Duration | None = None
     ) -> ListOf[Member]:
         """List the members of the cluster.
 
@@ -83,7 +84,7 @@ class Members(_Group):
         """
         return await self._calls.send(cluster.members(linearizable), timeout)
 
-    async def sync(self, *, timeout: float | None = None) -> ListOf[str]:
+    async def sync(self, *, timeout: Duration | None = None) -> ListOf[str]:
         """Add the client URLs of the cluster's current members to this client's endpoints.
 
         Existing endpoints are kept. The URLs that the members advertise must be reachable from this
@@ -105,7 +106,7 @@ class Members(_Group):
         peer_urls: str | Iterable[str],
         *,
         learner: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Member:
         """Add a member to the cluster configuration. Start the new member afterwards.
 
@@ -124,7 +125,7 @@ class Members(_Group):
         """
         return await self._calls.send(cluster.add(peer_urls, learner), timeout)
 
-    async def remove(self, member_id: int, *, timeout: float | None = None) -> None:
+    async def remove(self, member_id: int, *, timeout: Duration | None = None) -> None:
         """Remove a member from the cluster. The member shuts down and cannot rejoin.
 
         Args:
@@ -137,7 +138,7 @@ class Members(_Group):
         await self._calls.send(cluster.remove(member_id), timeout)
 
     async def update(
-        self, member_id: int, peer_urls: str | Iterable[str], *, timeout: float | None = None
+        self, member_id: int, peer_urls: str | Iterable[str], *, timeout: Duration | None = None
     ) -> None:
         """Replace a member's peer URLs.
 
@@ -152,7 +153,7 @@ class Members(_Group):
         """
         await self._calls.send(cluster.update(member_id, peer_urls), timeout)
 
-    async def promote(self, member_id: int, *, timeout: float | None = None) -> None:
+    async def promote(self, member_id: int, *, timeout: Duration | None = None) -> None:
         """Promote a learner to a voting member.
 
         Args:
@@ -177,7 +178,7 @@ class AllLeases:
         self._calls = calls
         self._view = view
 
-    async def list(self, *, timeout: float | None = None) -> ListOf[int]:
+    async def list(self, *, timeout: Duration | None = None) -> ListOf[int]:
         """List all leases in the cluster.
 
         Args:
@@ -189,7 +190,7 @@ class AllLeases:
         return await self._calls.send(leases.list_all(), timeout)
 
     async def status(
-        self, lease: HasId | int, *, keys: bool = False, timeout: float | None = None
+        self, lease: HasId | int, *, keys: bool = False, timeout: Duration | None = None
     ) -> LeaseStatus | None:
         """Get a lease's remaining time to live.
 
@@ -205,7 +206,7 @@ class AllLeases:
         call = leases.status(self._view, lease_id(lease), keys)
         return await self._calls.send(call, timeout)
 
-    async def revoke(self, lease: HasId | int, *, timeout: float | None = None) -> None:
+    async def revoke(self, lease: HasId | int, *, timeout: Duration | None = None) -> None:
         """Revoke a lease and delete the keys attached to it.
 
         Args:
@@ -233,7 +234,9 @@ class Maintenance(_Group):
 
     __slots__ = ()
 
-    async def status(self, endpoint: str | None = None, *, timeout: float | None = None) -> Status:
+    async def status(
+        self, endpoint: str | None = None, *, timeout: Duration | None = None
+    ) -> Status:
         """Get the status of one member. The `root` role is not required.
 
         Args:
@@ -246,7 +249,7 @@ class Maintenance(_Group):
         """
         return await self._calls.send_to(endpoint, maintenance.status(), timeout)
 
-    async def alarms(self, *, timeout: float | None = None) -> ListOf[Alarm]:
+    async def alarms(self, *, timeout: Duration | None = None) -> ListOf[Alarm]:
         """List the active alarms.
 
         Args:
@@ -257,7 +260,7 @@ class Maintenance(_Group):
         """
         return await self._calls.send(maintenance.alarms(), timeout)
 
-    async def disarm(self, alarm: Alarm, *, timeout: float | None = None) -> None:
+    async def disarm(self, alarm: Alarm, *, timeout: Duration | None = None) -> None:
         """Clear an alarm. Fix its cause first.
 
         The cluster accepts writes again once all `NOSPACE` alarms are cleared.
@@ -268,7 +271,9 @@ class Maintenance(_Group):
         """
         await self._calls.send(maintenance.disarm(alarm), timeout)
 
-    async def defragment(self, endpoint: str | None = None, *, timeout: float | None = inf) -> None:
+    async def defragment(
+        self, endpoint: str | None = None, *, timeout: Duration | None = inf
+    ) -> None:
         """Defragment one member's database, returning unused space to the file system.
 
         An etcd member serves no requests while it defragments, which takes seconds on a large
@@ -282,7 +287,7 @@ class Maintenance(_Group):
         await self._calls.send_to(endpoint, maintenance.defragment(), timeout)
 
     async def hash(
-        self, endpoint: str | None = None, *, revision: int = 0, timeout: float | None = None
+        self, endpoint: str | None = None, *, revision: int = 0, timeout: Duration | None = None
     ) -> KeysHash:
         """Hash one member's keys and their history.
 
@@ -300,7 +305,7 @@ class Maintenance(_Group):
         """
         return await self._calls.send_to(endpoint, maintenance.hash_keys(revision), timeout)
 
-    async def move_leader(self, member_id: int, *, timeout: float | None = None) -> None:
+    async def move_leader(self, member_id: int, *, timeout: Duration | None = None) -> None:
         """Transfer leadership, so that the current leader can be stopped without an election
         timeout.
 
@@ -316,7 +321,7 @@ class Maintenance(_Group):
             FailedPrecondition: The leader is not among the client's endpoints, or the target member
                 cannot become the leader.
         """
-        given = self._calls.timeout_s if timeout is None else timeout
+        given = self._calls.timeout_s if timeout is None else to_seconds(timeout)
         timeout_s = (
             PER_MEMBER_TIMEOUT_S if given == inf else given
         )  # A member that is down must not prevent the others from being tried.
@@ -336,7 +341,7 @@ class Maintenance(_Group):
         raise last
 
     async def snapshot(
-        self, path: File, endpoint: str | None = None, *, timeout: float | None = None
+        self, path: File, endpoint: str | None = None, *, timeout: Duration | None = None
     ) -> int:
         """Save a snapshot of one member's database to a file.
 
@@ -358,7 +363,7 @@ class Maintenance(_Group):
             OSError: The file cannot be written.
         """
         calls = self._calls.dedicated(endpoint)
-        timeout_s = calls.timeout_s if timeout is None else timeout
+        timeout_s = calls.timeout_s if timeout is None else to_seconds(timeout)
         until = None if timeout_s == inf else calls.channel.io.now() + timeout_s
         where = endpoint or ", ".join(each.text for each in calls.channel.endpoints)
         try:
@@ -392,7 +397,7 @@ class Users(_Group):
 
     __slots__ = ()
 
-    async def list(self, *, timeout: float | None = None) -> ListOf[str]:
+    async def list(self, *, timeout: Duration | None = None) -> ListOf[str]:
         """List all users.
 
         Args:
@@ -403,7 +408,9 @@ class Users(_Group):
         """
         return await self._calls.send(users.users(), timeout)
 
-    async def add(self, name: str, password: str | None, *, timeout: float | None = None) -> None:
+    async def add(
+        self, name: str, password: str | None, *, timeout: Duration | None = None
+    ) -> None:
         """Create a user.
 
         Args:
@@ -417,7 +424,7 @@ class Users(_Group):
         """
         await self._calls.send(users.add_user(name, password), timeout)
 
-    async def delete(self, name: str, *, timeout: float | None = None) -> None:
+    async def delete(self, name: str, *, timeout: Duration | None = None) -> None:
         """Delete a user.
 
         Args:
@@ -429,7 +436,9 @@ class Users(_Group):
         """
         await self._calls.send(users.delete_user(name), timeout)
 
-    async def set_password(self, name: str, password: str, *, timeout: float | None = None) -> None:
+    async def set_password(
+        self, name: str, password: str, *, timeout: Duration | None = None
+    ) -> None:
         """Change a user's password.
 
         Args:
@@ -442,7 +451,7 @@ class Users(_Group):
         """
         await self._calls.send(users.set_password(name, password), timeout)
 
-    async def roles(self, name: str, *, timeout: float | None = None) -> ListOf[str]:
+    async def roles(self, name: str, *, timeout: Duration | None = None) -> ListOf[str]:
         """List a user's roles. Users can list their own roles without the `root` role.
 
         Args:
@@ -457,7 +466,7 @@ class Users(_Group):
         """
         return await self._calls.send(users.roles_of(name), timeout)
 
-    async def grant(self, name: str, role: str, *, timeout: float | None = None) -> None:
+    async def grant(self, name: str, role: str, *, timeout: Duration | None = None) -> None:
         """Grant a role to a user.
 
         Args:
@@ -470,7 +479,7 @@ class Users(_Group):
         """
         await self._calls.send(users.grant_role(name, role), timeout)
 
-    async def revoke(self, name: str, role: str, *, timeout: float | None = None) -> None:
+    async def revoke(self, name: str, role: str, *, timeout: Duration | None = None) -> None:
         """Revoke a role from a user.
 
         Args:
@@ -483,7 +492,7 @@ class Users(_Group):
         """
         await self._calls.send(users.revoke_role(name, role), timeout)
 
-    async def enable(self, *, timeout: float | None = None) -> None:
+    async def enable(self, *, timeout: Duration | None = None) -> None:
         """Enable authentication for the cluster.
 
         Afterwards, this client keeps working only if it has credentials.
@@ -496,7 +505,7 @@ class Users(_Group):
         """
         await self._calls.send(users.enable(), timeout)
 
-    async def disable(self, *, timeout: float | None = None) -> None:
+    async def disable(self, *, timeout: Duration | None = None) -> None:
         """Disable authentication for the cluster.
 
         Args:
@@ -504,7 +513,7 @@ class Users(_Group):
         """
         await self._calls.send(users.disable(), timeout)
 
-    async def enabled(self, *, timeout: float | None = None) -> bool:
+    async def enabled(self, *, timeout: Duration | None = None) -> bool:
         """Check whether authentication is enabled.
 
         Args:
@@ -518,7 +527,7 @@ class Users(_Group):
         except Unimplemented:
             return await self._probe_authentication(timeout)
 
-    async def _probe_authentication(self, timeout: float | None) -> bool:
+    async def _probe_authentication(self, timeout: Duration | None) -> bool:
         """Return whether authentication is enabled, by attempting a login without credentials and
         checking which error the server returns.
 
@@ -549,7 +558,7 @@ class Roles(_Group):
 
     __slots__ = ()
 
-    async def list(self, *, timeout: float | None = None) -> ListOf[str]:
+    async def list(self, *, timeout: Duration | None = None) -> ListOf[str]:
         """List all roles.
 
         Args:
@@ -560,7 +569,7 @@ class Roles(_Group):
         """
         return await self._calls.send(users.roles(), timeout)
 
-    async def add(self, name: str, *, timeout: float | None = None) -> None:
+    async def add(self, name: str, *, timeout: Duration | None = None) -> None:
         """Create a role with no permissions.
 
         Args:
@@ -572,7 +581,7 @@ class Roles(_Group):
         """
         await self._calls.send(users.add_role(name), timeout)
 
-    async def delete(self, name: str, *, timeout: float | None = None) -> None:
+    async def delete(self, name: str, *, timeout: Duration | None = None) -> None:
         """Delete a role and revoke it from all users.
 
         Args:
@@ -584,7 +593,9 @@ class Roles(_Group):
         """
         await self._calls.send(users.delete_role(name), timeout)
 
-    async def permissions(self, name: str, *, timeout: float | None = None) -> ListOf[Permission]:
+    async def permissions(
+        self, name: str, *, timeout: Duration | None = None
+    ) -> ListOf[Permission]:
         """List a role's permissions.
 
         Args:
@@ -608,7 +619,7 @@ class Roles(_Group):
         prefix: Text | None = None,
         start: Text | None = None,
         end: Text | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         """Grant a role access to a key or a range of keys.
 
@@ -639,7 +650,7 @@ class Roles(_Group):
         prefix: Text | None = None,
         start: Text | None = None,
         end: Text | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         """Revoke a permission from a role. Select the keys exactly as in the call to `grant`.
 

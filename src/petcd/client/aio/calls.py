@@ -6,12 +6,16 @@ fails, the error is annotated with the operation that failed.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from functools import partial
 from math import inf
 from typing import Any, TypeVar
 
 from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
+from petcd.client.backoff import Backoff
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.requests.call import Call
 from petcd.client.settings import endpoint_of
 from petcd.wire.codec import DecodeError
@@ -19,8 +23,8 @@ from petcd.wire.codec import DecodeError
 T = TypeVar("T")
 _LOST = (e.Unavailable, e.DeadlineExceeded, e.Cancelled, e.Internal)
 """Errors after which the client cannot know whether the server applied a request that was sent."""
-RETRY_PAUSE_S = 0.1
-"""The pause before `Calls.retry` sends a request again."""
+ATTEMPT_MIN_S = 0.1
+"""A request is not retried with less than this time left."""
 
 
 class Calls:
@@ -32,12 +36,15 @@ class Calls:
         self.channel = channel
         self.timeout_s = timeout_s
 
-    async def send(self, call: Call[T], timeout: float | None = None) -> T:
+    async def send(
+        self, call: Call[T], timeout: Duration | None = None, idempotent: bool = False
+    ) -> T:
         """Send a request and decode the response. Raises ClientError.
 
         `timeout` is in seconds. `None` uses the default, and `math.inf` waits forever.
+        `idempotent` marks a write that the caller retries after OutcomeUnknown.
         """
-        timeout_s = self.timeout_s if timeout is None else timeout
+        timeout_s = self.timeout_s if timeout is None else to_seconds(timeout)
         try:
             response = await self.channel.unary(
                 call.path,
@@ -45,6 +52,7 @@ class Calls:
                 None if timeout_s == inf else timeout_s,
                 () if call.leaderless else methods.REQUIRE_LEADER,
                 call.reads,
+                (idempotent or call.reads) and not call.leaderless,
             )
             return call.decode(response)
         except e.ClientError as error:
@@ -55,35 +63,44 @@ class Calls:
         except DecodeError as error:
             raise self.annotated(e.Internal(f"malformed response: {error}"), call) from None
 
-    def deadline(self, timeout: float | None) -> float:
+    def deadline(self, timeout: Duration | None) -> float:
         """Return the time on the `Io` clock at which an operation of several requests must end.
 
         `timeout` is in seconds. `None` uses the default, and `math.inf` means no deadline.
         """
-        return self.channel.io.now() + (self.timeout_s if timeout is None else timeout)
+        return self.channel.io.now() + (self.timeout_s if timeout is None else to_seconds(timeout))
 
-    async def send_until(self, call: Call[T], until: float) -> T:
-        """Send one request of an operation that must end at `until`. Raises ClientError."""
-        return await self.send(call, until - self.channel.io.now())
+    async def attempt(self, call: Call[T], until: float) -> T:
+        """Send an idempotent request that the caller is going to retry. Raises ClientError."""
+        return await self.send(call, until - self.channel.io.now(), True)
 
     async def retry(self, call: Call[T], until: float) -> T:
-        """Send an idempotent request, and repeat it after transient errors until the deadline.
+        """Send an idempotent request, and `repeat` it until the deadline."""
+        return await self.repeat(partial(self.attempt, call), until)
+
+    async def pause(self, backoff: Backoff, until: float) -> None:
+        """Pause before a retry, but leave time for one more attempt before the deadline."""
+        resume_at = self.channel.io.now() + backoff.pause_s(until)
+        await self.channel.sleep_until(min(resume_at, until - ATTEMPT_MIN_S / 2))
+
+    async def repeat(self, attempt: Callable[[float], Awaitable[T]], until: float) -> T:
+        """Call `attempt` with the deadline until it no longer raises a transient error.
 
         Raises any other ClientError at once. At the deadline, raises OutcomeUnknown if any attempt
         may have been applied, and otherwise the last error.
         """
-        io = self.channel.io
+        io, backoff = self.channel.io, Backoff(self.channel.io)
         unknown: e.OutcomeUnknown | None = None
         while True:
             try:
-                return await self.send_until(call, until)
+                return await attempt(until)
             except e.TRANSIENT as error:
                 unknown = error if isinstance(error, e.OutcomeUnknown) else unknown
-                if not e.is_transient(error) or io.now() + RETRY_PAUSE_S >= until:
+                if not e.is_transient(error) or io.now() + ATTEMPT_MIN_S >= until:
                     if unknown is None or unknown is error:
                         raise
                     raise unknown from error
-            await io.sleep(RETRY_PAUSE_S)
+            await self.pause(backoff, until)
 
     def annotated(self, error: e.ClientError, call: Call[Any]) -> e.ClientError:
         """Return `error` with the operation and the endpoint added, so that its message tells the
@@ -99,7 +116,9 @@ class Calls:
             error = unknown
         return error.during(call.shown(), ", ".join(each.text for each in self.channel.endpoints))
 
-    async def send_to(self, endpoint: str | None, call: Call[T], timeout: float | None = None) -> T:
+    async def send_to(
+        self, endpoint: str | None, call: Call[T], timeout: Duration | None = None
+    ) -> T:
         """Send a request to one endpoint, or to any member if `endpoint` is None."""
         if endpoint is None:
             return await self.send(call, timeout)

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from math import inf
 from types import EllipsisType, TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
+from warnings import warn
 
 from petcd.client.aio.calls import Calls
 from petcd.client.aio.channel import Channel
@@ -22,10 +24,12 @@ from petcd.client.aio.monitor import Monitor
 from petcd.client.aio.recipes.methods import Recipes
 from petcd.client.aio.watches import Watch, Watches
 from petcd.client.codecs import TEXT, Codec
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.client.protection import check_namespace, checked_access
 from petcd.client.reports import ConnectionState
 from petcd.client.requests import kv, txn
+from petcd.client.requests.leases import revoke
 from petcd.client.requests.listing import Listing
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
@@ -117,7 +121,7 @@ class AsyncClient(Items[V], Recipes[V]):
         password: str | Callable[[], str] = ...,
         tls: Tls | None = ...,
         namespace: Text = ...,
-        timeout: float = ...,
+        timeout: Duration = ...,
     ) -> None: ...
 
     @overload
@@ -130,7 +134,7 @@ class AsyncClient(Items[V], Recipes[V]):
         password: str | Callable[[], str] = ...,
         tls: Tls | None = ...,
         namespace: Text = ...,
-        timeout: float = ...,
+        timeout: Duration = ...,
     ) -> None: ...
 
     def __init__(
@@ -142,14 +146,14 @@ class AsyncClient(Items[V], Recipes[V]):
         password: str | Callable[[], str] = "",
         tls: Tls | None = None,
         namespace: Text = "",
-        timeout: float = TIMEOUT_S,
+        timeout: Duration = TIMEOUT_S,
     ) -> None:
         members, user, password = checked_access(endpoints, tls=tls, user=user, password=password)
         check_namespace(namespace)
         io = Io(tls=client_tls(members, tls), checks_liveness=True)
         credentials = Credentials(user=user, password=password, io=io) if user else None
         channel = Channel(endpoints=members, io=io, credentials=credentials, dial_timeout_s=inf)
-        self._begin(channel, View(codec, namespace), timeout)
+        self._begin(channel, View(codec, namespace), to_seconds(timeout))
 
     def _begin(self, channel: Channel, view: View[V], timeout: float) -> None:
         """Initialize with an existing channel. Subclasses call this instead of `__init__`."""
@@ -163,18 +167,18 @@ class AsyncClient(Items[V], Recipes[V]):
     @overload
     @classmethod
     def from_env(
-        cls, *, namespace: Text = ..., timeout: float | None = ...
+        cls, *, namespace: Text = ..., timeout: Duration | None = ...
     ) -> AsyncClient[str]: ...
 
     @overload
     @classmethod
     def from_env(
-        cls, *, codec: Codec[W], namespace: Text = ..., timeout: float | None = ...
+        cls, *, codec: Codec[W], namespace: Text = ..., timeout: Duration | None = ...
     ) -> AsyncClient[W]: ...
 
     @classmethod
     def from_env(
-        cls, *, codec: Codec[Any] = TEXT, namespace: Text = "", timeout: float | None = None
+        cls, *, codec: Codec[Any] = TEXT, namespace: Text = "", timeout: Duration | None = None
     ) -> AsyncClient[Any]:
         """Create a client from etcdctl's environment variables.
 
@@ -275,7 +279,7 @@ class AsyncClient(Items[V], Recipes[V]):
         """
         self._monitor.listeners = [each for each in self._monitor.listeners if each != listener]
 
-    async def ping(self, *, timeout: float | None = None) -> bool:
+    async def ping(self, *, timeout: Duration | None = None) -> bool:
         """Check that the cluster has a quorum and accepts the client's credentials.
 
         The check is a linearizable read, and needs no permission for any key.
@@ -306,7 +310,7 @@ class AsyncClient(Items[V], Recipes[V]):
         *,
         revision: int = 0,
         serializable: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> KeyValue[V] | None:
         """Read one key.
 
@@ -350,7 +354,7 @@ class AsyncClient(Items[V], Recipes[V]):
         min_create_revision: int = 0,
         max_create_revision: int = 0,
         serializable: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Page[V]:
         """Read a range of keys in a single request. For large ranges, use `scan`.
 
@@ -417,7 +421,7 @@ class AsyncClient(Items[V], Recipes[V]):
         revision: int = 0,
         keys_only: bool = False,
         serializable: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> AsyncIterator[KeyValue[V]]:
         """Iterate over a range of any size, with automatic pagination.
 
@@ -458,7 +462,7 @@ class AsyncClient(Items[V], Recipes[V]):
         )
         return self._pages(Scan(self._view, wanted), timeout)
 
-    async def _pages(self, scan: Scan[V], timeout: float | None) -> AsyncIterator[KeyValue[V]]:
+    async def _pages(self, scan: Scan[V], timeout: Duration | None) -> AsyncIterator[KeyValue[V]]:
         while scan.call is not None:
             page = await self._calls.send(scan.call, timeout)
             scan.received(page)
@@ -472,7 +476,7 @@ class AsyncClient(Items[V], Recipes[V]):
         separator: Text = "/",
         limit: int = 0,
         cursor: bytes | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Children[V]:
         """List the keys and folders directly below a prefix, like a directory listing.
 
@@ -512,10 +516,10 @@ class AsyncClient(Items[V], Recipes[V]):
         value: V | Text | EllipsisType = ...,
         *,
         lease: HasId | int | None = None,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         keep_lease: bool = False,
         previous: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> PutResult[V]:
         """Write a key. When the call returns, the write is durable on a majority of members.
 
@@ -551,7 +555,7 @@ class AsyncClient(Items[V], Recipes[V]):
                 raise TypeError("pass only one of lease=, ttl= and keep_lease=")
             until = self._calls.deadline(timeout)
             lease = await self._leases.grant_for_key(ttl, until)
-            timeout = until - self._leases.now()
+            timeout = until - self._calls.channel.io.now()
         if value is ... or keep_lease or previous:
             wanted = Put(key, value, lease=lease, keep_lease=keep_lease, previous=previous)
             call = kv.put(self._view, wanted)
@@ -565,7 +569,8 @@ class AsyncClient(Items[V], Recipes[V]):
         value: V | Text,
         *,
         lease: HasId | int | None = None,
-        timeout: float | None = None,
+        ttl: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Atomically write a key only if it does not exist.
 
@@ -573,6 +578,8 @@ class AsyncClient(Items[V], Recipes[V]):
             key: The key to create.
             value: The value, which the client's codec encodes.
             lease: A lease or lease ID to attach the key to.
+            ttl: Delete the new key after this many seconds, rounded up to a whole number. An
+                existing key keeps its TTL.
             timeout: Time limit in seconds. `None` uses the client's timeout.
 
         Returns:
@@ -581,8 +588,20 @@ class AsyncClient(Items[V], Recipes[V]):
         Raises:
             NotFound: The lease does not exist.
             OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+            TypeError: Both `lease` and `ttl` are given.
         """
-        return await self._calls.send(txn.create(self._view, Put(key, value, lease=lease)), timeout)
+        if ttl is None:
+            call = txn.create(self._view, Put(key, value, lease=lease))
+            return await self._calls.send(call, timeout)
+        if lease is not None:
+            raise TypeError("pass only one of lease= and ttl=")
+        until, now = self._calls.deadline(timeout), self._calls.channel.io.now
+        lease = await self._leases.grant_for_key(ttl, until)
+        if await self.create(key, value, lease=lease, timeout=until - now()):
+            return True
+        with suppress(ClientError):  # A caller that polls must not accumulate leases.
+            await self._calls.retry(revoke(lease), until)
+        return False
 
     async def replace(
         self,
@@ -592,7 +611,7 @@ class AsyncClient(Items[V], Recipes[V]):
         revision: int,
         lease: HasId | int | None = None,
         keep_lease: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Compare-and-swap: write a key only if it has not been modified since `revision`.
 
@@ -633,7 +652,7 @@ class AsyncClient(Items[V], Recipes[V]):
         start: Text | None = None,
         end: Text | None = None,
         previous: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> DeleteResult[V]:
         """Delete a key or a range of keys. Deleting a key that does not exist is not an error.
 
@@ -669,7 +688,7 @@ class AsyncClient(Items[V], Recipes[V]):
         then: Sequence[Operation] = (),
         otherwise: Sequence[Operation] = (),
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> TransactionResult[V]:
         """Atomically evaluate conditions and run one of two lists of operations.
 
@@ -705,7 +724,7 @@ class AsyncClient(Items[V], Recipes[V]):
         return await self._calls.send(txn.transaction(self._view, wanted), timeout)
 
     async def compact(
-        self, revision: int, *, physical: bool = False, timeout: float | None = None
+        self, revision: int, *, physical: bool = False, timeout: Duration | None = None
     ) -> None:
         """Discard all key history before `revision`, to free space.
 
@@ -726,11 +745,11 @@ class AsyncClient(Items[V], Recipes[V]):
 
     def lease(
         self,
-        ttl: float,
+        ttl: Duration,
         *,
         on_lost: Callable[[AsyncLease], object] | None = None,
         renew: bool = True,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Entered[AsyncLease]:
         """Grant a lease and keep it alive in the background.
 
@@ -765,6 +784,9 @@ class AsyncClient(Items[V], Recipes[V]):
             await client.put("session", "expires in a minute", lease=lease)
             ```
         """
+        if on_lost is not None and not renew:
+            text = "on_lost is never called with renew=False; remove it, and read `lost` instead"
+            warn(text, DeprecationWarning, stacklevel=2)
         return Entered(self._leases.grant(ttl, on_lost, renew, timeout))
 
     # -- watches -----------------------------------------------------------------------------------
@@ -839,7 +861,7 @@ class AsyncClient(Items[V], Recipes[V]):
     def _recipe_context(self) -> RecipeContext[V]:
         from petcd.client.aio.recipes.context import RecipeContext
 
-        return RecipeContext(self, self._calls, self._view, self._leases.expiry_leases)
+        return RecipeContext(self, self._calls, self._view, self._leases)
 
     # -- administration ----------------------------------------------------------------------------
 

@@ -33,12 +33,25 @@ from typing import cast
 
 from petcd.client.dialing import DialError, DialTimeout, error_text
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
-from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, Unavailable, error_of, raise_end
-from petcd.client.liveness import SILENCE_S, UNRESPONSIVE, Liveness, unacknowledged_bytes
+from petcd.client.errors import (
+    CONTEXT_DEADLINE,
+    ClientError,
+    DeadlineExceeded,
+    Unavailable,
+    error_of,
+    raise_end,
+)
+from petcd.client.liveness import (
+    CHECK_S,
+    SILENCE_S,
+    UNRESPONSIVE,
+    Check,
+    Liveness,
+    unacknowledged_bytes,
+)
 from petcd.client.methods import USER_AGENT, Metadata
 from petcd.client.tls import ClientTls, text_of
 from petcd.transport.dialing import Dialer, race
-from petcd.transport.grpc_status import DEADLINE_EXCEEDED
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
 
@@ -127,6 +140,7 @@ class Connection(asyncio.Protocol):
         request: bytes,
         timeout_s: float | None = None,
         metadata: Metadata = (),
+        check: Check | None = None,
     ) -> bytes:
         """Make a unary call and return the encoded response.
 
@@ -137,14 +151,21 @@ class Connection(asyncio.Protocol):
         if len(engine.out) >= PENDING_CHUNKS_MAX:
             self.flush()
         if call.status is None:
-            if timeout_s is not None:  # one shared timer: most calls finish before it fires
-                call.until = self._loop.time() + timeout_s
-                if call.until < self._scan_at:
-                    self._schedule_scan(call.until)
-            call.waiter = asyncio.Future(loop=self._loop)
+            began = now = self._loop.time()
+            until = inf if timeout_s is None else now + timeout_s
             try:
-                await call.waiter
-            except asyncio.CancelledError:
+                while True:
+                    call.until = until if check is None else min(until, now + CHECK_S)
+                    if call.until < self._scan_at:  # one shared timer: most calls finish before it
+                        self._schedule_scan(call.until)
+                    call.waiter = asyncio.Future(loop=self._loop)
+                    await call.waiter
+                    if call.status is not None:
+                        break
+                    if check is None or (now := self._loop.time()) >= until:
+                        raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
+                    check(now - began)
+            except (asyncio.CancelledError, ClientError):
                 call.cancel()
                 raise
             finally:
@@ -152,8 +173,6 @@ class Connection(asyncio.Protocol):
                     self.leave()
         if call.status == 0 and call.messages:
             return call.messages[0]
-        if call.status == DEADLINE_EXCEEDED and call.cancelled:
-            raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
         raise_end(call)
         raise error_of(13, "server closed the stream without a response")
 
@@ -161,10 +180,10 @@ class Connection(asyncio.Protocol):
         if self._scan is not None:
             self._scan.cancel()
         self._scan_at = max(when, self._scan_not_before)
-        self._scan = self._loop.call_at(self._scan_at, self._cancel_expired)
+        self._scan = self._loop.call_at(self._scan_at, self._wake_due)
 
-    def _cancel_expired(self) -> None:
-        """Cancel the calls whose deadline has passed, and schedule the next scan."""
+    def _wake_due(self) -> None:
+        """Wake the calls whose deadline or check is due, and schedule the next scan."""
         now = self._loop.time()
         calls = [*self.engine.streams.values(), *self.engine.waiting]
         first = inf
@@ -172,8 +191,8 @@ class Connection(asyncio.Protocol):
             assert isinstance(call, ClientCall)
             if call.until > now:
                 first = min(first, call.until)
-            else:
-                call.cancel(DEADLINE_EXCEEDED, CONTEXT_DEADLINE)
+            elif call.waiter is not None and not call.waiter.done():
+                call.waiter.set_result(None)
         self._scan, self._scan_at = None, inf
         self._scan_not_before = now + len(calls) * SCAN_DELAY_S
         if first < inf:

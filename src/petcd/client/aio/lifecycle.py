@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from petcd.client import errors as e
 from petcd.client.aio.io import Io
+from petcd.client.backoff import Backoff
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -24,16 +25,13 @@ if TYPE_CHECKING:
     Status = tuple[State, e.ClientError | None]
 
 NEVER = float("inf")
-PAUSE_FIRST_S, PAUSE_MAX_S = 0.04, 2.0
-"""The limit of the pause before a retry doubles from the first value to the second. The pause is
-random, and at least half of its limit."""
 
 
 class Lifecycle:
     """The state and the retry schedule of one object. `what` names the object in log messages, and
     without a name nothing is logged. Any task, thread or signal handler may call `end`."""
 
-    def __init__(self, io: Io, what: str = "", pause_max_s: float = PAUSE_MAX_S) -> None:
+    def __init__(self, io: Io, what: str = "") -> None:
         self.io = io
         self.what = what
         self.error: e.ClientError | None = None
@@ -42,9 +40,8 @@ class Lifecycle:
         """Set when the start has succeeded or failed for the first time."""
         self.closed = io.event()
         self._ended = io.event()
-        self._pause_max_s = pause_max_s
-        self._pause_s = PAUSE_FIRST_S
-        self._retry_at = -NEVER
+        self._backoff = Backoff(io)
+        self.retry_at = -NEVER
 
     def status(self) -> Status:
         """Return the state and the current error."""
@@ -70,27 +67,23 @@ class Lifecycle:
 
             LOGGER.warning("%s failed, retrying: %s", self.what, error)
 
-    def failed(self, error: e.ClientError) -> None:
+    def failed(self, error: e.ClientError, until: float = NEVER) -> None:
         """Schedule a retry, or raise `error` if it ends the object."""
         if isinstance(error, e.ClientClosed) or not (self.has_run or e.is_transient(error)):
             raise error
-        now = self.io.now()
         # A brief success does not reset the backoff, so a failure that follows it cannot spin.
-        if self.error is None and now > self._retry_at + self._pause_s:
-            self._pause_s = PAUSE_FIRST_S
-        self._retry_at = now + self._pause_s * (1 + self.io.random()) / 2
-        self._pause_s = min(2 * self._pause_s, self._pause_max_s)
+        self.retry_at = self.io.now() + self._backoff.pause_s(until)
         self.report(error)
 
     async def back_off(self, until: float = NEVER) -> bool:
         """Wait until the retry is due. Return False if `until` or `end` comes first."""
-        if self._retry_at <= self.io.now():
+        if self.retry_at <= self.io.now():
             return True
-        return not await self._ended.wait(min(self._retry_at, until)) and self._retry_at <= until
+        return not await self._ended.wait(min(self.retry_at, until)) and self.retry_at <= until
 
     async def recover(self, error: e.ClientError, until: float = NEVER) -> None:
         """Call `failed`, and then `back_off`."""
-        self.failed(error)
+        self.failed(error, until)
         await self.back_off(until)
 
     async def pause(self, seconds: float) -> None:

@@ -25,8 +25,9 @@ from petcd.client.aio.channel import Channel
 from petcd.client.aio.connection import Stream
 from petcd.client.aio.io import Job
 from petcd.client.aio.lifecycle import Lifecycle
+from petcd.client.backoff import Backoff
 from petcd.client.lease_clock import WAKE_CHECK_S
-from petcd.client.liveness import SLOW_MARGIN, TIMEOUT_S
+from petcd.client.liveness import CHECK_S, SLOW_MARGIN, TIMEOUT_S
 from petcd.client.renewal_session import NEVER, RenewalSession
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
@@ -34,9 +35,8 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 FIRST_RESPONSE_EXTRA_S = 1.0
 """If the client does not yet know a lease's TTL, it waits for the first keepalive response for the
 dial timeout plus this many seconds."""
-RETRY_FIRST_S = 0.02
-RETRY_MAX_S = 0.5
-"""Maximum backoff before reopening a broken stream. etcd's Go client always waits this long."""
+HEDGE_CHECK_S = 0.02
+"""How soon `Renewer.step` looks for the stream that it has started to open."""
 POLL_INTERVAL_S = 0.1
 """While it waits for a keepalive response, `Renewer.step` returns after at most this many seconds,
 so that its next call can renew leases that were added in the meantime."""
@@ -73,7 +73,7 @@ class Renewer:
         self.channel = channel
         self._persistent = persistent
         self.sessions: dict[int, RenewalSession] = {}
-        self.lifecycle = Lifecycle(channel.io, pause_max_s=RETRY_MAX_S)
+        self.lifecycle = Lifecycle(channel.io)
         self.lifecycle.running()
         self.routes: list[_Route] = []
         self._opened: deque[_Route] = deque()
@@ -165,7 +165,9 @@ class Renewer:
             if error.message == e.NO_LEADER and not self._persistent:
                 raise
             if self.sessions and not self.routes:
-                await self.lifecycle.recover(error, self._timer(lost))
+                self.lifecycle.failed(error, self._timer(lost))
+                # A new lease shows that the cluster is back, and may have a short TTL.
+                await self._woken.wait(min(self.lifecycle.retry_at, self._timer(lost)))
                 for each in sessions:
                     each.due = self._now()
             return []
@@ -213,7 +215,7 @@ class Renewer:
         self.lifecycle.report(error)
         self.channel.leave(newest.stream.connection, error.message, in_use=True)
         self._hedging = self.channel.io.spawn(hedge)
-        return self._now() + RETRY_FIRST_S
+        return self._now() + HEDGE_CHECK_S
 
     async def _receive(self, wait_s: float) -> list[LeaseKeepAliveResponse]:
         """Wait up to `wait_s` for responses. Raises the error of a stream after dropping it."""
@@ -286,6 +288,7 @@ async def renew_once(
     `until` (None: forever).
     """
     request = LeaseKeepAliveRequest(ID=lease_id).encode()
+    io, backoff, last = channel.io, Backoff(channel.io), NEVER if until is None else until
     while True:
         stream = await channel.stream(
             methods.LEASE_KEEP_ALIVE, until=until, shares_token=persistent
@@ -293,6 +296,10 @@ async def renew_once(
         logins = channel.logins
         try:
             stream.send(request, last=True)
+            began = io.now()
+            check = channel.check_of(stream.connection, last - began) if persistent else None
+            while check and io.now() + CHECK_S < last and not await stream.ready(CHECK_S):
+                check(io.now() - began)
             message = await stream.receive(None if until is None else until - channel.io.now())
         except e.ClientError as error:
             if logins and error.message in e.STALE_TOKEN:
@@ -303,7 +310,7 @@ async def renew_once(
                 raise
             if not persistent:
                 raise
-            await channel.io.sleep(RETRY_FIRST_S)
+            await channel.sleep_until(min(io.now() + backoff.pause_s(until), last))
             continue
         except BaseException:
             channel.interrupted(stream.connection)

@@ -26,15 +26,11 @@ from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.connection import Stream
+from petcd.client.backoff import Backoff
 from petcd.client.watch_session import Watch, WatchSession, WatchUpdate
 from petcd.wire.codec import DecodeError
 from petcd.wire.watch import WatchCreateRequest
 
-BACKOFF_FIRST_S = 0.001
-BACKOFF_GROWTH = 1.25
-BACKOFF_MAX_S = 0.1
-"""Exponential backoff before reopening a broken stream: the first delay, its growth factor and the
-maximum delay. etcd's Go client uses these values too."""
 SILENCE_S = 15.0
 """A `Watcher` created with `persistent=True` checks that its stream is alive: it sends a progress
 request after this many seconds without a message."""
@@ -75,7 +71,8 @@ class Watcher:
         self._logins = 0
         """The channel's number of logins when the stream was opened, which identifies its token."""
         self._has_connected = False
-        self._backoff_s = BACKOFF_FIRST_S
+        self._backoff = Backoff(channel.io)
+        self._reopen_at = -INFINITE_S
         self.fault: e.ClientError | None = None
         """The error that permanently ended the last stream."""
         self._interrupted = False
@@ -111,7 +108,7 @@ class Watcher:
             if stream is not None and not self._interrupted:
                 due = min(self._silence_due(), until)
                 if await stream.ready(None if due == INFINITE_S else max(due - io.now(), 0.0)):
-                    updates = await self.received(stream)
+                    updates = self.received(stream)
                     is_done = self._persistent
                 elif io.now() >= self._silence_due():
                     self._probe_after_silence(stream)
@@ -169,6 +166,9 @@ class Watcher:
 
     async def _open(self, until: float) -> Stream | None:
         io = self.channel.io
+        await self.channel.sleep_until(min(self._reopen_at, until), lambda: not self._interrupted)
+        if self._reopen_at > max(until, io.now()):
+            return None
         until = max(until, io.now() + OPEN_MIN_S)
         if self._persistent and not self._has_connected:
             until = min(until, io.now() + OPEN_S)
@@ -191,22 +191,20 @@ class Watcher:
             )
             if not (self._persistent and may_pass):
                 raise
-            await io.sleep(BACKOFF_MAX_S)
+            self._back_off()
         return None
 
-    async def received(self, stream: Stream) -> list[WatchUpdate]:
+    def received(self, stream: Stream) -> list[WatchUpdate]:
         """Process the messages that have arrived, and return their updates."""
         updates: list[WatchUpdate] = []
         try:
             while stream is self._stream and (message := stream.take()) is not None:
                 updates += self._updates(stream, message)
-            # Return the updates before checking whether the stream has closed. Handling a closed
-            # stream includes a backoff sleep, and the updates would be lost if the task were
-            # cancelled during that sleep.
+            # A recipe discards the updates that follow the news of a broken stream.
             if updates:
                 return updates
             if stream is not self._stream:  # The server rejected the stream's token.
-                await self._back_off()
+                self._back_off()
             elif stream.ended():
                 raise e.Unavailable("the server ended the watch stream")
         except DecodeError as error:
@@ -214,7 +212,7 @@ class Watcher:
             self._stream = None
             updates += self.session.failed(f"malformed watch response: {error}")
         except e.ClientError as error:
-            updates += await self._broken(stream, error)
+            updates += self._broken(stream, error)
         return updates
 
     def _updates(self, stream: Stream, message: bytes) -> list[WatchUpdate]:
@@ -229,7 +227,7 @@ class Watcher:
             else:
                 updates.append(update)
         if stream is self._stream and self.session.is_settled:
-            self._backoff_s = BACKOFF_FIRST_S
+            self._backoff.reset()
         return updates
 
     def _has_old_token(self, update: WatchUpdate) -> bool:
@@ -252,7 +250,7 @@ class Watcher:
             return True
         return False
 
-    async def _broken(self, stream: Stream, error: e.ClientError) -> list[WatchUpdate]:
+    def _broken(self, stream: Stream, error: e.ClientError) -> list[WatchUpdate]:
         is_own, self._stream = self._own_stream() is stream, None
         if not is_own:
             return []
@@ -267,12 +265,11 @@ class Watcher:
         if not self._is_recoverable(error):
             self.fault = error
             return self.session.failed(str(error))
-        await self._back_off()
+        self._back_off()
         return []
 
-    async def _back_off(self) -> None:
-        await self.channel.io.sleep(self._backoff_s)
-        self._backoff_s = min(self._backoff_s * BACKOFF_GROWTH, BACKOFF_MAX_S)
+    def _back_off(self) -> None:
+        self._reopen_at = self.channel.io.now() + self._backoff.pause_s()
 
     def _is_recoverable(self, error: e.ClientError) -> bool:
         if error.message in e.STALE_TOKEN:

@@ -44,6 +44,7 @@ from petcd.client.aio.items import Moment, guard_block, guarded_exit, run_now
 from petcd.client.aio.lifecycle import Lifecycle, Stateful
 from petcd.client.aio.relisting import Listing, current_revision
 from petcd.client.aio.watcher import Watcher
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.watch_session import Watch as WatchState
 from petcd.client.watch_session import WatchUpdate
 from petcd.wire.kv import Event
@@ -354,7 +355,7 @@ class Watch(Stateful, Generic[T]):
             raise StopAsyncIteration
         return self._ready.popleft()
 
-    async def start(self, timeout: float | None = None) -> bool:
+    async def start(self, timeout: Duration | None = None) -> bool:
         """Wait until the server has created the watch, as entering its `with` block does.
 
         Args:
@@ -372,7 +373,7 @@ class Watch(Stateful, Generic[T]):
             await self._advance(self._until(timeout), for_creation=True)
         return not self._is_cancelled and (bool(self._ready) or self._has_started())
 
-    async def next(self, timeout: float | None = None) -> T | None:
+    async def next(self, timeout: Duration | None = None) -> T | None:
         """Wait for the next event. A timeout does not cancel the watch, and loses no event.
 
         Args:
@@ -395,8 +396,8 @@ class Watch(Stateful, Generic[T]):
         """
         return self._ready.popleft() if await self._wait_for_event(self._until(timeout)) else None
 
-    def _until(self, timeout: float | None) -> float:
-        return inf if timeout is None else self._feed.channel.io.now() + timeout
+    def _until(self, timeout: Duration | None) -> float:
+        return inf if timeout is None else self._feed.channel.io.now() + to_seconds(timeout)
 
     def _has_started(self) -> bool:
         return bool(self._events) or (self._state is not None and self._state.id is not None)

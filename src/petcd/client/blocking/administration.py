@@ -14,6 +14,7 @@ from typing import Any
 
 from petcd.client import methods
 from petcd.client.blocking.calls import Calls
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.errors import (
     AUTH_NOT_ENABLED,
     ClientError,
@@ -68,7 +69,7 @@ class Members(_Group):
 
     __slots__ = ()
 
-    def list(self, *, linearizable: bool = True, timeout: float | None = None) -> ListOf[Member]:
+    def list(self, *, linearizable: bool = True, timeout: Duration | None = None) -> ListOf[Member]:
         """List the members of the cluster.
 
         Args:
@@ -81,7 +82,7 @@ class Members(_Group):
         """
         return self._calls.send(cluster.members(linearizable), timeout)
 
-    def sync(self, *, timeout: float | None = None) -> ListOf[str]:
+    def sync(self, *, timeout: Duration | None = None) -> ListOf[str]:
         """Add the client URLs of the cluster's current members to this client's endpoints.
 
         Existing endpoints are kept. The URLs that the members advertise must be reachable from this
@@ -103,7 +104,7 @@ class Members(_Group):
         peer_urls: str | Iterable[str],
         *,
         learner: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Member:
         """Add a member to the cluster configuration. Start the new member afterwards.
 
@@ -122,7 +123,7 @@ class Members(_Group):
         """
         return self._calls.send(cluster.add(peer_urls, learner), timeout)
 
-    def remove(self, member_id: int, *, timeout: float | None = None) -> None:
+    def remove(self, member_id: int, *, timeout: Duration | None = None) -> None:
         """Remove a member from the cluster. The member shuts down and cannot rejoin.
 
         Args:
@@ -135,7 +136,7 @@ class Members(_Group):
         self._calls.send(cluster.remove(member_id), timeout)
 
     def update(
-        self, member_id: int, peer_urls: str | Iterable[str], *, timeout: float | None = None
+        self, member_id: int, peer_urls: str | Iterable[str], *, timeout: Duration | None = None
     ) -> None:
         """Replace a member's peer URLs.
 
@@ -150,7 +151,7 @@ class Members(_Group):
         """
         self._calls.send(cluster.update(member_id, peer_urls), timeout)
 
-    def promote(self, member_id: int, *, timeout: float | None = None) -> None:
+    def promote(self, member_id: int, *, timeout: Duration | None = None) -> None:
         """Promote a learner to a voting member.
 
         Args:
@@ -175,7 +176,7 @@ class AllLeases:
         self._calls = calls
         self._view = view
 
-    def list(self, *, timeout: float | None = None) -> ListOf[int]:
+    def list(self, *, timeout: Duration | None = None) -> ListOf[int]:
         """List all leases in the cluster.
 
         Args:
@@ -187,7 +188,7 @@ class AllLeases:
         return self._calls.send(leases.list_all(), timeout)
 
     def status(
-        self, lease: HasId | int, *, keys: bool = False, timeout: float | None = None
+        self, lease: HasId | int, *, keys: bool = False, timeout: Duration | None = None
     ) -> LeaseStatus | None:
         """Get a lease's remaining time to live.
 
@@ -203,7 +204,7 @@ class AllLeases:
         call = leases.status(self._view, lease_id(lease), keys)
         return self._calls.send(call, timeout)
 
-    def revoke(self, lease: HasId | int, *, timeout: float | None = None) -> None:
+    def revoke(self, lease: HasId | int, *, timeout: Duration | None = None) -> None:
         """Revoke a lease and delete the keys attached to it.
 
         Args:
@@ -231,7 +232,7 @@ class Maintenance(_Group):
 
     __slots__ = ()
 
-    def status(self, endpoint: str | None = None, *, timeout: float | None = None) -> Status:
+    def status(self, endpoint: str | None = None, *, timeout: Duration | None = None) -> Status:
         """Get the status of one member. The `root` role is not required.
 
         Args:
@@ -244,7 +245,7 @@ class Maintenance(_Group):
         """
         return self._calls.send_to(endpoint, maintenance.status(), timeout)
 
-    def alarms(self, *, timeout: float | None = None) -> ListOf[Alarm]:
+    def alarms(self, *, timeout: Duration | None = None) -> ListOf[Alarm]:
         """List the active alarms.
 
         Args:
@@ -255,7 +256,7 @@ class Maintenance(_Group):
         """
         return self._calls.send(maintenance.alarms(), timeout)
 
-    def disarm(self, alarm: Alarm, *, timeout: float | None = None) -> None:
+    def disarm(self, alarm: Alarm, *, timeout: Duration | None = None) -> None:
         """Clear an alarm. Fix its cause first.
 
         The cluster accepts writes again once all `NOSPACE` alarms are cleared.
@@ -266,7 +267,7 @@ class Maintenance(_Group):
         """
         self._calls.send(maintenance.disarm(alarm), timeout)
 
-    def defragment(self, endpoint: str | None = None, *, timeout: float | None = inf) -> None:
+    def defragment(self, endpoint: str | None = None, *, timeout: Duration | None = inf) -> None:
         """Defragment one member's database, returning unused space to the file system.
 
         An etcd member serves no requests while it defragments, which takes seconds on a large
@@ -280,7 +281,7 @@ class Maintenance(_Group):
         self._calls.send_to(endpoint, maintenance.defragment(), timeout)
 
     def hash(
-        self, endpoint: str | None = None, *, revision: int = 0, timeout: float | None = None
+        self, endpoint: str | None = None, *, revision: int = 0, timeout: Duration | None = None
     ) -> KeysHash:
         """Hash one member's keys and their history.
 
@@ -298,7 +299,7 @@ class Maintenance(_Group):
         """
         return self._calls.send_to(endpoint, maintenance.hash_keys(revision), timeout)
 
-    def move_leader(self, member_id: int, *, timeout: float | None = None) -> None:
+    def move_leader(self, member_id: int, *, timeout: Duration | None = None) -> None:
         """Transfer leadership, so that the current leader can be stopped without an election
         timeout.
 
@@ -314,7 +315,7 @@ class Maintenance(_Group):
             FailedPrecondition: The leader is not among the client's endpoints, or the target member
                 cannot become the leader.
         """
-        given = self._calls.timeout_s if timeout is None else timeout
+        given = self._calls.timeout_s if timeout is None else to_seconds(timeout)
         timeout_s = (
             PER_MEMBER_TIMEOUT_S if given == inf else given
         )  # A member that is down must not prevent the others from being tried.
@@ -332,7 +333,7 @@ class Maintenance(_Group):
         raise last
 
     def snapshot(
-        self, path: File, endpoint: str | None = None, *, timeout: float | None = None
+        self, path: File, endpoint: str | None = None, *, timeout: Duration | None = None
     ) -> int:
         """Save a snapshot of one member's database to a file.
 
@@ -354,7 +355,7 @@ class Maintenance(_Group):
             OSError: The file cannot be written.
         """
         calls = self._calls.dedicated(endpoint)
-        timeout_s = calls.timeout_s if timeout is None else timeout
+        timeout_s = calls.timeout_s if timeout is None else to_seconds(timeout)
         until = None if timeout_s == inf else calls.channel.io.now() + timeout_s
         where = endpoint or ", ".join(each.text for each in calls.channel.endpoints)
         try:
@@ -388,7 +389,7 @@ class Users(_Group):
 
     __slots__ = ()
 
-    def list(self, *, timeout: float | None = None) -> ListOf[str]:
+    def list(self, *, timeout: Duration | None = None) -> ListOf[str]:
         """List all users.
 
         Args:
@@ -399,7 +400,7 @@ class Users(_Group):
         """
         return self._calls.send(users.users(), timeout)
 
-    def add(self, name: str, password: str | None, *, timeout: float | None = None) -> None:
+    def add(self, name: str, password: str | None, *, timeout: Duration | None = None) -> None:
         """Create a user.
 
         Args:
@@ -413,7 +414,7 @@ class Users(_Group):
         """
         self._calls.send(users.add_user(name, password), timeout)
 
-    def delete(self, name: str, *, timeout: float | None = None) -> None:
+    def delete(self, name: str, *, timeout: Duration | None = None) -> None:
         """Delete a user.
 
         Args:
@@ -425,7 +426,7 @@ class Users(_Group):
         """
         self._calls.send(users.delete_user(name), timeout)
 
-    def set_password(self, name: str, password: str, *, timeout: float | None = None) -> None:
+    def set_password(self, name: str, password: str, *, timeout: Duration | None = None) -> None:
         """Change a user's password.
 
         Args:
@@ -438,7 +439,7 @@ class Users(_Group):
         """
         self._calls.send(users.set_password(name, password), timeout)
 
-    def roles(self, name: str, *, timeout: float | None = None) -> ListOf[str]:
+    def roles(self, name: str, *, timeout: Duration | None = None) -> ListOf[str]:
         """List a user's roles. Users can list their own roles without the `root` role.
 
         Args:
@@ -453,7 +454,7 @@ class Users(_Group):
         """
         return self._calls.send(users.roles_of(name), timeout)
 
-    def grant(self, name: str, role: str, *, timeout: float | None = None) -> None:
+    def grant(self, name: str, role: str, *, timeout: Duration | None = None) -> None:
         """Grant a role to a user.
 
         Args:
@@ -466,7 +467,7 @@ class Users(_Group):
         """
         self._calls.send(users.grant_role(name, role), timeout)
 
-    def revoke(self, name: str, role: str, *, timeout: float | None = None) -> None:
+    def revoke(self, name: str, role: str, *, timeout: Duration | None = None) -> None:
         """Revoke a role from a user.
 
         Args:
@@ -479,7 +480,7 @@ class Users(_Group):
         """
         self._calls.send(users.revoke_role(name, role), timeout)
 
-    def enable(self, *, timeout: float | None = None) -> None:
+    def enable(self, *, timeout: Duration | None = None) -> None:
         """Enable authentication for the cluster.
 
         Afterwards, this client keeps working only if it has credentials.
@@ -492,7 +493,7 @@ class Users(_Group):
         """
         self._calls.send(users.enable(), timeout)
 
-    def disable(self, *, timeout: float | None = None) -> None:
+    def disable(self, *, timeout: Duration | None = None) -> None:
         """Disable authentication for the cluster.
 
         Args:
@@ -500,7 +501,7 @@ class Users(_Group):
         """
         self._calls.send(users.disable(), timeout)
 
-    def enabled(self, *, timeout: float | None = None) -> bool:
+    def enabled(self, *, timeout: Duration | None = None) -> bool:
         """Check whether authentication is enabled.
 
         Args:
@@ -514,7 +515,7 @@ class Users(_Group):
         except Unimplemented:
             return self._probe_authentication(timeout)
 
-    def _probe_authentication(self, timeout: float | None) -> bool:
+    def _probe_authentication(self, timeout: Duration | None) -> bool:
         """Return whether authentication is enabled, by attempting a login without credentials and
         checking which error the server returns.
 
@@ -545,7 +546,7 @@ class Roles(_Group):
 
     __slots__ = ()
 
-    def list(self, *, timeout: float | None = None) -> ListOf[str]:
+    def list(self, *, timeout: Duration | None = None) -> ListOf[str]:
         """List all roles.
 
         Args:
@@ -556,7 +557,7 @@ class Roles(_Group):
         """
         return self._calls.send(users.roles(), timeout)
 
-    def add(self, name: str, *, timeout: float | None = None) -> None:
+    def add(self, name: str, *, timeout: Duration | None = None) -> None:
         """Create a role with no permissions.
 
         Args:
@@ -568,7 +569,7 @@ class Roles(_Group):
         """
         self._calls.send(users.add_role(name), timeout)
 
-    def delete(self, name: str, *, timeout: float | None = None) -> None:
+    def delete(self, name: str, *, timeout: Duration | None = None) -> None:
         """Delete a role and revoke it from all users.
 
         Args:
@@ -580,7 +581,7 @@ class Roles(_Group):
         """
         self._calls.send(users.delete_role(name), timeout)
 
-    def permissions(self, name: str, *, timeout: float | None = None) -> ListOf[Permission]:
+    def permissions(self, name: str, *, timeout: Duration | None = None) -> ListOf[Permission]:
         """List a role's permissions.
 
         Args:
@@ -604,7 +605,7 @@ class Roles(_Group):
         prefix: Text | None = None,
         start: Text | None = None,
         end: Text | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         """Grant a role access to a key or a range of keys.
 
@@ -635,7 +636,7 @@ class Roles(_Group):
         prefix: Text | None = None,
         start: Text | None = None,
         end: Text | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         """Revoke a permission from a role. Select the keys exactly as in the call to `grant`.
 

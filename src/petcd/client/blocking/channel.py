@@ -15,13 +15,14 @@ channel.close()
 | No leader, and the request requires one | Retry on the next endpoint until the deadline |
 | Unavailable, for a read | Retry up to `RETRIES_MAX` times, rotating through the endpoints |
 | Unavailable, for a write | Raise, because the write may have been applied |
+| An `idempotent` request waits on a partitioned member | Treat it as Unavailable |
 | The token is invalid or outdated | Log in once for all affected requests, then retry |
 | Any other error | Raise |
 
 As in the Go client, a request waits for a connection until its deadline, so the request succeeds if
 a restarting server is back before that deadline. After an endpoint fails, new requests use the next
 endpoint, while requests in flight on the failed endpoint continue. With N endpoints, the channel
-pauses for about `BACKOFF_S` after every N // 2 + 1 failed attempts of a request. It logs every
+pauses, as `backoff` defines, after every N // 2 + 1 failed attempts of a request. It logs every
 failed attempt. The channel does not retry streams: see `stream` for how they get a valid token.
 
 The connection pool decides how many requests share a connection. The channel does not balance load.
@@ -34,12 +35,15 @@ from collections.abc import Callable, Sequence
 
 from petcd.client import errors as e
 from petcd.client import methods
+from petcd.client.backoff import Backoff
 from petcd.client.blocking.connection import Connection, Stream
 from petcd.client.blocking.credentials import UNUSED_S, Credentials
 from petcd.client.blocking.io import Io
+from petcd.client.blocking.isolation import Isolation
 from petcd.client.blocking.pool import WANTED_CHECK_S, Pool
 from petcd.client.dialing import DialError, DialTimeout
 from petcd.client.endpoint import Endpoint, parse_endpoint, target_authority
+from petcd.client.liveness import Check
 from petcd.client.log import Log, silent
 from petcd.client.methods import Metadata
 from petcd.version import CLUSTER_VERSION
@@ -50,13 +54,8 @@ if TYPE_CHECKING:
 
 RETRIES_MAX = 100
 """Maximum attempts per request, as in etcd's Go client."""
-BACKOFF_S = 0.025
-BACKOFF_JITTER = 0.1
-REDIAL_FIRST_S = 0.05
-"""Initial delay before redialing after all endpoints failed to connect. The delay grows to
-`REDIAL_MAX_S`. For comparison, grpc-go starts at 1 s."""
-REDIAL_GROWTH = 1.6
 REDIAL_MAX_S = 1.0
+"""The longest pause before redialing. It is short because new requests wait for the same dial."""
 DIAL_FIRST_S = 4.0
 """Initial time limit for a connection attempt. The limit is short because, after a network outage,
 a new attempt connects sooner than an old attempt whose TCP retransmissions have backed off. The
@@ -140,6 +139,9 @@ class Channel:
         self._last_connection_error = ""
         self._stays: dict[str, tuple[float, float]] = {}
         """When the channel last left each endpoint for lack of a leader, and how long it stays."""
+        self._outage = Backoff(self.io)
+        """Shared by all rejected requests, so that a new request does not restart the schedule."""
+        self._isolations: dict[str, Isolation] = {}
         self._closed = False
         self._children: set[Channel] = set()
         """Channels created by `child`, which are closed together with this channel."""
@@ -154,30 +156,36 @@ class Channel:
         timeout_s: float | None = None,
         metadata: Metadata = (),
         repeatable: bool = False,
+        idempotent: bool = False,
     ) -> bytes:
         """Send a request and return the encoded response. Raises ClientError.
 
-        Set `repeatable` for read-only requests, which are always safe to retry.
+        Set `repeatable` for read-only requests, which are always safe to retry. Set `idempotent`
+        if the channel or the caller retries the request, so that it leaves a partitioned member.
         """
         until = None if timeout_s is None else self.io.now() + timeout_s
         logins = self.logins
         may_begin = (logins or self.credentials is None) and (timeout_s is None or timeout_s > 0)
         connection = self._pool.take() if may_begin else None
-        if connection is None or not connection.usable:
-            if connection is not None:
-                self.leave(connection)
-            return self._call_with_retries(path, request, until, metadata, repeatable, None)
-        try:  # Fast path: most requests succeed here, without entering the retry loop.
-            response = connection.unary(path, request, timeout_s, self._with_token(metadata))
-        except e.ClientError as failure:
-            first = _Failure(connection, failure, timeout_s, logins)
-        except BaseException:
-            self._pool.interrupted(connection)
-            raise
-        else:
-            self._pool.give(connection)
-            return response
-        return self._call_with_retries(path, request, until, metadata, repeatable, first)
+        first = None
+        if connection is not None and connection.usable:
+            check = self.check_of(connection, timeout_s) if idempotent else None
+            try:  # Fast path: most requests succeed here, without entering the retry loop.
+                sent = self._with_token(metadata)
+                response = connection.unary(path, request, timeout_s, sent, check)
+            except e.ClientError as failure:
+                first = _Failure(connection, failure, timeout_s, logins)
+            except BaseException:
+                self._pool.interrupted(connection)
+                raise
+            else:
+                self._pool.give(connection)
+                return response
+        elif connection is not None:
+            self.leave(connection)
+        return self._call_with_retries(
+            path, request, until, metadata, first, repeatable=repeatable, idempotent=idempotent
+        )
 
     def _call_with_retries(
         self,
@@ -185,21 +193,25 @@ class Channel:
         request: bytes,
         until: float | None,
         metadata: Metadata,
-        repeatable: bool,
         first: _Failure | None,
+        *,
+        repeatable: bool,
+        idempotent: bool,
     ) -> bytes:
         """Run the retry loop of `unary`. `first` is the failed first attempt, if one was made."""
         self._log_in_first(until)
         error: e.ClientError | None = None
+        backoff = Backoff(self.io)
         for attempt in range(RETRIES_MAX):
-            if attempt:
-                self._back_off(attempt, until)
+            if error is not None and not attempt % (len(self.endpoints) // 2 + 1):
+                self._pause(backoff, until, error)
             try:
                 if first is not None and not attempt:
                     logins = first.logins
-                    self._failed(path, first, metadata, until)
+                    self._failed(path, first, metadata, until, 1)
                 logins = self.logins
-                return self._attempt(path, request, until, self._with_token(metadata))
+                sent = self._with_token(metadata)
+                return self._attempt(path, request, until, sent, idempotent)
             except e.ClientClosed:
                 raise
             except e.ClientError as failure:
@@ -216,7 +228,7 @@ class Channel:
         raise error
 
     def _attempt(
-        self, path: bytes, request: bytes, until: float | None, metadata: Metadata
+        self, path: bytes, request: bytes, until: float | None, metadata: Metadata, idempotent: bool
     ) -> bytes:
         """Send a request and return the encoded response.
 
@@ -224,14 +236,16 @@ class Channel:
         another connection. Raise any other error.
         """
         rejected_by: Endpoint | None = None
+        rejections = 0
         while True:
             connection = self._connected(until)
             left = None if until is None else until - self.io.now()
             if left is not None and left <= 0:
                 self._pool.give(connection)
                 raise self._deadline_error(tells_why=rejected_by is not None)
+            check = self.check_of(connection, left) if idempotent else None
             try:
-                response = connection.unary(path, request, left, metadata)
+                response = connection.unary(path, request, left, metadata, check)
             except e.ClientError as error:
                 if rejected_by == connection.endpoint and isinstance(error, e.DeadlineExceeded):
                     error.message = self._deadline_error().message
@@ -242,16 +256,17 @@ class Channel:
             else:
                 self._pool.give(connection)
                 return response
-            self._failed(path, failure, metadata, until)
+            rejections += 1
+            self._failed(path, failure, metadata, until, rejections)
             rejected_by = connection.endpoint
 
     def _failed(
-        self, path: bytes, failure: _Failure, metadata: Metadata, until: float | None
+        self, path: bytes, failure: _Failure, metadata: Metadata, until: float | None, count: int
     ) -> None:
         """Release a failed attempt's connection, and usually raise the attempt's error.
 
         If the error is Unavailable and no member processed the request, return instead of raising,
-        so that the caller can resend the request.
+        so that the caller can resend the request. `count` is the number of its failed attempts.
         """
         connection, error, left = failure.connection, failure.error, failure.left
         if error.message == e.NO_LEADER and methods.REQUIRE_LEADER[0] in metadata:
@@ -271,9 +286,22 @@ class Channel:
         self._last_connection_error = f"transport: {error.message}"
         if self.monitor is not None:
             self.monitor.retrying(path, error)
-        # Pause before the request is resent. A server that is shutting down rejects requests
-        # immediately, so resending without a pause would be a busy loop.
-        self._pause(REDIAL_FIRST_S, until)
+        # The first failovers need no pause, because another member may be healthy.
+        if count >= len(self.endpoints) or connection.generation == self._pool.generation:
+            self._pause(self._outage, until)
+
+    def check_of(self, connection: Connection, timeout_s: float | None) -> Check | None:
+        """Return the check that ends a request on a partitioned member, if there are others."""
+        if len(self.endpoints) < 2 or (member := connection.endpoint) is None:
+            return None
+
+        def check(waited_s: float) -> None:
+            new = Isolation(self.io, member, lambda some: self.child(some, logs_in=False))
+            isolation = self._isolations.setdefault(member.text, new)
+            metadata = self._with_token(methods.REQUIRE_LEADER)[1:]
+            isolation.check(self._order, metadata, timeout_s or INFINITE_S, waited_s)
+
+        return check
 
     def stream(
         self,
@@ -327,15 +355,6 @@ class Channel:
             return len(self.endpoints) > 1
         return repeatable and isinstance(error, e.Unavailable)
 
-    def _back_off(self, attempt: int, until: float | None) -> None:
-        if attempt % (len(self.endpoints) // 2 + 1):
-            return
-        pause = BACKOFF_S * (1 + BACKOFF_JITTER * (2 * self.io.random() - 1))
-        if until is not None and self.io.now() + pause >= until:
-            self.io.sleep(until - self.io.now())
-            raise e.out_of_time(e.CONTEXT_DEADLINE, unprocessed=True)
-        self.io.sleep(pause)
-
     def _log_failure(self, attempt: int, error: e.ClientError) -> None:
         authority = target_authority(self.endpoints[0].text)
         fields: dict[str, str | int] = {
@@ -381,7 +400,7 @@ class Channel:
         def is_needed() -> bool:
             return not self._closed and wanted()
 
-        pause, dial_s = REDIAL_FIRST_S, DIAL_FIRST_S
+        backoff, dial_s = Backoff(self.io, REDIAL_MAX_S), DIAL_FIRST_S
         while is_needed():
             generation = self._pool.generation
             given_up = self.io.now() + dial_s
@@ -406,10 +425,7 @@ class Channel:
                 if self.monitor is not None and generation == self._pool.generation:
                     self.monitor.connected(_text_of(connection))
                 return connection
-            resume_at = self.io.now() + pause
-            while is_needed() and (left := resume_at - self.io.now()) > 1e-6:
-                self._pause(min(left, WANTED_CHECK_S), until)
-            pause = min(pause * REDIAL_GROWTH, REDIAL_MAX_S)
+            self._pause(backoff, until, wanted=wanted)
         raise e.ClientClosed() if self._closed else self._deadline_error()
 
     def _report_unreachable(self, cause: str) -> None:
@@ -491,11 +507,23 @@ class Channel:
         """Report that a signal or a cancellation interrupted a stream on `connection`."""
         self._pool.interrupted(connection)
 
-    def _pause(self, pause: float, until: float | None) -> None:
-        if until is not None and self.io.now() + pause >= until:
-            self.io.sleep(until - self.io.now())
-            raise self._deadline_error()
-        self.io.sleep(pause)
+    def sleep_until(self, moment: float, wanted: Callable[[], bool] = _always) -> None:
+        """Sleep until `moment`, or until the channel is closed or `wanted()` becomes false."""
+        while not self._closed and wanted() and (left := moment - self.io.now()) > 1e-6:
+            self.io.sleep(min(left, WANTED_CHECK_S))
+
+    def _pause(
+        self,
+        backoff: Backoff,
+        until: float | None,
+        cause: e.ClientError | None = None,
+        wanted: Callable[[], bool] = _always,
+    ) -> None:
+        """Pause before a retry. Raises DeadlineExceeded if the deadline comes first."""
+        resume_at = self.io.now() + backoff.pause_s(until)
+        self.sleep_until(resume_at if until is None else min(resume_at, until), wanted)
+        if until is not None and resume_at >= until and not self._closed:
+            raise self._deadline_error() if cause is None else e.out_of_time(cause.message, True)
 
     def _deadline_error(self, *, tells_why: bool = True) -> e.DeadlineExceeded:
         """Build the timeout error for a request that no member has processed."""
@@ -504,7 +532,7 @@ class Channel:
         text = f'last connection error: connection error: desc = "{self._last_connection_error}"'
         return e.out_of_time(f"latest balancer error: {text}", unprocessed=True)
 
-    def child(self, endpoints: Sequence[Endpoint]) -> Channel:
+    def child(self, endpoints: Sequence[Endpoint], *, logs_in: bool = True) -> Channel:
         """Create a channel with its own connections. Raises ClientClosed.
 
         Closing this channel also closes the new channel.
@@ -512,7 +540,7 @@ class Channel:
         other = Channel(
             endpoints=endpoints,
             io=self.io,
-            credentials=self.credentials,
+            credentials=self.credentials if logs_in else None,
             dial_timeout_s=self.dial_timeout_s,
         )
         other._parent = self
@@ -533,6 +561,8 @@ class Channel:
         if self._parent is not None:
             self._parent._children.discard(self)
         self._pool.close()
+        for isolation in self._isolations.copy().values():
+            isolation.join()
 
     # -- credentials -------------------------------------------------------------------------------
 
@@ -561,7 +591,7 @@ class Channel:
                 self._renew(logins, until)
             # The member is restarting, or an election is in progress.
             except (e.Unavailable, e.DeadlineExceeded):
-                self._pause(REDIAL_FIRST_S, until)
+                self._pause(self._outage, until, wanted=wanted)
 
     def distrust_token(self, logins: int) -> None:
         """Report that the server rejected a stream's token, which `logins` identifies.
@@ -597,7 +627,7 @@ class Channel:
         """Log in, retrying through a restart or an election until the deadline."""
         while True:
             try:
-                return self.log_in(until)
+                return self.log_in(until, is_retried=True)
             except e.Cancelled as error:  # etcd resets the stream when the deadline passes.
                 if until is None or self.io.now() < until - EARLY_S:
                     raise
@@ -608,9 +638,9 @@ class Channel:
                 # `compat.etcd3.connecting.FailFastIo` gives up after one connection attempt.
                 if error.unprocessed:
                     raise
-                self._pause(REDIAL_FIRST_S, until)
+                self._pause(self._outage, until)
 
-    def log_in(self, until: float | None = None) -> None:
+    def log_in(self, until: float | None = None, *, is_retried: bool = False) -> None:
         """Get a token for the credentials. The token is empty if authentication is disabled."""
         credentials = self.credentials
         if credentials is None or not credentials.user or not credentials.password:
@@ -623,7 +653,9 @@ class Channel:
             name=credentials.user, password=credentials.current_password()
         )
         try:
-            response = self._attempt(methods.AUTHENTICATE, request.encode(), until, (_API_VERSION,))
+            response = self._attempt(
+                methods.AUTHENTICATE, request.encode(), until, (_API_VERSION,), is_retried
+            )
         except e.ClientError as error:
             self._log_failure(0, error)
             if error.message != e.AUTH_NOT_ENABLED:

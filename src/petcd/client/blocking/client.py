@@ -6,10 +6,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from math import inf
 from types import EllipsisType, TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
+from warnings import warn
 
 from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
@@ -21,10 +23,12 @@ from petcd.client.blocking.monitor import Monitor
 from petcd.client.blocking.recipes.methods import Recipes
 from petcd.client.blocking.watches import Watch, Watches
 from petcd.client.codecs import TEXT, Codec
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.client.protection import check_namespace, checked_access
 from petcd.client.reports import ConnectionState
 from petcd.client.requests import kv, txn
+from petcd.client.requests.leases import revoke
 from petcd.client.requests.listing import Listing
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
@@ -116,7 +120,7 @@ class Client(Items[V], Recipes[V]):
         password: str | Callable[[], str] = ...,
         tls: Tls | None = ...,
         namespace: Text = ...,
-        timeout: float = ...,
+        timeout: Duration = ...,
     ) -> None: ...
 
     @overload
@@ -129,7 +133,7 @@ class Client(Items[V], Recipes[V]):
         password: str | Callable[[], str] = ...,
         tls: Tls | None = ...,
         namespace: Text = ...,
-        timeout: float = ...,
+        timeout: Duration = ...,
     ) -> None: ...
 
     def __init__(
@@ -141,14 +145,14 @@ class Client(Items[V], Recipes[V]):
         password: str | Callable[[], str] = "",
         tls: Tls | None = None,
         namespace: Text = "",
-        timeout: float = TIMEOUT_S,
+        timeout: Duration = TIMEOUT_S,
     ) -> None:
         members, user, password = checked_access(endpoints, tls=tls, user=user, password=password)
         check_namespace(namespace)
         io = Io(tls=client_tls(members, tls), checks_liveness=True)
         credentials = Credentials(user=user, password=password, io=io) if user else None
         channel = Channel(endpoints=members, io=io, credentials=credentials, dial_timeout_s=inf)
-        self._begin(channel, View(codec, namespace), timeout)
+        self._begin(channel, View(codec, namespace), to_seconds(timeout))
 
     def _begin(self, channel: Channel, view: View[V], timeout: float) -> None:
         """Initialize with an existing channel. Subclasses call this instead of `__init__`."""
@@ -161,17 +165,17 @@ class Client(Items[V], Recipes[V]):
 
     @overload
     @classmethod
-    def from_env(cls, *, namespace: Text = ..., timeout: float | None = ...) -> Client[str]: ...
+    def from_env(cls, *, namespace: Text = ..., timeout: Duration | None = ...) -> Client[str]: ...
 
     @overload
     @classmethod
     def from_env(
-        cls, *, codec: Codec[W], namespace: Text = ..., timeout: float | None = ...
+        cls, *, codec: Codec[W], namespace: Text = ..., timeout: Duration | None = ...
     ) -> Client[W]: ...
 
     @classmethod
     def from_env(
-        cls, *, codec: Codec[Any] = TEXT, namespace: Text = "", timeout: float | None = None
+        cls, *, codec: Codec[Any] = TEXT, namespace: Text = "", timeout: Duration | None = None
     ) -> Client[Any]:
         """Create a client from etcdctl's environment variables.
 
@@ -272,7 +276,7 @@ class Client(Items[V], Recipes[V]):
         """
         self._monitor.listeners = [each for each in self._monitor.listeners if each != listener]
 
-    def ping(self, *, timeout: float | None = None) -> bool:
+    def ping(self, *, timeout: Duration | None = None) -> bool:
         """Check that the cluster has a quorum and accepts the client's credentials.
 
         The check is a linearizable read, and needs no permission for any key.
@@ -303,7 +307,7 @@ class Client(Items[V], Recipes[V]):
         *,
         revision: int = 0,
         serializable: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> KeyValue[V] | None:
         """Read one key.
 
@@ -347,7 +351,7 @@ class Client(Items[V], Recipes[V]):
         min_create_revision: int = 0,
         max_create_revision: int = 0,
         serializable: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Page[V]:
         """Read a range of keys in a single request. For large ranges, use `scan`.
 
@@ -414,7 +418,7 @@ class Client(Items[V], Recipes[V]):
         revision: int = 0,
         keys_only: bool = False,
         serializable: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Iterator[KeyValue[V]]:
         """Iterate over a range of any size, with automatic pagination.
 
@@ -455,7 +459,7 @@ class Client(Items[V], Recipes[V]):
         )
         return self._pages(Scan(self._view, wanted), timeout)
 
-    def _pages(self, scan: Scan[V], timeout: float | None) -> Iterator[KeyValue[V]]:
+    def _pages(self, scan: Scan[V], timeout: Duration | None) -> Iterator[KeyValue[V]]:
         while scan.call is not None:
             page = self._calls.send(scan.call, timeout)
             scan.received(page)
@@ -468,7 +472,7 @@ class Client(Items[V], Recipes[V]):
         separator: Text = "/",
         limit: int = 0,
         cursor: bytes | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Children[V]:
         """List the keys and folders directly below a prefix, like a directory listing.
 
@@ -508,10 +512,10 @@ class Client(Items[V], Recipes[V]):
         value: V | Text | EllipsisType = ...,
         *,
         lease: HasId | int | None = None,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         keep_lease: bool = False,
         previous: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> PutResult[V]:
         """Write a key. When the call returns, the write is durable on a majority of members.
 
@@ -547,7 +551,7 @@ class Client(Items[V], Recipes[V]):
                 raise TypeError("pass only one of lease=, ttl= and keep_lease=")
             until = self._calls.deadline(timeout)
             lease = self._leases.grant_for_key(ttl, until)
-            timeout = until - self._leases.now()
+            timeout = until - self._calls.channel.io.now()
         if value is ... or keep_lease or previous:
             wanted = Put(key, value, lease=lease, keep_lease=keep_lease, previous=previous)
             call = kv.put(self._view, wanted)
@@ -561,7 +565,8 @@ class Client(Items[V], Recipes[V]):
         value: V | Text,
         *,
         lease: HasId | int | None = None,
-        timeout: float | None = None,
+        ttl: Duration | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Atomically write a key only if it does not exist.
 
@@ -569,6 +574,8 @@ class Client(Items[V], Recipes[V]):
             key: The key to create.
             value: The value, which the client's codec encodes.
             lease: A lease or lease ID to attach the key to.
+            ttl: Delete the new key after this many seconds, rounded up to a whole number. An
+                existing key keeps its TTL.
             timeout: Time limit in seconds. `None` uses the client's timeout.
 
         Returns:
@@ -577,8 +584,20 @@ class Client(Items[V], Recipes[V]):
         Raises:
             NotFound: The lease does not exist.
             OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+            TypeError: Both `lease` and `ttl` are given.
         """
-        return self._calls.send(txn.create(self._view, Put(key, value, lease=lease)), timeout)
+        if ttl is None:
+            call = txn.create(self._view, Put(key, value, lease=lease))
+            return self._calls.send(call, timeout)
+        if lease is not None:
+            raise TypeError("pass only one of lease= and ttl=")
+        until, now = self._calls.deadline(timeout), self._calls.channel.io.now
+        lease = self._leases.grant_for_key(ttl, until)
+        if self.create(key, value, lease=lease, timeout=until - now()):
+            return True
+        with suppress(ClientError):  # A caller that polls must not accumulate leases.
+            self._calls.retry(revoke(lease), until)
+        return False
 
     def replace(
         self,
@@ -588,7 +607,7 @@ class Client(Items[V], Recipes[V]):
         revision: int,
         lease: HasId | int | None = None,
         keep_lease: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Compare-and-swap: write a key only if it has not been modified since `revision`.
 
@@ -629,7 +648,7 @@ class Client(Items[V], Recipes[V]):
         start: Text | None = None,
         end: Text | None = None,
         previous: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> DeleteResult[V]:
         """Delete a key or a range of keys. Deleting a key that does not exist is not an error.
 
@@ -665,7 +684,7 @@ class Client(Items[V], Recipes[V]):
         then: Sequence[Operation] = (),
         otherwise: Sequence[Operation] = (),
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> TransactionResult[V]:
         """Atomically evaluate conditions and run one of two lists of operations.
 
@@ -701,7 +720,7 @@ class Client(Items[V], Recipes[V]):
         return self._calls.send(txn.transaction(self._view, wanted), timeout)
 
     def compact(
-        self, revision: int, *, physical: bool = False, timeout: float | None = None
+        self, revision: int, *, physical: bool = False, timeout: Duration | None = None
     ) -> None:
         """Discard all key history before `revision`, to free space.
 
@@ -722,11 +741,11 @@ class Client(Items[V], Recipes[V]):
 
     def lease(
         self,
-        ttl: float,
+        ttl: Duration,
         *,
         on_lost: Callable[[Lease], object] | None = None,
         renew: bool = True,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Lease:
         """Grant a lease and keep it alive in the background.
 
@@ -761,6 +780,9 @@ class Client(Items[V], Recipes[V]):
             client.put("session", "expires in a minute", lease=lease)
             ```
         """
+        if on_lost is not None and not renew:
+            text = "on_lost is never called with renew=False; remove it, and read `lost` instead"
+            warn(text, DeprecationWarning, stacklevel=2)
         return self._leases.grant(ttl, on_lost, renew, timeout)
 
     # -- watches -----------------------------------------------------------------------------------
@@ -835,7 +857,7 @@ class Client(Items[V], Recipes[V]):
     def _recipe_context(self) -> RecipeContext[V]:
         from petcd.client.blocking.recipes.context import RecipeContext
 
-        return RecipeContext(self, self._calls, self._view, self._leases.expiry_leases)
+        return RecipeContext(self, self._calls, self._view, self._leases)
 
     # -- administration ----------------------------------------------------------------------------
 

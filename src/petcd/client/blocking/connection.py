@@ -25,11 +25,10 @@ from petcd.client import sockets
 from petcd.client.busy_polling import BusyPoller, should_busy_poll
 from petcd.client.dialing import Clock
 from petcd.client.endpoint import Endpoint
-from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
-from petcd.client.liveness import UNRESPONSIVE, Liveness, unacknowledged_bytes
+from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded, error_of, raise_end
+from petcd.client.liveness import CHECK_S, UNRESPONSIVE, Check, Liveness, unacknowledged_bytes
 from petcd.client.methods import Metadata
 from petcd.client.readiness import READ, WRITE, new_poll, poll_timeout_ms
-from petcd.transport.grpc_status import DEADLINE_EXCEEDED
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
 
@@ -170,6 +169,7 @@ class Connection:
         request: bytes,
         timeout_s: float | None = None,
         metadata: Metadata = (),
+        check: Check | None = None,
     ) -> bytes:
         """Make a unary call and return the encoded response.
 
@@ -184,7 +184,7 @@ class Connection:
                     self._busy_poller.wait()
                 self._read(0)  # usually returns the whole response
         if call.status is None:
-            self._run(call, until)
+            self._run(call, until, check)
         if call.status == 0 and call.messages:
             return call.messages[0]
         raise_end(call)
@@ -194,13 +194,21 @@ class Connection:
         """Open a bidirectional stream."""
         return Stream(self, self.engine.open(path, metadata))
 
-    def _run(self, call: ClientCall, until: float | None) -> None:
+    def _run(self, call: ClientCall, until: float | None, check: Check | None) -> None:
+        began = self.clock()
         while call.status is None:
-            if until is not None and self.clock() >= until:
-                call.cancel(DEADLINE_EXCEEDED, CONTEXT_DEADLINE)
+            now, wake_at = self.clock(), until
+            try:
+                if until is not None and now >= until:
+                    raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
+                if check is not None:
+                    check(now - began)
+                    wake_at = now + CHECK_S if until is None else min(now + CHECK_S, until)
+            except ClientError as error:
+                call.cancel(error.code, error.message)
                 self._write()
-                raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
-            self._exchange(until)  # leaves ping ACKs for the next write, saving a packet
+                raise
+            self._exchange(wake_at)  # leaves ping ACKs for the next write, saving a packet
 
     # -- the socket --------------------------------------------------------------------------------
 

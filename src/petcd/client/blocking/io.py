@@ -90,9 +90,7 @@ class Io:
 
     def random(self) -> float:
         """Return a random number in [0, 1)."""
-        from random import random  # rarely needed, and slow to import
-
-        return random()
+        return int.from_bytes(os.urandom(4)) / (1 << 32)  # `random` is slow to import.
 
     def sleep(self, seconds: float) -> None:
         """Sleep for `seconds`. A negative duration counts as 0."""

@@ -38,8 +38,10 @@ from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Job
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
-from petcd.client.blocking.lifecycle import Lifecycle, Stateful
+from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.renewer import Renewer, renew_once
+from petcd.client.blocking.revocations import Revocations
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.renewal_session import RenewalSession
@@ -120,7 +122,7 @@ class Lease(Stateful):
             return 0.0
         return max(self._session.deadline - self._leases.now(), 0.0)
 
-    def renew(self, *, timeout: float | None = None) -> None:
+    def renew(self, *, timeout: Duration | None = None) -> None:
         """Renew the lease once, resetting its TTL. Only needed with `renew=False`.
 
         Args:
@@ -132,7 +134,7 @@ class Lease(Stateful):
         if self._renewal is not None and self.is_inherited:
             return
         calls, sent_at = self._leases.calls, self._leases.now()
-        timeout_s = calls.timeout_s if timeout is None else timeout
+        timeout_s = calls.timeout_s if timeout is None else to_seconds(timeout)
         until = None if timeout_s == inf else calls.deadline(timeout_s)
         try:
             response = renew_once(calls.channel, self.id, until)
@@ -142,7 +144,7 @@ class Lease(Stateful):
             raise
         self._session.renewed(float(response.TTL), sent_at)
 
-    def revoke(self, *, timeout: float | None = None) -> None:
+    def revoke(self, *, timeout: Duration | None = None) -> None:
         """Revoke the lease and delete its keys. Revoking an expired lease is not an error.
 
         Args:
@@ -159,11 +161,11 @@ class Lease(Stateful):
             self._leases.calls.retry(requests.revoke(self._session.lease_id), until)
         self._session.alive = False
 
-    def end(self, wait_s: float | None = None) -> None:
+    def end(self, wait_s: Duration | None = None) -> None:
         """Revoke the lease without raising an error, as leaving its `with` block does.
 
-        If the cluster is unreachable, the client keeps trying in the background until the lease
-        has expired. The revocation completes even if the caller is cancelled or interrupted.
+        If the cluster is unreachable, the client keeps trying in the background until it is
+        closed. The revocation completes even if the caller is cancelled or interrupted.
 
         Args:
             wait_s: How long to wait for the cluster, in seconds. `None` uses the client's timeout.
@@ -178,26 +180,18 @@ class Lease(Stateful):
             self._stop()
             self._leases.io.finish_later(partial(self._end, None))
 
-    def _end(self, wait_s: float | None) -> None:
+    def _end(self, wait_s: Duration | None) -> None:
         self._session.alive = False
         try:
             self._revoke(self._leases.calls.deadline(wait_s))
         except e.ClientError as error:
             LOGGER.warning("a lease is left to expire: %s", error)
             if not isinstance(error, e.ClientClosed):
-                self._leases.io.spawn(self._revoke_until_expired)
+                self._revoke_later()
 
-    def _revoke_until_expired(self) -> None:
-        io, lifecycle = self._leases.io, Lifecycle(self._leases.io)
-        until = io.now() + self._session.deadline - self._leases.now()
-        lifecycle.running()
-        with suppress(e.ClientClosed):
-            while io.now() < until:
-                try:
-                    self._revoke(until)
-                    break
-                except e.ClientError as error:
-                    lifecycle.recover(error, until)
+    def _revoke_later(self) -> None:
+        if not self.is_inherited:
+            self._leases.revocations().add(self._session.lease_id, self._session.deadline)
 
     def __enter__(self) -> Self:
         guard_block(self, self._leases.io, self.end)
@@ -273,7 +267,7 @@ class Leases:
         """The state of every lease object that exists, whether or not the lease is renewed. The
         Python callback of a `WeakSet` would swallow the exception of a signal handler."""
         self._start_empty()
-        self.expiry_leases: dict[int, tuple[int, float]] = {}
+        self.expiry_leases: dict[float, tuple[int, float]] = {}
         """Shared leases that recipes, such as queues, attach to keys so that the keys are deleted
         after a maximum age. The dict maps a maximum age in seconds to `(lease ID, deadline)`. New
         keys with that maximum age reuse the lease until the deadline."""
@@ -281,12 +275,18 @@ class Leases:
     def _start_empty(self) -> None:
         self._renewer = Renewer(self.calls.channel, persistent=True)
         self._leases: dict[int, _Renewal] = {}
+        self._revocations = Revocations(self.calls)
         self._jobs: set[Job] = set()
         self._renewing = self.io.lock()
         """Held by the one background job that renews. Any other job ends immediately."""
         self._renewing_at: object = None
         """The process and event loop of the job that renews, or None if there is no such job."""
         self._owner = Owner()
+
+    def revocations(self) -> Revocations:
+        """Return the outstanding revocations of this process."""
+        self._reset_after_fork()
+        return self._revocations
 
     def now(self) -> float:
         """Return the current time on the clock that is used for lease deadlines."""
@@ -302,26 +302,29 @@ class Leases:
 
     def grant(
         self,
-        ttl: float,
+        ttl: Duration,
         on_lost: Callable[[Lease], object] | None = None,
         renew: bool = True,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Lease:
         """Grant a lease, and keep it alive if `renew` is set. Raises ClientError."""
         check_callback("on_lost", on_lost)
         call, until = requests.grant(ttl), self.calls.deadline(timeout)
-        try:  # The time to connect and log in must not count against the lease.
-            self.calls.channel.prepare(None if until == inf else until)
-        except e.ClientError as error:
-            raise self.calls.annotated(error, call) from error.__cause__
-        asked_at = self.now()
-        lease_id, granted = self.calls.send_until(call, until)
+
+        def attempt(until: float) -> tuple[float, tuple[int, int]]:
+            try:  # The time to connect and log in must not count against the lease.
+                self.calls.channel.prepare(None if until == inf else until)
+            except e.ClientError as error:
+                raise self.calls.annotated(error, call) from error.__cause__
+            return self.now(), self.calls.attempt(call, until)
+
+        asked_at, (lease_id, granted) = self.calls.repeat(attempt, until)
         ttl_s = float(granted)
         if renew:
             return self.keep(lease_id, ttl_s, on_lost, asked_at)
         return Lease(self, RenewalSession(lease_id=lease_id, now=asked_at, ttl_s=ttl_s))
 
-    def grant_for_key(self, ttl: float, until: float) -> int:
+    def grant_for_key(self, ttl: Duration, until: float) -> int:
         """Grant a lease that is never renewed, and return its ID. Raises ClientError.
 
         A grant without a response is repeated, because an unused lease only expires.

@@ -9,8 +9,9 @@ from math import inf
 
 from petcd.client import errors as e
 from petcd.client import methods
+from petcd.client.backoff import Backoff
 from petcd.client.blocking.channel import Channel
-from petcd.client.blocking.watcher import BACKOFF_MAX_S, OPEN_MIN_S, OPEN_S
+from petcd.client.blocking.watcher import OPEN_MIN_S, OPEN_S
 from petcd.wire.kv import KeyValue, RangeRequest, RangeResponse
 from petcd.wire.watch import WatchCreateRequest
 
@@ -28,6 +29,7 @@ class Listing:
         self.revision = 0
         self._channel = channel
         self._watched = watched
+        self._backoff = Backoff(channel.io)
         self._page_s = OPEN_S
         """The time limit for a page, which doubles after each timeout."""
 
@@ -43,7 +45,8 @@ class Listing:
             except e.DeadlineExceeded:
                 self._page_s = min(2 * self._page_s, PAGE_MAX_S)
             except (e.Unavailable, e.Cancelled, e.Overloaded):
-                io.sleep(BACKOFF_MAX_S)
+                resume_at = io.now() + self._backoff.pause_s()
+                self._channel.sleep_until(min(resume_at, until), wanted)
             if io.now() >= until:
                 break
         return False

@@ -21,12 +21,13 @@ from collections.abc import Iterator
 
 from petcd.client import errors as e
 from petcd.client import methods
+from petcd.client.backoff import Backoff
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Stream
 from petcd.client.blocking.io import Job
 from petcd.client.blocking.lifecycle import Lifecycle
 from petcd.client.lease_clock import WAKE_CHECK_S
-from petcd.client.liveness import SLOW_MARGIN, TIMEOUT_S
+from petcd.client.liveness import CHECK_S, SLOW_MARGIN, TIMEOUT_S
 from petcd.client.renewal_session import NEVER, RenewalSession
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
@@ -34,9 +35,8 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 FIRST_RESPONSE_EXTRA_S = 1.0
 """If the client does not yet know a lease's TTL, it waits for the first keepalive response for the
 dial timeout plus this many seconds."""
-RETRY_FIRST_S = 0.02
-RETRY_MAX_S = 0.5
-"""Maximum backoff before reopening a broken stream. etcd's Go client always waits this long."""
+HEDGE_CHECK_S = 0.02
+"""How soon `Renewer.step` looks for the stream that it has started to open."""
 POLL_INTERVAL_S = 0.1
 """While it waits for a keepalive response, `Renewer.step` returns after at most this many seconds,
 so that its next call can renew leases that were added in the meantime."""
@@ -73,7 +73,7 @@ class Renewer:
         self.channel = channel
         self._persistent = persistent
         self.sessions: dict[int, RenewalSession] = {}
-        self.lifecycle = Lifecycle(channel.io, pause_max_s=RETRY_MAX_S)
+        self.lifecycle = Lifecycle(channel.io)
         self.lifecycle.running()
         self.routes: list[_Route] = []
         self._opened: deque[_Route] = deque()
@@ -165,7 +165,9 @@ class Renewer:
             if error.message == e.NO_LEADER and not self._persistent:
                 raise
             if self.sessions and not self.routes:
-                self.lifecycle.recover(error, self._timer(lost))
+                self.lifecycle.failed(error, self._timer(lost))
+                # A new lease shows that the cluster is back, and may have a short TTL.
+                self._woken.wait(min(self.lifecycle.retry_at, self._timer(lost)))
                 for each in sessions:
                     each.due = self._now()
             return []
@@ -213,7 +215,7 @@ class Renewer:
         self.lifecycle.report(error)
         self.channel.leave(newest.stream.connection, error.message, in_use=True)
         self._hedging = self.channel.io.spawn(hedge)
-        return self._now() + RETRY_FIRST_S
+        return self._now() + HEDGE_CHECK_S
 
     def _receive(self, wait_s: float) -> list[LeaseKeepAliveResponse]:
         """Wait up to `wait_s` for responses. Raises the error of a stream after dropping it."""
@@ -286,11 +288,16 @@ def renew_once(
     `until` (None: forever).
     """
     request = LeaseKeepAliveRequest(ID=lease_id).encode()
+    io, backoff, last = channel.io, Backoff(channel.io), NEVER if until is None else until
     while True:
         stream = channel.stream(methods.LEASE_KEEP_ALIVE, until=until, shares_token=persistent)
         logins = channel.logins
         try:
             stream.send(request, last=True)
+            began = io.now()
+            check = channel.check_of(stream.connection, last - began) if persistent else None
+            while check and io.now() + CHECK_S < last and not stream.ready(CHECK_S):
+                check(io.now() - began)
             message = stream.receive(None if until is None else until - channel.io.now())
         except e.ClientError as error:
             if logins and error.message in e.STALE_TOKEN:
@@ -301,7 +308,7 @@ def renew_once(
                 raise
             if not persistent:
                 raise
-            channel.io.sleep(RETRY_FIRST_S)
+            channel.sleep_until(min(io.now() + backoff.pause_s(until), last))
             continue
         except BaseException:
             channel.interrupted(stream.connection)

@@ -24,17 +24,13 @@ from collections.abc import Callable
 
 from petcd.client import errors as e
 from petcd.client import methods
+from petcd.client.backoff import Backoff
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Stream
 from petcd.client.watch_session import Watch, WatchSession, WatchUpdate
 from petcd.wire.codec import DecodeError
 from petcd.wire.watch import WatchCreateRequest
 
-BACKOFF_FIRST_S = 0.001
-BACKOFF_GROWTH = 1.25
-BACKOFF_MAX_S = 0.1
-"""Exponential backoff before reopening a broken stream: the first delay, its growth factor and the
-maximum delay. etcd's Go client uses these values too."""
 SILENCE_S = 15.0
 """A `Watcher` created with `persistent=True` checks that its stream is alive: it sends a progress
 request after this many seconds without a message."""
@@ -75,7 +71,8 @@ class Watcher:
         self._logins = 0
         """The channel's number of logins when the stream was opened, which identifies its token."""
         self._has_connected = False
-        self._backoff_s = BACKOFF_FIRST_S
+        self._backoff = Backoff(channel.io)
+        self._reopen_at = -INFINITE_S
         self.fault: e.ClientError | None = None
         """The error that permanently ended the last stream."""
         self._interrupted = False
@@ -169,6 +166,9 @@ class Watcher:
 
     def _open(self, until: float) -> Stream | None:
         io = self.channel.io
+        self.channel.sleep_until(min(self._reopen_at, until), lambda: not self._interrupted)
+        if self._reopen_at > max(until, io.now()):
+            return None
         until = max(until, io.now() + OPEN_MIN_S)
         if self._persistent and not self._has_connected:
             until = min(until, io.now() + OPEN_S)
@@ -191,7 +191,7 @@ class Watcher:
             )
             if not (self._persistent and may_pass):
                 raise
-            io.sleep(BACKOFF_MAX_S)
+            self._back_off()
         return None
 
     def received(self, stream: Stream) -> list[WatchUpdate]:
@@ -200,9 +200,7 @@ class Watcher:
         try:
             while stream is self._stream and (message := stream.take()) is not None:
                 updates += self._updates(stream, message)
-            # Return the updates before checking whether the stream has closed. Handling a closed
-            # stream includes a backoff sleep, and the updates would be lost if the task were
-            # cancelled during that sleep.
+            # A recipe discards the updates that follow the news of a broken stream.
             if updates:
                 return updates
             if stream is not self._stream:  # The server rejected the stream's token.
@@ -229,7 +227,7 @@ class Watcher:
             else:
                 updates.append(update)
         if stream is self._stream and self.session.is_settled:
-            self._backoff_s = BACKOFF_FIRST_S
+            self._backoff.reset()
         return updates
 
     def _has_old_token(self, update: WatchUpdate) -> bool:
@@ -271,8 +269,7 @@ class Watcher:
         return []
 
     def _back_off(self) -> None:
-        self.channel.io.sleep(self._backoff_s)
-        self._backoff_s = min(self._backoff_s * BACKOFF_GROWTH, BACKOFF_MAX_S)
+        self._reopen_at = self.channel.io.now() + self._backoff.pause_s()
 
     def _is_recoverable(self, error: e.ClientError) -> bool:
         if error.message in e.STALE_TOKEN:

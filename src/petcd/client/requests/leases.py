@@ -8,6 +8,7 @@ from typing import Any
 
 from petcd.client import methods
 from petcd.client.codecs import to_text
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.errors import invalid
 from petcd.client.reports import LeaseStatus
 from petcd.client.requests.call import Call, done
@@ -23,14 +24,15 @@ from petcd.wire.lease import (
 )
 
 
-def whole_seconds(ttl: float) -> int:
+def whole_seconds(ttl: Duration) -> int:
     """Round a TTL up to whole seconds, which is all that etcd supports. Raises InvalidArgument."""
+    ttl = to_seconds(ttl)
     if not 0 < ttl < inf:
         raise invalid(f"ttl={ttl}: must be a finite number of seconds greater than 0")
     return ceil(ttl)
 
 
-def grant(ttl: float, lease_id: int = 0) -> Call[tuple[int, int]]:
+def grant(ttl: Duration, lease_id: int = 0) -> Call[tuple[int, int]]:
     """Grant a lease. The result is its ID and granted TTL; with `lease_id` 0 the server picks the
     ID."""
     ttl = whole_seconds(ttl)

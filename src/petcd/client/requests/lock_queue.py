@@ -1,14 +1,13 @@
 """Builds the requests for the waiter queue of locks and elections.
 
 Callers must pass keys that already include the client's namespace. The messages are built by
-`petcd.wire.lock_queue` and `petcd.wire.queue_position`, which `etcdctl` also uses and which do not
-add a namespace.
+`petcd.wire.lock_queue`, which `etcdctl` also uses and which does not add a namespace.
 """
 
 from __future__ import annotations
 
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from petcd.client import methods
 from petcd.client.codecs import to_text
@@ -16,9 +15,18 @@ from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
 from petcd.client.results import KeyValue
 from petcd.wire.fast.hot_client import pair_of
-from petcd.wire.kv import PutRequest, RangeResponse, TxnResponse
-from petcd.wire.lock_queue import first_waiter, join_request, joined_at
-from petcd.wire.queue_position import Predecessors, decode_predecessors, predecessors_request
+from petcd.wire.kv import (
+    Compare,
+    CompareResult,
+    CompareTarget,
+    PutRequest,
+    RangeRequest,
+    RangeResponse,
+    RequestOp,
+    TxnRequest,
+    TxnResponse,
+)
+from petcd.wire.lock_queue import created_at, first_waiter, join_request, joined_at, previous_waiter
 
 V = TypeVar("V")
 
@@ -37,14 +45,48 @@ def _queue(key: bytes) -> str:
     return f"wait in the lock queue as {to_text(key)!r:.80}"
 
 
-def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Predecessors]:
-    """Find the waiters that are ahead of the waiter key `key` in the queue.
+class Position(NamedTuple):
+    """A waiter's position in its queue at the store revision `revision`.
 
-    These are the keys under the prefix `before` that were created earlier than `key`. At most
-    `seats` keys are returned. `revision` is the create revision of `key`.
+    `ahead` has the keys directly before the waiter's. `oldest` has the keys and lease IDs at the
+    front of the queue, but only if the queue has a key without a lease.
     """
-    request = predecessors_request(key, revision, queue=before, limit=seats)
-    return Call(methods.TXN, request, decode_predecessors, True, _queue(key))
+
+    is_queued: bool
+    ahead: list[bytes]
+    oldest: dict[bytes, int]
+    revision: int
+
+
+def position(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Position]:
+    """Find up to `seats` keys under the prefix `before` that are older than the waiter key `key`.
+
+    `revision` is the create revision of `key`.
+    """
+    ahead, oldest = previous_waiter(before, revision, keys_only=True), first_waiter(before)
+    ahead.limit = oldest.limit = seats
+    oldest.max_create_revision = revision - 1
+    all_have_leases = Compare(
+        key=ahead.key,
+        range_end=ahead.range_end,
+        target=CompareTarget.LEASE,
+        result=CompareResult.NOT_EQUAL,
+        lease=0,
+    )
+    reads = [RequestOp(request_range=each) for each in (ahead, oldest, RangeRequest(key=key))]
+    compare = [created_at(key, revision), all_have_leases]
+    request = TxnRequest(compare=compare, success=reads[:1], failure=reads).encode()
+    return Call(methods.TXN, request, partial(_position, revision), True, _queue(key))
+
+
+def _position(created: int, response: bytes) -> Position:
+    txn = TxnResponse.decode(response)
+    assert txn.header is not None
+    ahead, *others = [each.response_range.kvs for each in txn.responses if each.response_range]
+    oldest, own = others or ([], [])
+    is_queued = txn.succeeded or any(kv.create_revision == created for kv in own)
+    leases = {kv.key: kv.lease for kv in oldest}
+    return Position(is_queued, [kv.key for kv in ahead], leases, txn.header.revision)
 
 
 def leader(view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:

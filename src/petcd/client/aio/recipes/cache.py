@@ -19,6 +19,7 @@ from petcd.client.aio.recipes.cache_contents import Contents
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.waiting import GRACE_S
 from petcd.client.aio.watches import Watch
+from petcd.client.durations import Duration
 from petcd.client.requests.scan import Scan
 from petcd.client.results import Event, KeyValue
 from petcd.client.transactions import Get
@@ -142,7 +143,7 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
             raise error.with_traceback(None)
         return copy.contents
 
-    async def reached(self, revision: int, timeout: float | None = None) -> bool:
+    async def reached(self, revision: int, timeout: Duration | None = None) -> bool:
         """Wait until the cache reflects a revision, for example to read your own write.
 
         If the revision changed no key under the cache's prefix, the watch receives no event for it.
@@ -161,7 +162,7 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
         """
         return await self._wait(lambda: self.revision >= revision, timeout)
 
-    async def changed(self, since: int, timeout: float | None = None) -> bool:
+    async def changed(self, since: int, timeout: Duration | None = None) -> bool:
         """Wait for the cache to change.
 
         Args:
@@ -176,7 +177,7 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
         """
         return await self._wait(lambda: self.changes > since, timeout)
 
-    async def _wait(self, condition: Callable[[], bool], timeout: float | None) -> bool:
+    async def _wait(self, condition: Callable[[], bool], timeout: Duration | None) -> bool:
         until = self._context.until(timeout)
         while True:
             # `_notify` replaces `changed` on every change. Read the attribute before testing the

@@ -16,15 +16,17 @@ from typing import Any, Generic, Literal, Protocol, TypeVar
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from petcd.client import errors as e
-from petcd.client.aio.calls import Calls
+from petcd.client.aio.calls import ATTEMPT_MIN_S, Calls
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.io import Event as Signal
 from petcd.client.aio.io import Io
 from petcd.client.aio.items import call_back
-from petcd.client.aio.leases import AsyncLease
+from petcd.client.aio.leases import AsyncLease, Leases
 from petcd.client.aio.recipes.batching import Batcher
 from petcd.client.aio.watches import Watch
+from petcd.client.backoff import Backoff
 from petcd.client.codecs import BYTES
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.requests import kv
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
@@ -33,8 +35,6 @@ from petcd.client.transactions import Get
 
 T = TypeVar("T")
 V = TypeVar("V")
-PAUSE_S = 0.1
-"""Delay before retrying a request that failed after the channel's own retries."""
 BACKOFF_GROWTH = 4
 BACKOFF_MAX_S = 0.5
 """The longest pause after a write lost a race against another client."""
@@ -89,21 +89,22 @@ class RecipeContext(Generic[V]):
         client: RecipeClient[V],
         calls: Calls,
         view: View[V],
-        expiry_leases: dict[int, tuple[int, float]],
+        leases: Leases,
     ) -> None:
         self.client = client
         self.view = view
         self.raw: View[bytes] = View(BYTES, view.namespace)
         self.io: Io = calls.channel.io
-        self.expiry_leases = expiry_leases
+        self.expiry_leases = leases.expiry_leases
+        self._leases = leases
         self.shared = _SHARED.setdefault(calls.channel, Shared())
         self._calls = calls
 
-    def until(self, timeout: float | None) -> float:
+    def until(self, timeout: Duration | None) -> float:
         """Return the deadline `timeout` seconds from now. `None` means no deadline."""
-        return inf if timeout is None else self.io.now() + timeout
+        return inf if timeout is None else self.io.now() + to_seconds(timeout)
 
-    def deadline(self, timeout: float | None) -> float:
+    def deadline(self, timeout: Duration | None) -> float:
         """Return the deadline `timeout` seconds from now. `None` means the client's timeout."""
         return self.until(self._calls.timeout_s if timeout is None else timeout)
 
@@ -130,23 +131,20 @@ class RecipeContext(Generic[V]):
 
     async def retry(self, attempt: Callable[[float], Awaitable[T]], until: float | None) -> T:
         """Call `attempt` with the deadline until it no longer raises a transient error."""
-        until = self.deadline(None) if until is None else until
-        while True:
-            try:
-                return await attempt(until)
-            except e.TRANSIENT as error:
-                if not e.is_transient(error) or self.is_late(until):
-                    raise
-            await self.io.sleep(PAUSE_S)
+        return await self._calls.repeat(attempt, self.deadline(None) if until is None else until)
+
+    async def pause(self, backoff: Backoff, until: float = inf) -> None:
+        """Pause before the retry of a failed request that has the deadline `until`."""
+        await self._calls.pause(backoff, until)
 
     async def once(self, call: Call[T], until: float = inf) -> T:
         """Send a request without the retry loop that `send` adds. The channel still retries the
         request where that is safe. Raises ClientError."""
-        return await self._calls.send(call, self._left(until))
+        return await self._calls.send(call, self._left(until), True)
 
     def is_late(self, until: float) -> bool:
-        """Return whether the deadline `until` would pass during the pause before the next retry."""
-        return self.io.now() + PAUSE_S >= until
+        """Return whether the deadline `until` is too close for another attempt."""
+        return self.io.now() + ATTEMPT_MIN_S >= until
 
     def _left(self, until: float) -> float:
         """Return the time limit for one attempt: the client's timeout, capped at the deadline."""
@@ -155,11 +153,17 @@ class RecipeContext(Generic[V]):
     async def grant(
         self, ttl: float, on_lost: Callable[[AsyncLease], object] | None, until: float
     ) -> AsyncLease:
-        """Try once to grant a lease, and keep the lease alive.
+        """Grant a lease within the client's timeout, and keep the lease alive.
 
         If the response is lost, the lease is never renewed, so it expires.
         """
+        await self.revoke_abandoned(until)
         return await self.client.lease(ttl, on_lost=on_lost, timeout=self._left(until))
+
+    async def revoke_abandoned(self, until: float) -> None:
+        """Delete the keys that this client gave up during an outage, so that the caller does not
+        wait behind them. Raises a transient ClientError."""
+        await self._leases.revocations().flush(min(until, self.deadline(None)))
 
     async def revision(self, key: str, until: float | None = None) -> int:
         """Return the store's current revision. `key` is any key that the user may read."""
@@ -210,7 +214,7 @@ class RecipeContext(Generic[V]):
         return finished
 
 
-def check_limits(**limits: int) -> None:
+def check_limits(**limits: float) -> None:
     """Raise InvalidArgument for any limit below 1. In recipes, 0 does not mean "unlimited"."""
     for name, limit in limits.items():
         if limit < 1:

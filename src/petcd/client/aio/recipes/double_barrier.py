@@ -25,10 +25,11 @@ from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes.context import RecipeContext, check_limits
-from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
+from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver, Waits, foreign_key
+from petcd.client.durations import Duration
 from petcd.client.forks import Owner
 from petcd.client.requests import kv, lock_queue, txn
-from petcd.client.results import TransactionResult
+from petcd.client.results import Page, TransactionResult
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
 
@@ -53,7 +54,7 @@ class DoubleBarrier:
         self._waits = Waits(context)
         self._waiters, self._ready = f"{name}/waiters/", f"{name}/ready"
 
-    async def enter(self, timeout: float | None = None) -> bool:
+    async def enter(self, timeout: Duration | None = None) -> bool:
         """Join the barrier and wait until all participants have joined.
 
         Args:
@@ -65,6 +66,7 @@ class DoubleBarrier:
 
         Raises:
             ResourceExhausted: The barrier is already full.
+            FailedPrecondition: A key under `name/waiters/` has no lease.
             RuntimeError: This participant has already entered.
         """
         self._forget_parent()
@@ -140,10 +142,17 @@ class DoubleBarrier:
             before = (await wait.send(kv.page(self._context.raw, then))).count - 1
             if before < self._count - 1:  # Only the last participant needs to list the others.
                 return before
-        older = Get(prefix=self._waiters, keys_only=True, max_create_revision=since - 1)
-        return len(await wait.send(kv.page(self._context.raw, older)))
+        older = Get(prefix=self._waiters, max_create_revision=since - 1)
+        return len(self._checked(await wait.send(kv.page(self._context.raw, older))))
 
-    async def leave(self, timeout: float | None = None) -> bool:
+    def _checked(self, waiters: Page[bytes]) -> Page[bytes]:
+        """Raise ForeignKey for a key that would count as a participant, and never leave."""
+        for pair in waiters:
+            if not pair.lease:
+                raise foreign_key(pair.key, self._waiters)
+        return waiters
+
+    async def leave(self, timeout: Duration | None = None) -> bool:
         """Mark this participant as finished and wait until all participants have finished.
 
         Args:
@@ -180,8 +189,10 @@ class DoubleBarrier:
             sort="create_revision",
             limit=1,
         )
-        state = await self._send(Txn([], [inside(), inside(descending=True)]), wait)
-        ends = [pair.key for page in state.responses for pair in page]
+        all_have_leases, newest = Key(prefix=self._waiters).lease != 0, inside(descending=True)
+        reading = Txn([all_have_leases], [inside(), newest], [inside(limit=0), newest])
+        state = await self._send(reading, wait)
+        ends = [self._checked(page)[0].key for page in state.responses if page]
         lease = self._lease
         mine = self._waiter_key(lease) if lease is not None else ""
         if ends == [mine, mine]:

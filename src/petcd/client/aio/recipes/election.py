@@ -16,9 +16,11 @@ from typing import TYPE_CHECKING, Generic, Self, TypeVar
 from petcd.client import errors as e
 from petcd.client.aio.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.aio.lifecycle import Stateful
-from petcd.client.aio.recipes.context import PAUSE_S, RecipeContext
+from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.lock_queue import Holder, LockQueue, Waiter
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
+from petcd.client.backoff import Backoff
+from petcd.client.durations import Duration
 from petcd.client.requests import lock_queue, txn
 from petcd.client.requests.call import Call
 from petcd.client.results import KeyValue
@@ -59,7 +61,7 @@ class Election(Holder, Stateful, Generic[V]):
             return ownership.status()
         return "closed" if self._has_campaigned else "starting", None
 
-    async def campaign(self, value: V | str | bytes, timeout: float | None = None) -> bool:
+    async def campaign(self, value: V | str | bytes, timeout: Duration | None = None) -> bool:
         """Wait until this candidate is elected leader.
 
         Args:
@@ -72,6 +74,7 @@ class Election(Holder, Stateful, Generic[V]):
 
         Raises:
             RuntimeError: This candidate is already the leader.
+            FailedPrecondition: A key without a lease under `name/` blocks the election.
             ClientError: The candidate could not join the election, or a later error lasted until
                 the timeout.
         """
@@ -125,6 +128,7 @@ class Election(Holder, Stateful, Generic[V]):
             return False
         data = self._context.view.codec.encode(value)
         put = Put(ownership.key, data, lease=ownership.lease)
+        backoff = Backoff(self._context.io)
         while True:
             # Write only if the key's revision is unchanged, so that a delayed request cannot
             # overwrite a newer value.
@@ -138,7 +142,7 @@ class Election(Holder, Stateful, Generic[V]):
             except e.TRANSIENT:
                 if ownership.lost:
                     return False
-                await self._context.io.sleep(PAUSE_S)
+                await self._context.pause(backoff)
                 continue
             if done.succeeded:
                 ownership.revision = done.revision

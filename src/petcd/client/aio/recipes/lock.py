@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from types import TracebackType
 from typing import Any, Self, overload
@@ -19,6 +20,7 @@ from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.lock_queue import Holder, LockQueue, Waiter
 from petcd.client.aio.recipes.ownership import Ownership
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver
+from petcd.client.durations import Duration
 from petcd.client.requests import kv
 from petcd.client.transactions import Get
 
@@ -68,13 +70,13 @@ class Lock(Holder):
         *,
         on_lost: Callable[[Lock], object] | None = None,
         reentrant: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> None:
         super().__init__(context, queue, ttl)
         check_callback("on_lost", on_lost)
         self._on_lost = on_lost
         self._is_reentrant = reentrant
-        self._timeout = timeout
+        self._timeout = _timeout_s(timeout)
         self._local_queue: list[_Acquisition] = []
         """This object's holders and waiters, in order of arrival. Only as many as can hold the lock
         together join the cluster's queue, so the others cost no lease and no watch."""
@@ -83,13 +85,13 @@ class Lock(Holder):
         neither queue. Threads share both lists, and use only atomic operations on them."""
 
     @overload
-    async def acquire(self, blocking: bool = ..., timeout: float | None = ...) -> bool: ...
+    async def acquire(self, blocking: bool = ..., timeout: Duration | None = ...) -> bool: ...
 
     @overload
-    async def acquire(self, timeout: float | None = ..., *, blocking: bool = ...) -> bool: ...
+    async def acquire(self, timeout: Duration | None = ..., *, blocking: bool = ...) -> bool: ...
 
     async def acquire(
-        self, *args: float | None, blocking: bool = True, timeout: float | None = None
+        self, *args: Duration | None, blocking: bool = True, timeout: Duration | None = None
     ) -> bool:
         """Wait until the lock is acquired. Transient errors are retried until `timeout` expires.
 
@@ -103,6 +105,7 @@ class Lock(Holder):
             `True` if the lock was acquired, `False` if the timeout expired first.
 
         Raises:
+            FailedPrecondition: A key without a lease under `name/` blocks the lock.
             ClientError: A request failed permanently, or the call tried only once and the cluster
                 was unavailable for the client's timeout.
             ValueError: `blocking=False` was combined with a timeout.
@@ -113,6 +116,7 @@ class Lock(Holder):
             timeout = args[0]
         elif args:
             blocking, timeout = blocking and bool(args[0]), args[1] if args[1:] else timeout
+        timeout = _timeout_s(timeout)
         if not blocking and timeout not in (None, 0, FOREVER):
             raise ValueError(f"timeout={timeout}: a call with blocking=False does not wait")
         return await self._acquire(self._acquisition(timeout if blocking else 0, is_block=False))
@@ -250,6 +254,11 @@ class Lock(Holder):
         traceback: TracebackType | None,
     ) -> None:
         await self.release()
+
+
+def _timeout_s(timeout: Duration | None) -> float | None:
+    """Convert a timeout. A negative `timedelta` has expired, and never means `FOREVER`."""
+    return max(timeout.total_seconds(), 0) if isinstance(timeout, timedelta) else timeout
 
 
 def _ownerships_of(acquisitions: list[_Acquisition]) -> list[Ownership]:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from petcd.client.codecs import to_bytes
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.errors import invalid
 
 if TYPE_CHECKING:
@@ -40,10 +41,10 @@ class Recipes(Generic[V]):
         self,
         name: Text,
         *,
-        ttl: float = 10,
+        ttl: Duration = 10,
         on_lost: Callable[[Lock], object] | None = None,
         reentrant: bool = False,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Lock:
         """Create a distributed mutex.
 
@@ -78,9 +79,9 @@ class Recipes(Generic[V]):
         self,
         name: Text,
         *,
-        ttl: float = 10,
+        ttl: Duration = 10,
         on_lost: Callable[[Lock], object] | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Lock:
         """Create the shared side of a distributed read-write lock.
 
@@ -113,9 +114,9 @@ class Recipes(Generic[V]):
         self,
         name: Text,
         *,
-        ttl: float = 10,
+        ttl: Duration = 10,
         on_lost: Callable[[Lock], object] | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Lock:
         """Create the exclusive side of a distributed read-write lock.
 
@@ -142,9 +143,9 @@ class Recipes(Generic[V]):
         name: Text,
         seats: int,
         *,
-        ttl: float = 10,
+        ttl: Duration = 10,
         on_lost: Callable[[Lock], object] | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Lock:
         """Create a distributed semaphore: a lock with up to `seats` holders at a time.
 
@@ -177,18 +178,18 @@ class Recipes(Generic[V]):
     def _lock(
         self,
         queue: LockQueue,
-        ttl: float,
+        ttl: Duration,
         *,
         on_lost: Callable[[Lock], object] | None,
         reentrant: bool = False,
-        timeout: float | None,
+        timeout: Duration | None,
     ) -> Lock:
         from petcd.client.aio.recipes.lock import Lock
 
         return Lock(
             self._recipe_context(),
             queue,
-            ttl,
+            to_seconds(ttl),
             on_lost=on_lost,
             reentrant=reentrant,
             timeout=timeout,
@@ -220,7 +221,7 @@ class Recipes(Generic[V]):
 
         return Barrier(self._recipe_context(), name)
 
-    def double_barrier(self, name: str, count: int, *, ttl: float = 10) -> DoubleBarrier:
+    def double_barrier(self, name: str, count: int, *, ttl: Duration = 10) -> DoubleBarrier:
         """Create a double barrier, which makes `count` clients start and finish a step together.
 
         Entering the block waits until all participants have entered, and leaving it waits until all
@@ -247,9 +248,9 @@ class Recipes(Generic[V]):
         """
         from petcd.client.aio.recipes.double_barrier import DoubleBarrier
 
-        return DoubleBarrier(self._recipe_context(), name, count=count, ttl=ttl)
+        return DoubleBarrier(self._recipe_context(), name, count=count, ttl=to_seconds(ttl))
 
-    def counter(self, name: str, *, ttl: float = 10) -> Counter:
+    def counter(self, name: str, *, ttl: Duration = 10) -> Counter:
         """Create an atomic distributed counter.
 
         Args:
@@ -269,13 +270,13 @@ class Recipes(Generic[V]):
         """
         from petcd.client.aio.recipes.counter import Counter
 
-        return Counter(self._recipe_context(), name, ttl)
+        return Counter(self._recipe_context(), name, to_seconds(ttl))
 
     def election(
         self,
         name: Text,
         *,
-        ttl: float = 10,
+        ttl: Duration = 10,
         on_lost: Callable[[Election[V]], object] | None = None,
     ) -> Election[V]:
         """Create a leader election, to campaign in or to observe.
@@ -302,10 +303,10 @@ class Recipes(Generic[V]):
         """
         from petcd.client.aio.recipes.election import Election
 
-        return Election(self._recipe_context(), _lock_queue(name), ttl, on_lost=on_lost)
+        return Election(self._recipe_context(), _lock_queue(name), to_seconds(ttl), on_lost=on_lost)
 
     def singleton(
-        self, name: Text, task: Callable[[Leadership], object] | None = None, *, ttl: float = 10
+        self, name: Text, task: Callable[[Leadership], object] | None = None, *, ttl: Duration = 10
     ) -> Singleton:
         """Run a task, such as a scheduler, in exactly one of the processes that start it.
 
@@ -340,7 +341,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.aio.recipes.singleton import Singleton
 
-        return Singleton(self._recipe_context(), _lock_queue(name), ttl, task)
+        return Singleton(self._recipe_context(), _lock_queue(name), to_seconds(ttl), task)
 
     def registry(self, prefix: str = "services/") -> Registry:
         """Create a registry for service registration, discovery and load balancing.
@@ -393,11 +394,11 @@ class Recipes(Generic[V]):
         self,
         name: str,
         *,
-        ttl: float = 10,
+        ttl: Duration = 10,
         attempts: int = 5,
         max_jobs: int = 100_000,
-        max_age: int = WEEK_S,
-        retry_delay: float = 2,
+        max_age: Duration = WEEK_S,
+        retry_delay: Duration = 2,
     ) -> Queue[V]:
         """Create a distributed job queue with priorities and at-least-once delivery.
 
@@ -436,15 +437,20 @@ class Recipes(Generic[V]):
         return Queue(
             self._recipe_context(),
             name,
-            ttl=ttl,
+            ttl=to_seconds(ttl),
             attempts=attempts,
             max_jobs=max_jobs,
-            max_age=max_age,
-            retry_delay=retry_delay,
+            max_age=to_seconds(max_age),
+            retry_delay=to_seconds(retry_delay),
         )
 
     def topic(
-        self, name: str, *, ttl: float = 10, max_messages: int = 10_000, max_age: int = WEEK_S
+        self,
+        name: str,
+        *,
+        ttl: Duration = 10,
+        max_messages: int = 10_000,
+        max_age: Duration = WEEK_S,
     ) -> Topic[V]:
         """Create a publish/subscribe topic that retains its messages.
 
@@ -478,7 +484,11 @@ class Recipes(Generic[V]):
         from petcd.client.aio.recipes.topic import Topic
 
         return Topic(
-            self._recipe_context(), name, ttl=ttl, max_messages=max_messages, max_age=max_age
+            self._recipe_context(),
+            name,
+            ttl=to_seconds(ttl),
+            max_messages=max_messages,
+            max_age=to_seconds(max_age),
         )
 
 

@@ -8,7 +8,8 @@
 Workers claim jobs in order of priority and then age, and only one worker at a time holds the claim
 on a job. If that worker dies or is partitioned for `ttl` seconds, its claim expires and the job is
 redelivered. Once `Job.done` has returned True, the job is never delivered again. The module
-`job_keys` describes how deliveries are counted.
+`job_keys` describes how deliveries are counted. A claim key without a lease, which a copy of the
+keys can leave behind, belongs to no worker and is overwritten.
 
 Idle workers wait in a semaphore, and only its holders watch for jobs, so a job does not wake every
 worker. The semaphore only saves requests: a worker that ignores it can still claim any job.
@@ -41,6 +42,7 @@ from petcd.client.aio.recipes.job import Claims, Sent
 from petcd.client.aio.recipes.job import Job as Job
 from petcd.client.aio.recipes.key_count import KeyCount
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
+from petcd.client.durations import Duration
 from petcd.client.requests import kv
 from petcd.client.results import Event, KeyValue, Page
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
@@ -68,7 +70,7 @@ class Queue(Stateful, Generic[V]):
         ttl: float,
         attempts: int,
         max_jobs: int,
-        max_age: int,
+        max_age: float,
         retry_delay: float = 0,
     ) -> None:
         if not 0 <= retry_delay < inf:
@@ -105,7 +107,7 @@ class Queue(Stateful, Generic[V]):
     # -- pushing -----------------------------------------------------------------------------------
 
     async def push(
-        self, value: V | str | bytes, *, priority: int = PRIORITY, timeout: float | None = None
+        self, value: V | str | bytes, *, priority: int = PRIORITY, timeout: Duration | None = None
     ) -> None:
         """Add a job to the queue. Internal retries never create a duplicate.
 
@@ -159,7 +161,7 @@ class Queue(Stateful, Generic[V]):
 
     # -- pulling -----------------------------------------------------------------------------------
 
-    async def pull(self, timeout: float | None = None) -> Job[V] | None:
+    async def pull(self, timeout: Duration | None = None) -> Job[V] | None:
         """Claim the next job, waiting for one if necessary.
 
         A call that is cancelled or times out does not count as a delivery attempt.
@@ -199,6 +201,8 @@ class Queue(Stateful, Generic[V]):
             if wait.is_ended:
                 job = None
                 self._held.undo(sent)
+            elif job is not None:
+                self._held.delivered.setdefault(job._lease, set()).add(job.token)
             self._pulls.remove(wait)
             return job
         except BaseException:  # The caller will not get the job.
@@ -242,6 +246,8 @@ class Queue(Stateful, Generic[V]):
     async def _claim_any(self, sent: Sent, until: float) -> Job[V] | int:
         conflicts = 0
         while True:
+            self._held.revoke_lost()
+            await self._context.revoke_abandoned(until)
             started = self._context.io.now()
             free, revision = await self._free(until)
             if not free:
@@ -274,8 +280,9 @@ class Queue(Stateful, Generic[V]):
         def claiming(lease: AsyncLease) -> Txn:
             name = self.writer.new_name(lease)
             sent[:] = [(lease, key, name)]
+            self._held.delivered.setdefault(lease, set())
             return Txn(
-                [Key(key).revision == found.revision, Key(claim).version == 0],
+                [Key(key).revision == found.revision, Key(claim).lease == 0],
                 [Put(claim, name, lease=lease), Put(key, keep_lease=True), Get(key)],
             )
 
@@ -355,7 +362,7 @@ class Queue(Stateful, Generic[V]):
         for pull in self._pulls.own():
             pull.end()
 
-    async def close(self, timeout: float | None = None) -> None:
+    async def close(self, timeout: Duration | None = None) -> None:
         """Let the jobs inside their `with` blocks finish, and requeue the other claimed jobs.
 
         Waiting `pull` calls return `None`, and `for` loops over the queue end.
@@ -371,7 +378,7 @@ class Queue(Stateful, Generic[V]):
             self._context.io.finish_later(partial(self._close, timeout))
             raise
 
-    async def _close(self, timeout: float | None) -> None:
+    async def _close(self, timeout: Duration | None) -> None:
         until = self._context.deadline(timeout)
         await self._pulls.end()
         await self._held.close(until)

@@ -24,6 +24,7 @@ from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.lock_queue import LockQueue, Waiter
 from petcd.client.aio.recipes.ownership import Ownership
 from petcd.client.aio.recipes.waiting import GRACE_S
+from petcd.client.durations import Duration
 from petcd.client.lease_clock import WAKE_CHECK_S
 from petcd.client.logger import LOGGER
 from petcd.client.requests.leases import whole_seconds
@@ -64,7 +65,7 @@ class Leadership:
         stopped. This makes no request."""
         return self._ownership.over.is_set() or self._left_s() <= 0
 
-    async def wait(self, timeout: float | None = None) -> bool:
+    async def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until the task must stop. Use it instead of sleeping between two runs of a job.
 
         Args:
@@ -224,7 +225,7 @@ class Singleton(Stateful):
             self._candidacy = None
             raise
 
-    async def stop(self, timeout: float | None = None) -> bool:
+    async def stop(self, timeout: Duration | None = None) -> bool:
         """Stop the task, wait for it to end, and resign.
 
         Args:
@@ -250,7 +251,7 @@ class Singleton(Stateful):
                 raise
         return await self.join(0)
 
-    async def join(self, timeout: float | None = None) -> bool:
+    async def join(self, timeout: Duration | None = None) -> bool:
         """Wait until the singleton is stopped or the client is closed.
 
         Args:

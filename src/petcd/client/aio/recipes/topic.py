@@ -29,6 +29,7 @@ from petcd.client.aio.recipes.key_count import KeyCount
 from petcd.client.aio.recipes.queue import PRIORITY, Queue
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.aio.recipes.writer import Writer
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.requests import kv, txn
 from petcd.client.results import Event, KeyValue, Page
 from petcd.client.transactions import Get, Key, Put, Txn
@@ -94,7 +95,7 @@ class Topic(Generic[V]):
     """A publish/subscribe topic, returned by `client.topic`. Tasks or threads may share it."""
 
     def __init__(
-        self, context: RecipeContext[V], name: str, *, ttl: float, max_messages: int, max_age: int
+        self, context: RecipeContext[V], name: str, *, ttl: float, max_messages: int, max_age: float
     ) -> None:
         check_limits(max_messages=max_messages, max_age=max_age)
         self._context = context
@@ -109,7 +110,7 @@ class Topic(Generic[V]):
         self._subscriptions = Waits(context)
         self._closes = 0
 
-    async def publish(self, value: V | str | bytes, *, timeout: float | None = None) -> int:
+    async def publish(self, value: V | str | bytes, *, timeout: Duration | None = None) -> int:
         """Publish a message. Internal retries never create a duplicate.
 
         Args:
@@ -220,7 +221,7 @@ class Topic(Generic[V]):
         return await self._context.send(kv.page(self._context.raw, wanted), until)
 
     def group(
-        self, name: str, *, after: int | None = None, attempts: int = 5, retry_delay: float = 2
+        self, name: str, *, after: int | None = None, attempts: int = 5, retry_delay: Duration = 2
     ) -> Group[V]:
         """Join a consumer group. Each message is delivered to one member of the group.
 
@@ -252,7 +253,7 @@ class Topic(Generic[V]):
             attempts=attempts,
             max_jobs=self._messages_max,
             max_age=self._age_s,
-            retry_delay=retry_delay,
+            retry_delay=to_seconds(retry_delay),
         ).feed_from(self, after)
 
     async def close(self) -> None:

@@ -16,10 +16,12 @@ from math import inf
 from typing import Any, TypeVar
 
 from petcd.client import errors as e
+from petcd.client.aio.calls import ATTEMPT_MIN_S
 from petcd.client.aio.io import Event as Signal
 from petcd.client.aio.lifecycle import Lifecycle
-from petcd.client.aio.recipes.context import PAUSE_S, RecipeContext
+from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.watches import Watch
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
 from petcd.client.requests.call import Call
 from petcd.client.results import Event
@@ -39,16 +41,28 @@ class WaitOver(Exception):
     """The timeout has expired, or `Wait.end` was called. Recipes return False or None instead."""
 
 
+class ForeignKey(e.FailedPrecondition):
+    """A key without a lease blocks a recipe, and waiting would not help."""
+
+
+def foreign_key(key: str, prefix: str) -> ForeignKey:
+    """Build the error for a key under the `prefix` of a recipe's waiters."""
+    return ForeignKey(
+        f"the key {key!r} has no lease, so it would block every waiter forever; delete it, and "
+        f"keep other data outside {prefix!r}"
+    ).during(f"wait under {prefix!r}")
+
+
 class Wait(Lifecycle):
     """The state of one waiting call. Other tasks or threads may call `end` and `wake`."""
 
     def __init__(
-        self, context: RecipeContext[Any], timeout: float | None = None, what: str = ""
+        self, context: RecipeContext[Any], timeout: Duration | None = None, what: str = ""
     ) -> None:
         super().__init__(context.io, what)
         self.until = context.until(timeout)
         self._context = context
-        self._is_one_try = timeout is not None and timeout <= 0
+        self._is_one_try = timeout is not None and to_seconds(timeout) <= 0
         self._requests_until = (
             context.deadline(None)
             if self._is_one_try
@@ -88,10 +102,16 @@ class Wait(Lifecycle):
             try:
                 return await step()
             except e.ClientError as error:
+                if isinstance(error, ForeignKey):
+                    self.blocked(error)
                 await self.recover(error, self.until)
                 if self.io.now() >= self.until:
                     raise
             self.check()
+
+    def blocked(self, error: ForeignKey) -> None:
+        """Raise `error` even after the start, because the caller would otherwise never see it."""
+        raise error
 
     async def send(self, call: Call[T]) -> T:
         """Send an idempotent request. Raises WaitOver or ClientError."""
@@ -115,7 +135,7 @@ class Wait(Lifecycle):
                         raise
                     await self.pause(self.until - self._context.io.now())
                     break
-                await self.recover(error, self._requests_until - PAUSE_S)
+                await self.recover(error, self._requests_until - ATTEMPT_MIN_S)
         raise WaitOver
 
     async def event(

@@ -42,7 +42,7 @@ class Backlog:
         start, limit, since = self._jobs, EXTRA_CANDIDATES, 0
         while True:
             end = self._window_end
-            claims = Get(prefix=self._claims, keys_only=True)
+            claims = Get(prefix=self._claims)  # With `keys_only`, etcd 3.7 omits the leases.
             jobs = Get(start=start, end=end, keys_only=True, limit=limit)
             call = txn.transaction(self._context.raw, Txn([], [claims, jobs]))
             result = self._context.send(call, until)
@@ -51,7 +51,7 @@ class Backlog:
             # revision finds that job.
             since = since or result.revision
             claimed, page = result.responses
-            taken = {each.key.removeprefix(self._claims) for each in claimed}
+            taken = {each.key.removeprefix(self._claims) for each in claimed if each.lease}
             free = [each for each in page if each.key.removeprefix(self._jobs) not in taken]
             if free and page.count > 2 * WINDOW_JOBS:
                 self._narrow(free[0].key, until)

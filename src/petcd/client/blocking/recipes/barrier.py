@@ -15,6 +15,7 @@ from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.lock_queue import TTL_S
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
 from petcd.client.blocking.recipes.writer import Writer
+from petcd.client.durations import Duration
 from petcd.client.requests import kv
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
@@ -58,7 +59,7 @@ class Barrier:
             raise
         return written is not None
 
-    def wait(self, timeout: float | None = None) -> bool:
+    def wait(self, timeout: Duration | None = None) -> bool:
         """Wait until the barrier is not held.
 
         Args:

@@ -18,6 +18,7 @@ from petcd.client.blocking.recipes.cache_contents import Contents
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.waiting import GRACE_S
 from petcd.client.blocking.watches import Watch
+from petcd.client.durations import Duration
 from petcd.client.requests.scan import Scan
 from petcd.client.results import Event, KeyValue
 from petcd.client.transactions import Get
@@ -141,7 +142,7 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
             raise error.with_traceback(None)
         return copy.contents
 
-    def reached(self, revision: int, timeout: float | None = None) -> bool:
+    def reached(self, revision: int, timeout: Duration | None = None) -> bool:
         """Wait until the cache reflects a revision, for example to read your own write.
 
         If the revision changed no key under the cache's prefix, the watch receives no event for it.
@@ -160,7 +161,7 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
         """
         return self._wait(lambda: self.revision >= revision, timeout)
 
-    def changed(self, since: int, timeout: float | None = None) -> bool:
+    def changed(self, since: int, timeout: Duration | None = None) -> bool:
         """Wait for the cache to change.
 
         Args:
@@ -175,7 +176,7 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
         """
         return self._wait(lambda: self.changes > since, timeout)
 
-    def _wait(self, condition: Callable[[], bool], timeout: float | None) -> bool:
+    def _wait(self, condition: Callable[[], bool], timeout: Duration | None) -> bool:
         until = self._context.until(timeout)
         while True:
             # `_notify` replaces `changed` on every change. Read the attribute before testing the

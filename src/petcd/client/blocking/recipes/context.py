@@ -16,15 +16,17 @@ from typing import Any, Generic, Literal, Protocol, TypeVar
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from petcd.client import errors as e
-from petcd.client.blocking.calls import Calls
+from petcd.client.backoff import Backoff
+from petcd.client.blocking.calls import ATTEMPT_MIN_S, Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Event as Signal
 from petcd.client.blocking.io import Io
 from petcd.client.blocking.items import call_back
-from petcd.client.blocking.leases import Lease
+from petcd.client.blocking.leases import Lease, Leases
 from petcd.client.blocking.recipes.batching import Batcher
 from petcd.client.blocking.watches import Watch
 from petcd.client.codecs import BYTES
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.requests import kv
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
@@ -33,8 +35,6 @@ from petcd.client.transactions import Get
 
 T = TypeVar("T")
 V = TypeVar("V")
-PAUSE_S = 0.1
-"""Delay before retrying a request that failed after the channel's own retries."""
 BACKOFF_GROWTH = 4
 BACKOFF_MAX_S = 0.5
 """The longest pause after a write lost a race against another client."""
@@ -89,21 +89,22 @@ class RecipeContext(Generic[V]):
         client: RecipeClient[V],
         calls: Calls,
         view: View[V],
-        expiry_leases: dict[int, tuple[int, float]],
+        leases: Leases,
     ) -> None:
         self.client = client
         self.view = view
         self.raw: View[bytes] = View(BYTES, view.namespace)
         self.io: Io = calls.channel.io
-        self.expiry_leases = expiry_leases
+        self.expiry_leases = leases.expiry_leases
+        self._leases = leases
         self.shared = _SHARED.setdefault(calls.channel, Shared())
         self._calls = calls
 
-    def until(self, timeout: float | None) -> float:
+    def until(self, timeout: Duration | None) -> float:
         """Return the deadline `timeout` seconds from now. `None` means no deadline."""
-        return inf if timeout is None else self.io.now() + timeout
+        return inf if timeout is None else self.io.now() + to_seconds(timeout)
 
-    def deadline(self, timeout: float | None) -> float:
+    def deadline(self, timeout: Duration | None) -> float:
         """Return the deadline `timeout` seconds from now. `None` means the client's timeout."""
         return self.until(self._calls.timeout_s if timeout is None else timeout)
 
@@ -130,34 +131,37 @@ class RecipeContext(Generic[V]):
 
     def retry(self, attempt: Callable[[float], T], until: float | None) -> T:
         """Call `attempt` with the deadline until it no longer raises a transient error."""
-        until = self.deadline(None) if until is None else until
-        while True:
-            try:
-                return attempt(until)
-            except e.TRANSIENT as error:
-                if not e.is_transient(error) or self.is_late(until):
-                    raise
-            self.io.sleep(PAUSE_S)
+        return self._calls.repeat(attempt, self.deadline(None) if until is None else until)
+
+    def pause(self, backoff: Backoff, until: float = inf) -> None:
+        """Pause before the retry of a failed request that has the deadline `until`."""
+        self._calls.pause(backoff, until)
 
     def once(self, call: Call[T], until: float = inf) -> T:
         """Send a request without the retry loop that `send` adds. The channel still retries the
         request where that is safe. Raises ClientError."""
-        return self._calls.send(call, self._left(until))
+        return self._calls.send(call, self._left(until), True)
 
     def is_late(self, until: float) -> bool:
-        """Return whether the deadline `until` would pass during the pause before the next retry."""
-        return self.io.now() + PAUSE_S >= until
+        """Return whether the deadline `until` is too close for another attempt."""
+        return self.io.now() + ATTEMPT_MIN_S >= until
 
     def _left(self, until: float) -> float:
         """Return the time limit for one attempt: the client's timeout, capped at the deadline."""
         return min(self._calls.timeout_s, until - self.io.now())
 
     def grant(self, ttl: float, on_lost: Callable[[Lease], object] | None, until: float) -> Lease:
-        """Try once to grant a lease, and keep the lease alive.
+        """Grant a lease within the client's timeout, and keep the lease alive.
 
         If the response is lost, the lease is never renewed, so it expires.
         """
+        self.revoke_abandoned(until)
         return self.client.lease(ttl, on_lost=on_lost, timeout=self._left(until))
+
+    def revoke_abandoned(self, until: float) -> None:
+        """Delete the keys that this client gave up during an outage, so that the caller does not
+        wait behind them. Raises a transient ClientError."""
+        self._leases.revocations().flush(min(until, self.deadline(None)))
 
     def revision(self, key: str, until: float | None = None) -> int:
         """Return the store's current revision. `key` is any key that the user may read."""
@@ -208,7 +212,7 @@ class RecipeContext(Generic[V]):
         return finished
 
 
-def check_limits(**limits: int) -> None:
+def check_limits(**limits: float) -> None:
     """Raise InvalidArgument for any limit below 1. In recipes, 0 does not mean "unlimited"."""
     for name, limit in limits.items():
         if limit < 1:

@@ -17,6 +17,7 @@ from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.writer import Writer
+from petcd.client.durations import Duration
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Key, Put, Txn
@@ -31,7 +32,7 @@ class Counter:
         self._writer = Writer(context, name, ttl)
         self._batcher = context.batcher(name, "add")
 
-    def add(self, number: int = 1, *, timeout: float | None = None) -> int:
+    def add(self, number: int = 1, *, timeout: Duration | None = None) -> int:
         """Atomically add to the counter. Internal retries never count twice.
 
         Args:

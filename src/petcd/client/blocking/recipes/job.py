@@ -16,13 +16,16 @@ from types import TracebackType
 from typing import Any, Generic, Protocol, Self, TypeVar
 
 from petcd.client import errors as e
+from petcd.client.backoff import Backoff
+from petcd.client.blocking.calls import ATTEMPT_MIN_S
 from petcd.client.blocking.io import Event as Signal
 from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes import job_keys
-from petcd.client.blocking.recipes.context import PAUSE_S, RecipeContext
+from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
 from petcd.client.blocking.recipes.writer import Writer
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.requests import leases, txn
@@ -95,7 +98,7 @@ class Job(Generic[V]):
         """
         return self._claims.finish(self, [Delete(self.pair.key)])
 
-    def again(self, delay: float = 0) -> bool:
+    def again(self, delay: Duration = 0) -> bool:
         """Requeue the job, so that any worker can pull it.
 
         Args:
@@ -105,7 +108,7 @@ class Job(Generic[V]):
             `True` if the job was requeued. `False` if the claim had expired, or expired while the
             cluster was unreachable; the job is redelivered in that case too.
         """
-        return self._claims.give_back(self, delay)
+        return self._claims.give_back(self, to_seconds(delay))
 
     def __enter__(self) -> Self:
         guard_block(self, self._claims._context.io, partial(self._claims.drop_claim, self))
@@ -167,6 +170,8 @@ class Claims:
         self._retry_delay = retry_delay
         self._running: dict[Job[Any], tuple[Owner, object, Signal]] = {}
         """The jobs inside their `with` blocks: process, task or thread, and the end event."""
+        self.delivered: dict[Lease, set[int]] = {}
+        """For each lease that may have claims, the tokens of the jobs that a worker still has."""
         self._cleanups: dict[Signal, Owner] = {}
         """An event for the end of each cleanup that runs in the background."""
 
@@ -209,7 +214,19 @@ class Claims:
         for finished, owner in self._cleanups.copy().items():
             if not owner.is_inherited:
                 context.wait(finished, until)
+        self.delivered.clear()
         self.writer.close(None if until == inf else max(until - context.io.now(), GRACE_S))
+
+    def revoke_lost(self) -> None:
+        """Revoke the lost leases whose jobs no worker has. Their claims can outlast an outage."""
+        for lease, tokens in self.delivered.copy().items():
+            if lease.lost and not tokens and self.delivered.pop(lease, None) is not None:
+                lease._revoke_later()
+
+    def _returned(self, job: Job[V]) -> None:
+        self.delivered.get(job._lease, set()).discard(job.token)
+        if self._context.io.can_spawn():
+            self.revoke_lost()
 
     def undo(self, sent: Sent) -> None:
         """Undo the claim in `sent`, if any, in the background."""
@@ -259,9 +276,12 @@ class Claims:
             if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
                 self._clean_up(job._lease, partial(self.end, job, then))
             raise
+        finally:
+            self._returned(job)
 
     def _finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
         unknown: e.OutcomeUnknown | None = None
+        backoff = Backoff(self._context.io)
         try:
             while True:
                 try:
@@ -272,7 +292,7 @@ class Claims:
                     unknown = error if isinstance(error, e.OutcomeUnknown) else unknown
                     if job.lost:
                         break
-                    self._context.io.sleep(PAUSE_S)
+                    self._context.pause(backoff)
             return unknown is not None and self._was_finished(job)
         except e.ClientError as error:
             if unknown is None:
@@ -302,7 +322,7 @@ class Claims:
         try:
             while not job.lost:
                 with suppress(*e.TRANSIENT):
-                    until = self._context.until(job._lease.remaining() + 2 * PAUSE_S)
+                    until = self._context.until(job._lease.remaining() + 2 * ATTEMPT_MIN_S)
                     if delay > 0:
                         with suppress(e.ResourceExhausted, e.NotFound):
                             return self._hold_back(job, delay, until)
@@ -312,6 +332,8 @@ class Claims:
             if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
                 self._clean_up(job._lease, partial(self.end, job, []))
             raise
+        finally:
+            self._returned(job)
 
     def _hold_back(self, job: Job[V], delay: float, until: float) -> bool:
         timer, _ = self._context.send(leases.grant(delay), until)
@@ -326,6 +348,7 @@ class Claims:
         dropping = Txn([job.guard], [Delete(self.claim_of(job.pair.key))])
         call = txn.transaction(self._context.raw, dropping)
         self.writer.settle(job._lease, partial(self._context.send, call))
+        self._returned(job)
         self.leave(job)
 
     def end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:

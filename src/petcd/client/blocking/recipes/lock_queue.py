@@ -8,8 +8,10 @@ The waiter with the oldest key under `NAME/` holds the lock, and every other wai
 created just before its own. A semaphore's waiter watches the `seats` keys before its own, because
 it cannot get a seat while all of them exist. One deletion therefore wakes at most `seats` waiters.
 
-An unrelated key stored under `NAME/` would be mistaken for a waiter. Go's `concurrency` package,
-etcd's lock and election services and `etcdctl lock` use the same key layout.
+Go's `concurrency` package, etcd's lock and election services and `etcdctl lock` use the same key
+layout, and count every key under `NAME/` as a waiter. A key without a lease is never skipped: it
+may belong to a Go holder that has rewritten its key. Instead, a waiter fails when such keys occupy
+all seats. It does not fail earlier, because a holder may delete its data before it releases.
 
 Each waiter key has its own lease, and is deleted by revoking that lease. If a delayed request to
 create the key arrives after the waiter has left, the request therefore fails for lack of the lease
@@ -30,13 +32,13 @@ from petcd.client import errors as e
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.ownership import Ownership
-from petcd.client.blocking.recipes.waiting import Wait
+from petcd.client.blocking.recipes.waiting import Wait, foreign_key
 from petcd.client.codecs import to_bytes, to_text
 from petcd.client.forks import Owner
+from petcd.client.logger import LOGGER
 from petcd.client.requests import lock_queue
 from petcd.client.transactions import Comparison
 from petcd.wire.lock_queue import waiter_key
-from petcd.wire.queue_position import Predecessors
 
 TTL_S = 10
 """Default lease TTL: how long waiters stay blocked after a holder dies."""
@@ -99,7 +101,10 @@ class Waiter:
         Raises WaitOver or ClientError.
         """
         while True:
-            if self._lease is None or self._lease.lost:  # A retry keeps its position in the queue.
+            if self._lease is not None and self._lease.lost:  # Its key can outlast an outage.
+                self.leave(self.wait.cleanup_s)
+                self._lease = None
+            if self._lease is None:  # A retry keeps its position in the queue.
                 self._lease = self.wait.retry(partial(self._context.grant, ttl, self._lost))
             with suppress(e.NotFound):
                 if ownership := self._wait_with(self._lease):
@@ -123,10 +128,11 @@ class Waiter:
         raw = self._context.raw
         key, before = waiter_key(raw.key(self._queue.name), lease.id), raw.key(self._queue.before)
         since = self.wait.send(lock_queue.join(key, self._value, lease.id))
-        call = lock_queue.predecessors(key, since, before=before, seats=self._queue.seats)
+        call = lock_queue.position(key, since, before=before, seats=self._queue.seats)
         while (found := self.wait.send(call)).is_queued and not lease.lost:
+            self._check_seats(found)
             self.wait.running()
-            if len(found.keys) < self._queue.seats:
+            if len(found.ahead) < self._queue.seats:
                 name = to_text(raw.inner(key))
                 self.ownership = Ownership(
                     self._context, lease, name, revision=since, on_lost=self._on_lost
@@ -139,9 +145,19 @@ class Waiter:
             self.wait.check()
         return None
 
-    def _wait_for(self, found: Predecessors) -> None:
+    def _check_seats(self, found: lock_queue.Position) -> None:
+        """Raise ForeignKey if no seat can become free."""
+        foreign = [key for key, lease in found.oldest.items() if not lease]
+        if foreign:
+            key = to_text(self._context.raw.inner(foreign[0]))
+            if len(foreign) >= self._queue.seats:
+                raise foreign_key(key, to_text(self._queue.before + b"/"))
+            if not self.was_blocked:
+                LOGGER.warning("the key %r has no lease, and occupies a seat until deleted", key)
+
+    def _wait_for(self, found: lock_queue.Position) -> None:
         """Wait until a key that blocks this waiter may have been deleted."""
-        keys = {self._context.raw.inner(key) for key in found.keys}
+        keys = {self._context.raw.inner(key) for key in (*found.ahead, *found.oldest)}
         watches = [
             self._context.client.watch(
                 start=to_text(first),

@@ -22,6 +22,7 @@ from functools import partial
 from inspect import isawaitable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, cast
+from warnings import warn
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import check_callback, guard_block, guarded_exit
@@ -34,6 +35,7 @@ from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.ownership import Ownership
 from petcd.client.blocking.recipes.service import Service
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait
+from petcd.client.durations import Duration, to_seconds
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
@@ -62,10 +64,10 @@ class Registry:
         name: str,
         address: str,
         *,
-        ttl: float = 10,
+        ttl: Duration = 10,
         metadata: Mapping[str, Any] | None = None,
         check: Callable[[], object] | None = None,
-        every: float = CHECK_S,
+        every: Duration = CHECK_S,
     ) -> Registration:
         """Register an instance of a service for the duration of a block.
 
@@ -92,6 +94,9 @@ class Registry:
                 print("registered")
             ```
         """
+        ttl, every = to_seconds(ttl), to_seconds(every)
+        if check is None and every != CHECK_S:
+            warn("every has no effect without check; remove it", DeprecationWarning, stacklevel=2)
         service = Service(name, address, metadata or {}, self._key(name, address))
         return Registration(self._context, service, ttl=ttl, check=check, every=every)
 

@@ -23,8 +23,10 @@ from typing import Any, NamedTuple
 from weakref import finalize
 
 from petcd.client import errors as e
+from petcd.client.backoff import Backoff
+from petcd.client.blocking.calls import ATTEMPT_MIN_S
 from petcd.client.blocking.leases import Lease
-from petcd.client.blocking.recipes.context import PAUSE_S, RecipeContext
+from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.requests import leases, txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
@@ -109,7 +111,7 @@ class Writer:
         self, wanted: Txn | Callable[[Lease], Txn], until: float
     ) -> Written | None:
         unknown_outcome: e.ClientError | None = None
-        has_failed = False
+        has_failed, backoff = False, Backoff(self._context.io)
         while True:
             if unknown_outcome is None:
                 lease = self._session(until)
@@ -134,7 +136,7 @@ class Writer:
                     unknown_outcome = error
                 if self._context.is_late(until) or not e.is_transient(error):
                     raise (unknown_outcome or error) from None
-                self._context.io.sleep(PAUSE_S)
+                self._context.pause(backoff, until)
                 continue
             except e.ClientError as error:
                 if unknown_outcome is None:
@@ -200,11 +202,12 @@ class Writer:
         `work` takes a deadline, and is retried until it succeeds or the lease is lost. If it fails
         permanently, the lease is ended instead, which deletes all keys attached to it.
         """
+        backoff = Backoff(self._context.io)
         while not lease.lost:
             try:
-                work(self._context.until(lease.remaining() + 2 * PAUSE_S))
+                work(self._context.until(lease.remaining() + 2 * ATTEMPT_MIN_S))
             except e.TRANSIENT:
-                self._context.io.sleep(PAUSE_S)
+                self._context.pause(backoff)
                 continue
             except e.ClientClosed:
                 pass
@@ -228,14 +231,14 @@ class Writer:
         return Txn([Key(keys[0]).version < 0], [Put(key, bytes(64)) for key in keys])
 
     def write_expiring(
-        self, build: Callable[[int, Lease], Txn], age_s: int, until: float
+        self, build: Callable[[int, Lease], Txn], age_s: float, until: float
     ) -> Written | None:
         """Like `write`, but first pass `build` the ID of a lease that expires after `age_s`."""
         with suppress(e.NotFound):  # The lease was revoked, or the cluster was reset.
             return self.write(partial(build, self.expiry_lease(age_s, until)), until)
         return self.write(partial(build, self.expiry_lease(age_s, until)), until)
 
-    def expiry_lease(self, age_s: int, until: float) -> int:
+    def expiry_lease(self, age_s: float, until: float) -> int:
         """Return the ID of a lease for keys that should expire after `age_s` seconds.
 
         The lease is never renewed or revoked, so it does not depend on this process.
