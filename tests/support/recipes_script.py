@@ -3,10 +3,13 @@
 Each function is a separate test that runs on an empty store.
 """
 
+from unittest import mock
+
 import pytest
 
 import petcd
 from petcd import errors
+from petcd.client.logger import LOGGER
 
 
 async def one_has_a_lock_at_a_time(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
@@ -579,28 +582,26 @@ async def closing_or_resigning_ends_a_wait(ann: petcd.AsyncClient, bob: petcd.As
     assert results == [False, [], [], False] and not await bob.range(prefix="w/")
 
 
-async def a_key_without_a_lease_fails_a_waiter_only_after_the_holder_has_left(
+async def a_key_without_a_lease_is_reported_only_after_the_holder_has_left(
     ann: petcd.AsyncClient, bob: petcd.AsyncClient
 ) -> None:
-    failures = []
-
-    async def wait_for_it() -> None:
-        try:
-            await bob.lock("door").acquire(timeout=20)
-        except errors.FailedPrecondition as error:
-            failures.append(str(error))
-
-    async with ann.lease(60) as lease:
+    io, candidate = bob._recipe_context().io, bob.election("door")
+    async with candidate, ann.lease(60) as lease:
         async with ann.lock("door"):
             await ann.put("door/state", "")
             # A Go waiter stays behind the key, so the key is never directly ahead of bob.
-            put = await ann.put(f"door/{lease.id:x}", "", lease=lease)
-            async with ann.watch(prefix="door/", revision=put.revision + 1) as events:
-                waiting = bob._recipe_context().io.spawn(wait_for_it)
-                await anext(events)
-            assert not await bob.lock("door").acquire(timeout=0.1) and not failures
+            await ann.put(f"door/{lease.id:x}", "", lease=lease)
+            waiting = io.spawn(lambda: candidate.campaign("bob"))
+            while candidate.state != "running":
+                await io.sleep(0.01)
+        while "'door/state'" not in str(candidate.error):
+            await io.sleep(0.01)
+        await lease.revoke()
+        await ann.delete("door/state")
         await waiting.join()
-    assert "'door/state'" in failures[0]
+        assert not candidate.lost
+    await ann.put("door/state", "")
+    assert not await bob.lock("door").acquire(timeout=0)
     async with bob.semaphore("door", 2):
         assert not await ann.semaphore("door", 2).acquire(timeout=0)
 
@@ -615,14 +616,17 @@ async def a_claim_without_a_lease_holds_no_job(
             assert await mine.pull(0) is None
 
 
-async def a_participant_does_not_wait_for_a_key_without_a_lease_to_leave(
+async def a_participant_reports_a_key_without_a_lease_and_waits_for_it(
     ann: petcd.AsyncClient, bob: petcd.AsyncClient
 ) -> None:
     async with bob.lease(60) as lease:
         await bob.put("step/waiters/bob", "", lease=lease)
-        with pytest.raises(errors.FailedPrecondition, match="step/waiters/bob"):
-            async with ann.double_barrier("step", 2):
-                await bob.put("step/waiters/bob", "")
+        async with ann.double_barrier("step", 2) as barrier:
+            await bob.put("step/waiters/bob", "")
+            with mock.patch.object(LOGGER, "warning") as warning:
+                assert not await barrier.leave(0)
+            await bob.delete("step/waiters/bob")
+    assert "step/waiters/bob" in str(warning.call_args_list)
 
 
 async def a_created_key_expires_and_a_failed_creation_leaves_no_lease(

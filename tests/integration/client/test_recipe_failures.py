@@ -182,10 +182,10 @@ def test_a_semaphore_sees_waiters_whose_leases_are_from_several_members(
     petcd_client: petcd.Client,
 ) -> None:
     keys = [f"s/{member}{number:012}" for member in "1f" for number in range(3)]
-    with ThreadPoolExecutor(1) as threads, petcd_client.lease(60) as lease:
+    with ThreadPoolExecutor(1) as threads:
         for freed in keys:
             for key in keys:
-                petcd_client.put(key, "", lease=lease)
+                petcd_client.put(key, "")
             semaphore = petcd_client.semaphore("s", len(keys))
             acquiring = threads.submit(semaphore.acquire, 30)
             while not petcd_client._watches._feeds:

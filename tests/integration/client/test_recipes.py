@@ -239,7 +239,7 @@ def test_the_participant_that_opens_a_double_barrier_has_entered_it(
                     await ann.delete("step/waiters/0")
                 return result
 
-            await ann.put("step/waiters/0", "", ttl=600)
+            await ann.put("step/waiters/0", "")
             ann.calls.hook = end_the_others
             assert await ann.double_barrier("step", 2).enter(timeout=1)
 

@@ -50,7 +50,7 @@ class Scenario:
     is_reader = False
     """Whether a forked child can keep using the inherited object."""
     blocked_by = ()
-    """Keys under the recipe's name that make `use` fail if they have no lease."""
+    """Keys under the recipe's name that `use` reports if they have no lease."""
 
     def __init__(self, name, rival, ttl):
         self.name, self.rival, self.ttl = name, rival, ttl

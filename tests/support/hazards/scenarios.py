@@ -247,7 +247,7 @@ class DoubleBarrier(Scenario):
     """The rival plays the other participant by writing the keys that a Go client would write."""
 
     covers = ("double_barrier",)
-    blocked_by = ("waiters/state",)
+    blocked_by = ("waiters/partner",)
 
     async def prepare(self):
         await self.put(f"{self.name}/waiters/partner", "", ttl=3600)

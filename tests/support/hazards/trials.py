@@ -22,6 +22,7 @@ from hazards.asyncio_runtime import Background, sleep
 from hazards.scenario import LATE_S, TIMEOUT_S, TTLS, WAIT_S, eventually
 from hazards.scenarios import SCENARIOS
 from petcd import errors
+from petcd.client.logger import LOGGER
 
 TTL_S = 300
 """So long that no lease expires during a trial: only a complete cleanup removes a key."""
@@ -298,19 +299,21 @@ class Trials:
 
         async def use():
             async with scenario.use(self.client):
+                if name != "double_barrier":  # Its key counts as the other participant.
+                    assert await self.rival.get(keys[0]) is None, "the key was skipped"
                 await scenario.verify(self.client)
+
+        async def is_reported():
+            assert keys[0] in str(log.call_args_list)
 
         for key in keys:
             await scenario.put(key, "")
-        try:
-            await Background(use).result(WAIT_S)
-        except errors.FailedPrecondition as error:
-            assert repr(keys[0]) in str(error)
-        else:
-            raise AssertionError("a key that Go clients wait for was skipped")
+        with mock.patch.object(LOGGER, "error") as log:
+            user = Background(use)
+            await eventually(is_reported)
         for key in keys:
-            assert (await self.rival.delete(key)).deleted
-        await use()
+            await self.rival.delete(key)
+        await user.result(WAIT_S)
         await self.settle(scenario)
 
     async def one_at_a_time(self, names):

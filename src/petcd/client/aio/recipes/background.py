@@ -10,7 +10,7 @@ from typing import Any
 from petcd.client import errors as e
 from petcd.client.aio.io import Job
 from petcd.client.aio.recipes.context import RecipeContext
-from petcd.client.aio.recipes.waiting import ForeignKey, Wait, WaitOver
+from petcd.client.aio.recipes.waiting import Wait, WaitOver
 from petcd.client.forks import Owner, resume_in_children
 from petcd.client.logger import LOGGER
 
@@ -51,12 +51,6 @@ class Background(Wait):
         super().check()
         if self.owner.is_inherited and not self.is_reader:
             raise WaitOver
-
-    def blocked(self, error: ForeignKey) -> None:
-        """After the start there is no caller, so log `error` and retry until the key is deleted."""
-        if self.has_run and not isinstance(self.error, ForeignKey):
-            LOGGER.error("%s cannot run: %s", self.what, error)
-            self.error = error
 
     async def _run(self) -> None:
         try:

@@ -25,11 +25,12 @@ from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes.context import RecipeContext, check_limits
-from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver, Waits, foreign_key
+from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
 from petcd.client.durations import Duration
 from petcd.client.forks import Owner
+from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, lock_queue, txn
-from petcd.client.results import Page, TransactionResult
+from petcd.client.results import TransactionResult
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
 
@@ -66,7 +67,6 @@ class DoubleBarrier:
 
         Raises:
             ResourceExhausted: The barrier is already full.
-            FailedPrecondition: A key under `name/waiters/` has no lease.
             RuntimeError: This participant has already entered.
         """
         self._forget_parent()
@@ -143,14 +143,10 @@ class DoubleBarrier:
             if before < self._count - 1:  # Only the last participant needs to list the others.
                 return before
         older = Get(prefix=self._waiters, max_create_revision=since - 1)
-        return len(self._checked(await wait.send(kv.page(self._context.raw, older))))
-
-    def _checked(self, waiters: Page[bytes]) -> Page[bytes]:
-        """Raise ForeignKey for a key that would count as a participant, and never leave."""
-        for pair in waiters:
-            if not pair.lease:
-                raise foreign_key(pair.key, self._waiters)
-        return waiters
+        waiters = await wait.send(kv.page(self._context.raw, older))
+        if key := next((pair.key for pair in waiters if not pair.lease), None):
+            LOGGER.error("the key %r has no lease, and counts as a participant until deleted", key)
+        return len(waiters)
 
     async def leave(self, timeout: Duration | None = None) -> bool:
         """Mark this participant as finished and wait until all participants have finished.
@@ -192,7 +188,8 @@ class DoubleBarrier:
         all_have_leases, newest = Key(prefix=self._waiters).lease != 0, inside(descending=True)
         reading = Txn([all_have_leases], [inside(), newest], [inside(limit=0), newest])
         state = await self._send(reading, wait)
-        ends = [self._checked(page)[0].key for page in state.responses if page]
+        wait.blocked_by(next((pair.key for pair in state.responses[0] if not pair.lease), None))
+        ends = [page[0].key for page in state.responses if page]
         lease = self._lease
         mine = self._waiter_key(lease) if lease is not None else ""
         if ends == [mine, mine]:

@@ -74,7 +74,6 @@ class Election(Holder, Stateful, Generic[V]):
 
         Raises:
             RuntimeError: This candidate is already the leader.
-            FailedPrecondition: A key without a lease under `name/` blocks the election.
             ClientError: The candidate could not join the election, or a later error lasted until
                 the timeout.
         """

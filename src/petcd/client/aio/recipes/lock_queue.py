@@ -8,8 +8,8 @@ it cannot get a seat while all of them exist. One deletion therefore wakes at mo
 
 Go's `concurrency` package, etcd's lock and election services and `etcdctl lock` use the same key
 layout, and count every key under `NAME/` as a waiter. A key without a lease is never skipped: it
-may belong to a Go holder that has rewritten its key. Instead, a waiter fails when such keys occupy
-all seats. It does not fail earlier, because a holder may delete its data before it releases.
+may belong to a Go holder that has rewritten its key. A waiter reports such keys once they occupy
+all seats, and not earlier, because a holder may delete its data before it releases.
 
 Each waiter key has its own lease, and is deleted by revoking that lease. If a delayed request to
 create the key arrives after the waiter has left, the request therefore fails for lack of the lease
@@ -32,7 +32,7 @@ from petcd.client import errors as e
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.ownership import Ownership
-from petcd.client.aio.recipes.waiting import Wait, foreign_key
+from petcd.client.aio.recipes.waiting import Wait
 from petcd.client.codecs import to_bytes, to_text
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
@@ -73,7 +73,8 @@ class Waiter:
     """One attempt to acquire a lock or win an election, by waiting to reach the front of its queue.
 
     `value` is stored as the value of this waiter's key. The caller must call `leave` however `take`
-    ends. `on_lost` is called if the ownership is lost before that.
+    ends. `on_lost` is called if the ownership is lost before that. With `is_optional`, `take`
+    raises FailedPrecondition instead of waiting for keys without a lease.
     """
 
     def __init__(
@@ -84,6 +85,7 @@ class Waiter:
         *,
         value: bytes = b"",
         on_lost: Callable[[], object] = lambda: None,
+        is_optional: bool = False,
     ) -> None:
         self.wait = wait
         self.ownership: Ownership | None = None
@@ -93,6 +95,7 @@ class Waiter:
         self._queue = queue
         self._value = value
         self._on_lost = on_lost
+        self._is_optional = is_optional
         self._lease: AsyncLease | None = None
 
     async def take(self, ttl: float) -> Ownership:
@@ -146,14 +149,15 @@ class Waiter:
         return None
 
     def _check_seats(self, found: lock_queue.Position) -> None:
-        """Raise ForeignKey if no seat can become free."""
-        foreign = [key for key, lease in found.oldest.items() if not lease]
-        if foreign:
-            key = to_text(self._context.raw.inner(foreign[0]))
-            if len(foreign) >= self._queue.seats:
-                raise foreign_key(key, to_text(self._queue.before + b"/"))
-            if not self.was_blocked:
-                LOGGER.warning("the key %r has no lease, and occupies a seat until deleted", key)
+        """Report the keys without a lease that occupy seats."""
+        inner = self._context.raw.inner
+        keys = [to_text(inner(key)) for key, lease in found.oldest.items() if not lease]
+        is_full = len(keys) >= self._queue.seats
+        if is_full and self._is_optional:
+            raise e.FailedPrecondition("keys without a lease occupy every seat")
+        self.wait.blocked_by(keys[0] if is_full else None)
+        if keys and not is_full and not self.was_blocked:
+            LOGGER.warning("the key %r has no lease, and occupies a seat until deleted", keys[0])
 
     async def _wait_for(self, found: lock_queue.Position) -> None:
         """Wait until a key that blocks this waiter may have been deleted."""

@@ -17,7 +17,7 @@ from typing import Any
 from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.lock_queue import LockQueue, Waiter
-from petcd.client.blocking.recipes.waiting import GRACE_S, ForeignKey, Wait, WaitOver, Wanted
+from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver, Wanted
 from petcd.client.blocking.watches import Watch
 from petcd.client.codecs import to_bytes
 from petcd.client.results import Event
@@ -66,12 +66,14 @@ class IdleWorker:
 
     def _take_seat(self, ttl: float) -> None:
         self.leave()
-        self._waiter = Waiter(self._context, self._queue, self._wait, on_lost=self._wait.wake)
+        self._waiter = Waiter(
+            self._context, self._queue, self._wait, on_lost=self._wait.wake, is_optional=True
+        )
         try:
             with suppress(WaitOver):  # The caller reads the queue once more before it gives up.
                 self._waiter.take(ttl)
             self.is_crowded = self._waiter.was_blocked
-        except (e.PermissionDenied, e.ResourceExhausted, ForeignKey):
+        except (e.PermissionDenied, e.ResourceExhausted, e.FailedPrecondition):
             self._can_join = False
             self.leave()
 

@@ -105,7 +105,6 @@ class Lock(Holder):
             `True` if the lock was acquired, `False` if the timeout expired first.
 
         Raises:
-            FailedPrecondition: A key without a lease under `name/` blocks the lock.
             ClientError: A request failed permanently, or the call tried only once and the cluster
                 was unavailable for the client's timeout.
             ValueError: `blocking=False` was combined with a timeout.

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from math import inf
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.calls import ATTEMPT_MIN_S
@@ -23,8 +23,12 @@ from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.watches import Watch
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
+from petcd.client.logger import LOGGER
 from petcd.client.requests.call import Call
 from petcd.client.results import Event
+
+if TYPE_CHECKING:
+    from petcd.client.blocking.lifecycle import Status
 
 T = TypeVar("T")
 Wanted = Callable[[Event[Any]], bool]
@@ -39,18 +43,6 @@ up waits for its cleanup, which then continues in the background."""
 
 class WaitOver(Exception):
     """The timeout has expired, or `Wait.end` was called. Recipes return False or None instead."""
-
-
-class ForeignKey(e.FailedPrecondition):
-    """A key without a lease blocks a recipe, and waiting would not help."""
-
-
-def foreign_key(key: str, prefix: str) -> ForeignKey:
-    """Build the error for a key under the `prefix` of a recipe's waiters."""
-    return ForeignKey(
-        f"the key {key!r} has no lease, so it would block every waiter forever; delete it, and "
-        f"keep other data outside {prefix!r}"
-    ).during(f"wait under {prefix!r}")
 
 
 class Wait(Lifecycle):
@@ -69,6 +61,7 @@ class Wait(Lifecycle):
             else max(self.until, context.until(REQUESTS_MIN_S))
         )
         self._is_woken = False
+        self._blocked: e.ClientError | None = None
         self._watches: Sequence[Watch[Any]] = ()
 
     @property
@@ -102,16 +95,33 @@ class Wait(Lifecycle):
             try:
                 return step()
             except e.ClientError as error:
-                if isinstance(error, ForeignKey):
-                    self.blocked(error)
                 self.recover(error, self.until)
                 if self.io.now() >= self.until:
                     raise
             self.check()
 
-    def blocked(self, error: ForeignKey) -> None:
-        """Raise `error` even after the start, because the caller would otherwise never see it."""
-        raise error
+    def blocked_by(self, key: str | None) -> None:
+        """Report a key without a lease that the call waits for, or None if there is no such key.
+
+        The call keeps waiting, as Go's recipes do, because an operator or a holder that has
+        rewritten its key may still delete the key.
+        """
+        if key is None:
+            self._blocked = None
+            return
+        text = (
+            f"waiting for the key {key!r}, which has no lease and never expires; delete the key, "
+            "and store no data under the name of a recipe"
+        )
+        if self._blocked is None or self._blocked.message != text:
+            self._blocked = e.FailedPrecondition(text)
+            # Errors are printed by default, and a caller with a timeout may be polling.
+            (LOGGER.error if self.until == inf else LOGGER.warning)("%s", text)
+
+    def status(self) -> Status:
+        """Also show the key that was passed to `blocked_by`."""
+        (state, error), blocked = super().status(), self._blocked
+        return ("recovering", blocked) if blocked and state == "running" else (state, error)
 
     def send(self, call: Call[T]) -> T:
         """Send an idempotent request. Raises WaitOver or ClientError."""
