@@ -230,7 +230,8 @@ def _finding_lines(report: DoctorResponse) -> Iterator[str]:
             yield _wrapped("  Fallback", cause.fallback_if + ":")
             yield from _step_lines(cause.fallback)
         yield ""
-    if any("${ETCD_" in s.command for f in report.findings for s in (*f.commands, *f.fallback)):
+    steps = (step for each in report.findings for step in (*each.commands, *each.fallback))
+    if any(step.host and "${ETCD_" in step.command for step in steps):
         yield _wrapped(
             "Variables", f"Set each to the member's flag, or run: set -a; . {CONFIG_FILE}"
         )

@@ -65,6 +65,7 @@ class PeerFacts(Message):
     """An entry of a member's stored member list, and what the member knows about that peer.
 
     ``is_dialed`` is true if a connection that the member opened to the peer's URL works.
+    ``is_one_way`` is true if that URL refuses connections while the peer's own connection works.
     ``exit_fault`` is the `Fault` that the peer announced when it exited.
     """
 
@@ -77,6 +78,7 @@ class PeerFacts(Message):
     is_dialed: bool = field(7, BOOL)
     has_tls_error: bool = field(8, BOOL)
     exit_fault: str = field(9, STRING)
+    is_one_way: bool = field(10, BOOL)
 
 
 class Setting(Message):

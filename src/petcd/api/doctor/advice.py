@@ -7,6 +7,7 @@ Invariants:
   can judge, such as whether a disk is lost for good.
 * A member's data is replaced only from the most recent copy that is known (`copies`). If that copy
   is in doubt, there is no fallback.
+* An exit notice may be stale or forged, so it never replaces a check or a condition.
 * Every name, path and URL is quoted for the shell. A setting that the member has not revealed
   appears as its ETCD_* variable.
 """
@@ -133,7 +134,8 @@ class Adviser:
             case "quorum_lost":
                 return self._start_unlisted() or _on(about, LOG)
             case "member_data_missing":
-                return _remount(about)
+                is_idle = about[0].facts or self._is_stopped(about[0])
+                return _remount(about) if is_idle else self._revive(about[0])
             case "other_history" | "backup_other_history":
                 return _remount(copies.empty) or self._snapshots(about) or _on(about, LOG)
             case "member_without_leader" | "link_broken" | "member_cannot_copy" | "slow_network":
@@ -165,8 +167,6 @@ class Adviser:
         """Return the steps for the case that `commands` cannot help."""
         about, copies = found.about, self._copies
         match found.code:
-            case "member_unreachable" if not self._is_down(about[0]):
-                pass
             case (
                 "member_unreachable"
                 | "member_disk_failed"
@@ -174,6 +174,8 @@ class Adviser:
                 | "member_data_corrupt"
                 | "member_data_outdated"
             ):
+                if about[0].facts is None and not self._is_down(about[0]):
+                    return Fallback()
                 if not copies.is_best_served:
                     return self._rebuild()
                 # A member that has never run in this cluster may hold another history.
@@ -211,7 +213,11 @@ class Adviser:
         links = [facts.connected for _, facts in self._survey.responding if facts.connected]
         is_connected = any(each.member.ID in one.IDs for one in links)
         is_unasked = "not tried" in each.error or "another member" in each.error
-        return each.facts is None and not (is_connected or is_unasked or each.has_tls_error)
+        is_rejected = each.has_tls_error or self._survey.fails_peer_tls(each)
+        return each.facts is None and not (is_connected or is_unasked or is_rejected)
+
+    def _is_stopped(self, each: Surveyed) -> bool:
+        return self._is_down(each) and "refused" in each.error
 
     def _revive(self, each: Surveyed) -> list[Step]:
         if not self._is_down(each):
@@ -288,12 +294,8 @@ class Adviser:
         self, first: Surveyed, create: list[Step], source: str, running: list[Surveyed]
     ) -> Fallback:
         survey, copies = self._survey, self._copies
-        unknown = [
-            m
-            for m in survey.members
-            if m.facts is None and survey.fault(m) in ("", Fault.DISK_FAILED)
-        ]
-        stopped = [m for m in unknown if "refused" in m.error]
+        unknown = [m for m in survey.members if m.facts is None and m is not first]
+        stopped = [m for m in unknown if self._is_stopped(m)]
         # A silent member may be serving behind a partition, so no step touches it.
         members = [m for m in survey.members if m in stopped or m not in unknown]
         steps = [step for m in stopped for step in _on([m], STOP, _require_no_data(m))]
@@ -312,6 +314,9 @@ class Adviser:
         survey, copies = self._survey, self._copies
         if len(survey.clusters) > 1 or (copies.holders and not survey.is_listed):
             return False
+        silent = [m for m in survey.members if m.facts is None and not self._is_stopped(m)]
+        if len(silent) >= survey.quorum:
+            return False  # They may be serving behind a partition.
         if any(survey.fault(each) == Fault.DISK_FULL for each in survey.members):
             return False  # That member's data is intact, and may be the most recent.
         if copies.rivals and copies.revision <= EMPTY_REVISION and not copies.foreign_backup:

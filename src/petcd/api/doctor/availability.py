@@ -107,7 +107,12 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
 def _check_links(survey: Survey) -> Results:
     running = [each for each in survey.members if each.runs_raft and each.member.ID]
     pairs = list(combinations(running, 2))
-    rejected = [(a, b) for a, b in pairs if a.link(b).has_tls_error or b.link(a).has_tls_error]
+    listening = [each for each in survey.members if each in running or survey.fails_peer_tls(each)]
+    rejected = [
+        (a, b)
+        for a, b in combinations(listening, 2)
+        if a.link(b).has_tls_error or b.link(a).has_tls_error
+    ]
     while rejected:  # Name the member that the most failures have in common.
         (each, count), *_ = Counter(one for pair in rejected for one in pair).most_common()
         peers = [b if a is each else a for a, b in rejected if each in (a, b)]

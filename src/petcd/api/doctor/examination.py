@@ -22,6 +22,7 @@ from petcd.api.doctor.findings import (
     by_cause,
     unchecked,
 )
+from petcd.api.doctor.pods import for_pods
 from petcd.api.doctor.survey import (
     HEALTHY,
     LAGGING,
@@ -172,7 +173,7 @@ def report_of(survey: Survey, options: Options) -> DoctorResponse:
         healthy_voters=survey.count_voters(HEALTHY),
         failure_tolerance=survey.failure_tolerance,
         members=[_member_health(survey, each) for each in survey.members],
-        findings=[each for group in by_cause(found) for each in _findings(group, adviser)],
+        findings=[each for group in by_cause(found) for each in _findings(group, survey, adviser)],
         unchecked=[each for each in results if isinstance(each, Unchecked)],
         passed=[name for name, some in by_check.items() if not some],
     )
@@ -206,10 +207,10 @@ def _run_check(name: str, survey: Survey, options: Options) -> list[Found | Unch
     return results
 
 
-def _findings(group: list[Found], adviser: Adviser) -> Iterator[Finding]:
+def _findings(group: list[Found], survey: Survey, adviser: Adviser) -> Iterator[Finding]:
     """A consequence gets the commands of its cause, because its own could do harm."""
     cause = group[0]
-    commands, fallback = adviser.commands(cause), adviser.fallback(cause)
+    commands, fallback = for_pods(survey, adviser.commands(cause), adviser.fallback(cause))
     for each in group:
         yield Finding(
             code=each.code,

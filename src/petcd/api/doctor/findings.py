@@ -28,7 +28,7 @@ _OUTAGE = ("no_quorum", "quorum_lost", "no_leader")
 CAUSES: dict[str, tuple[str, ...]] = {
     "peer_tls_failed": ("certificate_expired",),
     "peer_url_unreachable": ("peer_tls_failed",),
-    "member_unreachable": (*_DATA, "member_tls_failed", "cluster_unreachable"),
+    "member_unreachable": (*_DATA, "member_tls_failed", "peer_tls_failed", "cluster_unreachable"),
     "member_not_started": _DATA,
     "member_starting": (*_DATA, "member_repaired", "certificate_expired", "member_cannot_copy"),
     "member_cannot_copy": ("other_history", "certificate_expired", "peer_tls_failed"),

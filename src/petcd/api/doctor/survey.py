@@ -190,14 +190,19 @@ class Survey:
 
     @property
     def undialed(self) -> list[Surveyed]:
-        """The members that connect to their peers, but to whose own peer URL no peer connects."""
+        """The members that connect to their peers, but whose own peer URL refuses connections."""
         running = [each for each in self.members if each.state.runs_raft]
         return [
             each
             for each in running
-            if any(each.link(peer).is_dialed and peer.link(each).ID for peer in running)
+            if any(peer.link(each).is_one_way for peer in running)
             if not any(peer.link(each).is_dialed for peer in running)
         ]
+
+    def fails_peer_tls(self, each: Surveyed) -> bool:
+        """Return whether a peer reaches a member's process, but the TLS handshake fails."""
+        is_reported = any(peer.link(each).has_tls_error for peer in self.members)
+        return is_reported and "refused" not in each.error
 
     def fault(self, each: Surveyed) -> str:
         """Return the `Fault` because of which a member waits or has exited, or ""."""

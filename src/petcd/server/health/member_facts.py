@@ -84,7 +84,7 @@ def _certificate_files(client: ServerTls | None, peer: PeerTls) -> list[_Certifi
 
 
 def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, str]:
-    """Return the flags that advice needs. Only their presence matters for the last four."""
+    """Return the flags that advice needs. Only their presence matters for the last five."""
     paths = {
         **{file.use: file.path for file in files},
         "data-dir": config.data_dir,
@@ -101,6 +101,7 @@ def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, 
         "join": "true" if config.join.urls else "",
         "join-user": "true" if config.join.user or config.initial_root_password else "",
         "discovery": "true" if config.discovery.is_enabled else "",
+        "statefulset": "true" if config.statefulset_credentials_dir else "",
         "peer-auto-tls": "true" if config.peer_auto_tls else "",
     }
     return {name: printable(value) for name, value in values.items() if value}
@@ -227,6 +228,7 @@ def _peer(info: MemberInfo, running: Running | None) -> PeerFacts:
     if running is not None:
         network = running.network
         peer.is_dialed = any(network.is_streaming_from(info.id, url) for url in info.peer_urls)
+        peer.is_one_way = network.is_one_way(info.id)
         peer.has_tls_error = network.has_tls_error(info.id)
         peer.exit_fault = running.notices.fault_of(info.id)
     return peer

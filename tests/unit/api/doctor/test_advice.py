@@ -141,6 +141,53 @@ def test_a_rebuild_moves_no_data_that_it_has_not_examined() -> None:
     assert not any(each.fallback for each in incidents(*members))
 
 
+def test_nothing_is_rebuilt_beside_a_majority_that_may_be_serving() -> None:
+    found = incidents(up(1, leader=0), down(2, "no response"), down(3, "no route to host"))
+    assert not any(each.fallback for each in found)
+
+
+@pytest.mark.parametrize("fault", ["missing", "corrupt", "outdated", "disk_failed"])
+def test_a_false_exit_notice_removes_no_precaution(fault: str) -> None:
+    def advice(witness: Surveyed, *others: Surveyed) -> d.Finding:
+        for peer in witness.state.peers[1:]:
+            peer.exit_fault = fault
+        return incidents(witness, *others)[0]
+
+    first = advice(up(1, leader=0), down(2, "no response"), down(3))
+    assert "m2, m3 is destroyed" in first.fallback_if and not hosts(first.commands, "stop")
+    assert hosts(first.fallback, "! etcdutl verify|set-aside") == ["m3", "m3"]
+    leader = up(1)
+    leader.facts.connected = d.ConnectedPeers(IDs=[2, 3])
+    first = advice(leader, up(2), down(3))
+    assert not first.fallback and not hosts(first.commands, "stop")
+
+
+def test_a_wrong_peer_key_is_named_also_if_the_other_side_is_silent() -> None:
+    rejected, leader = up(3, leader=0), up(1)
+    for link in (*rejected.state.peers[:2], leader.state.peers[2]):
+        link.has_tls_error = True
+    silent = [down(n, "no response") for n in (1, 2, 3)]
+    assert "peer_tls_failed" in outline(incidents(*silent[:2], rejected))
+    found = incidents(leader, up(2), silent[2])
+    assert outline(found)[:2] == ["peer_tls_failed", "+member_unreachable"]
+    assert not found[0].fallback
+
+
+def test_pods_of_the_chart_get_kubectl_commands() -> None:
+    members = up(1), up(2), down(3, "no response")
+    members[0].disks.volumes = [d.Volume(use="data", free_bytes=1, total_bytes=1 << 30)]
+    members[0].state.settings.append(d.Setting(name="statefulset"))
+    assert '"${POD:?}"' in incidents(*members)[1].commands[0].command
+    for n, each in enumerate(members):
+        each.member.peerURLs = [f"https://my-db-{n}.my-db-members.prod.svc:2380"]
+    full, silent, _ = incidents(*members)
+    assert [step.command for step in full.commands + silent.commands + silent.fallback] == [
+        "kubectl -n prod exec my-db-0 -- sh -c 'df -h /data/m1'",
+        "kubectl -n prod logs my-db-2 --tail=30",
+        "kubectl -n prod delete pod my-db-2",
+    ]
+
+
 def test_a_history_with_writes_is_never_given_up_silently() -> None:
     def beside(revision: int) -> d.Finding:
         new = [up(n, revision=revision, timeline=NEW) for n in (1, 2)]
@@ -197,6 +244,8 @@ def test_the_member_that_all_peer_failures_have_in_common_is_named() -> None:
     members = up(1), up(2), up(3)
     for each in members[:2]:
         each.state.peers[2].is_dialed = False
+    assert not incidents(*members)  # The dials may only be slow.
+    members[0].state.peers[2].is_one_way = True
     assert [(f.code, f.member_id) for f in incidents(*members)] == [("peer_url_unreachable", 3)]
     for each in members[:2]:
         each.state.peers[2].has_tls_error = True

@@ -187,6 +187,11 @@ class PeerNetwork:
         peer = self._peers.get(member_id)
         return peer is not None and peer.prober.has_tls_error
 
+    def is_one_way(self, member_id: int) -> bool:
+        """Return whether the peer connects to this member, but refuses connections itself."""
+        peer = self._peers.get(member_id)
+        return peer is not None and peer.is_one_way
+
     def is_streaming_from(self, member_id: int, url: str) -> bool:
         """Return whether this member is reading a Raft message stream from the peer over a
         connection that this member opened to `url`."""

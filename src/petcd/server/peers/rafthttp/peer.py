@@ -45,6 +45,7 @@ class Peer:
     ) -> None:
         self.member_id = member_id
         self._context = context
+        self._was_streaming_at_refusal = False
         self.counters = context.counters.of(member_id)
         self.counters.known = True
         self.picker = UrlPicker(urls)
@@ -99,6 +100,12 @@ class Peer:
         """Whether the peer has opened both streams on which this member sends messages to it."""
         return self._appends.working and self._messages.working
 
+    @property
+    def is_one_way(self) -> bool:
+        """Whether the peer's URLs have refused a connection while its own stream was open. A slow
+        dial does not count, and neither does a refusal from before the peer started."""
+        return self._was_streaming_at_refusal and self.streaming and self.picker.is_refused
+
     def is_streaming_from(self, url: str) -> bool:
         """Return whether this member is reading a Raft message stream from the peer over a
         connection that this member opened to `url`."""
@@ -143,6 +150,7 @@ class Peer:
 
     def _report_if_gone(self) -> None:
         """After a refused connection, tell the member if nothing shows that the peer is running."""
+        self._was_streaming_at_refusal = self.streaming
         is_reading = any(reader.reading for reader in self._readers)
         is_writing = self._appends.working or self._messages.working
         if self.picker.is_refused and not is_reading and not is_writing:

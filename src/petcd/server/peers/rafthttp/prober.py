@@ -73,6 +73,7 @@ class Prober:
             their_unix_s = parse_probe(response.status, response.body)
         except (ExchangeFailed, OSError, ValueError, RecursionError) as error:
             self.has_tls_error = isinstance(error, TlsFailed)
+            self._latest_s.clear()  # A broken link is not a slow one.
             self._context.log.warn(
                 "prober detected unhealthy status",
                 remote_peer_id=self._peer_id,

@@ -13,7 +13,7 @@ from peer_fakes import REMOTE_ID, Bench, FakeResponder
 
 from petcd.server.peers.rafthttp import peer as peer_module
 from petcd.server.peers.rafthttp.peer import Peer
-from petcd.server.peers.rafthttp.stream_kind import MESSAGE
+from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S, REDIAL_FIRST_S
 from petcd.transport.http1.client import Unreachable
 
@@ -92,6 +92,20 @@ def test_connection_refused_is_reported_only_once_the_outgoing_streams_are_close
     response.on_close()
     rig.fail(ConnectionRefusedError())
     assert rig.is_reported
+
+
+def test_a_link_is_one_way_only_after_a_refusal_by_a_connected_peer(make_rig: MakeRig) -> None:
+    rig = make_rig()
+    rig.fail(ConnectionResetError())
+    rig.fail(ConnectionRefusedError(), DIAL_EVERY_S)
+    for kind in (APPEND, MESSAGE):
+        response: Any = FakeResponder()
+        rig.peer.attach(kind, response)
+    assert not rig.peer.is_one_way
+    rig.fail(ConnectionRefusedError(), DIAL_EVERY_S)
+    assert rig.peer.is_one_way
+    rig.fail(Unreachable("i/o timeout"))
+    assert not rig.peer.is_one_way
 
 
 def test_connection_refused_is_reported_only_if_it_occurs_on_every_url(make_rig: MakeRig) -> None:

@@ -63,6 +63,9 @@ def test_round_trips_are_averaged_and_counted(bench: Bench) -> None:
         assert prober.recent_round_trip_s == pytest.approx(0.008)
         assert bench.counters.of(0xB2).round_trips.sum == pytest.approx(0.024)
         assert not bench.log.lines
+        bench.client.answer = lambda *_: Unreachable("down")
+        await prober.probe()
+        assert not prober.recent_round_trip_s
 
     run(bench, scenario)
 

@@ -1,0 +1,68 @@
+"""Converts the advice for systemd hosts to `kubectl` commands for the Helm chart's pods. No I/O.
+
+The kubelet starts a member by itself, and nothing can keep one member stopped. A fallback that
+stops a member is therefore omitted: the chart's procedures delete volumes, which advice never does.
+"""
+
+import re
+from collections.abc import Sequence
+from shlex import quote
+
+from petcd.api.doctor.advice import CONFIG_FILE, LOG, RESTART, STOP, Fallback
+from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.wire.doctor import Step
+
+_CHART_URL = re.compile(
+    r"(?:https?://)?(([a-z0-9][a-z0-9-]*)-\d+)\.\2-members\.([a-z0-9-]+)\.svc\b"
+)
+_IN_IMAGE = ("df ", "du ", "etcd ", "findmnt ", "ls ", "mv ", "openssl ", "petcd ", "rm ")
+
+
+def for_pods(
+    survey: Survey, commands: list[Step], fallback: Fallback
+) -> tuple[list[Step], Fallback]:
+    """Return the advice with the steps for pods converted, and the other steps unchanged."""
+    if not any(_pod_of(survey, each) for each in survey.members):
+        return commands, fallback
+    if any(step.command == STOP for step in fallback.steps):
+        fallback = Fallback()
+    return _convert(survey, commands), fallback._replace(steps=_convert(survey, fallback.steps))
+
+
+def _pod_of(survey: Survey, each: Surveyed | None) -> tuple[str, str] | None:
+    """Return the namespace and the pod as shell words. Without a login, they may be unknown."""
+    for url in (*each.member.peerURLs, each.client_url, each.name) if each else ():
+        if found := _CHART_URL.match(url):
+            return found[3], found[1]
+    # A member that does not respond probably runs like the others.
+    witnesses = [each] if each and each.facts else survey.members
+    if any("statefulset" in one.settings for one in witnesses):
+        return '"${NAMESPACE:?}"', '"${POD:?}"'
+    return None
+
+
+def _convert(survey: Survey, steps: Sequence[Step]) -> list[Step]:
+    members = {each.name: each for each in survey.members}
+    edited = {step.host for step in steps if CONFIG_FILE in step.command}
+    converted: list[Step] = []
+    for step in steps:
+        each, new = members.get(step.host), step
+        if step.host and (pod := _pod_of(survey, each)):
+            text = _kubectl(step.command, *pod, is_running=bool(each and each.facts))
+            if step.host in edited:  # The upgrade also restarts the pods.
+                text = f"helm -n {pod[0]} list  # then change the values with helm upgrade"
+            new = Step(command=text)
+        if new not in converted and not step.command.startswith("petcd init"):
+            converted.append(new)
+    return converted
+
+
+def _kubectl(command: str, namespace: str, pod: str, *, is_running: bool) -> str:
+    kubectl = f"kubectl -n {namespace}"
+    if command == LOG:
+        return f"{kubectl} logs {pod} --tail=30"
+    if command == RESTART:
+        return f"{kubectl} delete pod {pod}"
+    if is_running and command.startswith(_IN_IMAGE):
+        return f"{kubectl} exec {pod} -- sh -c {quote(command)}"
+    return f"{kubectl} describe pod/{pod} pvc/data-{pod}"
