@@ -311,5 +311,5 @@ def test_writes_are_retried_if_roles_change_between_proposal_and_apply(secured) 
         for method, request, metadata in sent
     ]
     for call in calls:  # they arrived together, and so share one batch of the log
-        connection._run(call, None)
+        connection._run(call, None, None)
     assert [(call.status, call.details) for call in calls] == [(0, "")] * 5

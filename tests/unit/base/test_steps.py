@@ -342,6 +342,7 @@ def compacting(world: World) -> Iterator[object]:
 
 
 def compacting_what_is_deleted(world: World) -> Iterator[object]:
+    world.compact(1)
     world.store.delete_range(DeleteRangeRequest(**EVERYTHING))
     world.store.compact(world.store.revision)
     return world.store.compaction_steps()
