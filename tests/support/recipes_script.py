@@ -13,11 +13,11 @@ from petcd.client.logger import LOGGER
 
 
 async def one_has_a_lock_at_a_time(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
-    mine, theirs = ann.lock("door"), bob.lock("door")
+    mine, theirs = ann.lock("task"), bob.lock("task")
     assert mine.lost and await mine.acquire()
     assert not await theirs.acquire(timeout=0) and not await theirs.acquire(timeout=0.1)
     first = mine.token
-    assert (await ann.get(f"door/{mine._held().lease.id:x}")).create_revision == first
+    assert (await ann.get(f"task/{mine._held().lease.id:x}")).create_revision == first
     await mine.release()
     async with theirs:
         assert theirs.token > first and mine.lost and not theirs.lost
@@ -30,12 +30,12 @@ async def a_lock_is_handed_over_when_it_is_free(
     order = []
 
     async def wait_for_it() -> None:
-        async with bob.lock("door", timeout=20):
+        async with bob.lock("task", timeout=20):
             order.append("bob")
 
-    async with ann.lock("door") as lock:
+    async with ann.lock("task") as lock:
         waiting = ann._recipe_context().io.spawn(wait_for_it)
-        async with ann.watch(prefix="door/", revision=lock.token) as events:
+        async with ann.watch(prefix="task/", revision=lock.token) as events:
             await anext(events)
             await anext(events)  # Wait until bob has joined the lock queue.
         order.append("ann")
@@ -47,7 +47,7 @@ async def what_an_old_holder_writes_is_refused(
     ann: petcd.AsyncClient, bob: petcd.AsyncClient
 ) -> None:
     lost = []
-    old, new = ann.lock("door", on_lost=lost.append), bob.lock("door")
+    old, new = ann.lock("task", on_lost=lost.append), bob.lock("task")
     await old.acquire()
     guard = old.guard
     assert (await ann.transaction([guard], [petcd.Put("who", "ann")])).succeeded
@@ -62,21 +62,21 @@ async def what_an_old_holder_writes_is_refused(
 async def the_owner_of_a_reentrant_lock_may_take_it_again(
     ann: petcd.AsyncClient, bob: petcd.AsyncClient
 ) -> None:
-    lock = ann.lock("door", reentrant=True)
+    lock = ann.lock("task", reentrant=True)
     async with lock:
         async with lock:
             token = lock.token
         assert not lock.lost and lock.token == token
-    assert lock.lost and not await bob.range(prefix="door/")
+    assert lock.lost and not await bob.range(prefix="task/")
 
 
 async def with_gives_up_after_its_timeout(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
-    async with ann.lock("door"):
+    async with ann.lock("task"):
         try:
-            async with bob.lock("door", timeout=0.05):
+            async with bob.lock("task", timeout=0.05):
                 raise AssertionError("two have it")
         except TimeoutError as error:
-            assert "Lock('door'): not acquired within 0.05 s" in str(error)
+            assert "Lock('task'): not acquired within 0.05 s" in str(error)
 
 
 async def a_candidate_leads_until_it_resigns(
@@ -495,7 +495,7 @@ async def a_singleton_runs_in_one_client_and_moves_on(
 
 
 async def a_lock_can_be_tried_and_inspected(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
-    mine, theirs = ann.lock("door", ttl=2.5), bob.lock("door")
+    mine, theirs = ann.lock("task", ttl=2.5), bob.lock("task")
     assert not await theirs.locked() and await mine.acquire(blocking=False)
     assert mine._held().lease.ttl == 3
     assert await mine.locked() and await theirs.locked()
@@ -585,25 +585,25 @@ async def closing_or_resigning_ends_a_wait(ann: petcd.AsyncClient, bob: petcd.As
 async def a_key_without_a_lease_is_reported_only_after_the_holder_has_left(
     ann: petcd.AsyncClient, bob: petcd.AsyncClient
 ) -> None:
-    io, candidate = bob._recipe_context().io, bob.election("door")
+    io, candidate = bob._recipe_context().io, bob.election("task")
     async with candidate, ann.lease(60) as lease:
-        async with ann.lock("door"):
-            await ann.put("door/state", "")
+        async with ann.lock("task"):
+            await ann.put("task/state", "")
             # A Go waiter stays behind the key, so the key is never directly ahead of bob.
-            await ann.put(f"door/{lease.id:x}", "", lease=lease)
+            await ann.put(f"task/{lease.id:x}", "", lease=lease)
             waiting = io.spawn(lambda: candidate.campaign("bob"))
             while candidate.state != "running":
                 await io.sleep(0.01)
-        while "'door/state'" not in str(candidate.error):
+        while "'task/state'" not in str(candidate.error):
             await io.sleep(0.01)
         await lease.revoke()
-        await ann.delete("door/state")
+        await ann.delete("task/state")
         await waiting.join()
         assert not candidate.lost
-    await ann.put("door/state", "")
-    assert not await bob.lock("door").acquire(timeout=0)
-    async with bob.semaphore("door", 2):
-        assert not await ann.semaphore("door", 2).acquire(timeout=0)
+    await ann.put("task/state", "")
+    assert not await bob.lock("task").acquire(timeout=0)
+    async with bob.semaphore("task", 2):
+        assert not await ann.semaphore("task", 2).acquire(timeout=0)
 
 
 async def a_claim_without_a_lease_holds_no_job(

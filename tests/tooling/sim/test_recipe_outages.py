@@ -68,8 +68,8 @@ def test_a_lock_waiter_does_not_busy_loop_after_an_outage() -> None:
         return await unary(*arguments)
 
     async def main() -> None:
-        async with holder.lock("door", ttl=600):
-            waiting = waiter.io.spawn(lambda: waiter.lock("door", ttl=20).acquire())
+        async with holder.lock("shared", ttl=600):
+            waiting = waiter.io.spawn(lambda: waiter.lock("shared", ttl=20).acquire())
             await holder.io.sleep(1)
             sim.end_members()
             await holder.io.sleep(25)
@@ -118,10 +118,10 @@ def test_a_recipe_does_not_wait_behind_the_key_that_it_gave_up_in_an_outage(reci
     client = SimClient(sim, "owner")
 
     async def lock() -> None:
-        door = client.lock("a", ttl=TTL_S)
-        await door.acquire()
-        await outlast_the_ttl(sim, client, door.release)
-        assert await door.acquire(timeout=0)
+        mutex = client.lock("a", ttl=TTL_S)
+        await mutex.acquire()
+        await outlast_the_ttl(sim, client, mutex.release)
+        assert await mutex.acquire(timeout=0)
 
     async def election() -> None:
         boss = client.election("a", ttl=TTL_S)

@@ -350,7 +350,7 @@ class Adviser:
         return _on([each], _set_aside(each), restore, chown)
 
     def _restart_backup(self, each: Surveyed) -> Fallback:
-        """Rename the foreign timelines, or else the member's own, which it then starts anew."""
+        """Rename the foreign timelines, or else the member's own, to start a new backup."""
         own, directory = self._copies.own_backup(each), _value(each, "backup-dir")
         found = [one for one in self._copies.backups if one.holder is each]
         moved = {
