@@ -1,4 +1,4 @@
-"""Rechecks open streams when users or roles change, and closes streams that lost permission.
+"""Rechecks open streams when access is revoked, and closes streams that lost permission.
 
 The check runs in short steps, between which the event loop serves other requests.
 """
@@ -9,7 +9,7 @@ from petcd.api.service_host import Host
 
 
 class PermissionChanges:
-    """Runs `steps` after each change to users or roles, but only while authentication is enabled.
+    """Runs `steps` after each change that may remove access, while authentication is enabled.
 
     `steps` is a function that returns a generator. The generator rechecks the permissions of every
     open stream once, and yields periodically so that the event loop can serve other requests.
@@ -19,19 +19,18 @@ class PermissionChanges:
         self._host = host
         self._users = host.member.applier.users
         self._steps = steps
-        self._revision, self._enabled = self._users.revision, self._users.enabled
+        self._revocations = self._users.revocations
         self._is_checking = False
 
     def refresh(self) -> None:
-        """Start a check of the open streams if users or roles have changed.
+        """Start a check of the open streams if a user may have lost a permission.
 
         Call this after every Raft cycle (one batch of messages, proposals and reads).
         """
         users = self._users
-        is_known = users.revision == self._revision and users.enabled == self._enabled
-        if is_known or self._is_checking:
+        if users.revocations == self._revocations or self._is_checking:
             return
-        self._revision, self._enabled = users.revision, users.enabled
+        self._revocations = users.revocations
         if users.enabled:
             self._is_checking = True
             self._host.scheduler.run(self._steps(), self._checked, None, name="permission check")

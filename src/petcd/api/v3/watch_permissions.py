@@ -1,6 +1,6 @@
 """Cancels open watches whose user has lost read permission for the watched range.
 
-After each change to users or roles, the member rechecks all watches in batches, and serves other
+After each revocation of access, the member rechecks all watches in batches, and serves other
 requests between the batches. A watch that is no longer permitted gets a `canceled` response with
 the reason.
 
