@@ -297,3 +297,20 @@ def test_the_expiry_of_an_unknown_lease_is_dropped_without_an_event(watched):
     expiries.add(7, NOW, b"/a")
     watched.request(V2, Request(Method="SYNC", Time=NOW))
     assert seen == [] and 7 not in expiries
+
+
+def test_removing_a_directory_examines_only_the_watched_paths_below_it(watched) -> None:
+    examined = set()
+
+    class Path(bytes):
+        def startswith(self, prefix) -> bool:
+            examined.add(self)
+            return super().startswith(prefix)
+
+    watched.put("/d/file")
+    for number in range(100):
+        watched.watchers.add(Path(b"/other/%d" % number), False, True, 0, Seen().take)
+    seen = [watched.watch(path) for path in ("/d.", "/d/a", "/d/z/z", "/d0")]
+    watched.ask("DELETE", "/d", Recursive=True)
+    assert seen == [[], [("delete", "/d")], [("delete", "/d")], []]
+    assert not examined

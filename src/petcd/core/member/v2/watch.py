@@ -33,9 +33,12 @@ from itertools import chain, groupby, islice
 from operator import attrgetter
 from typing import Final
 
+from sortedcontainers import SortedDict
+
 from petcd.base.steps import ITEM_BYTES, STEP_ITEMS, STEP_REQUESTS, StepBudget
 from petcd.core.auth.identity import NOBODY
 from petcd.core.member.v2 import nodes, paths
+from petcd.core.member.v2.access import keys_below
 from petcd.core.member.v2.errors import HistoryCleared
 from petcd.core.member.v2.nodes import Event, Node
 from petcd.core.member.v2.notes import REMOVALS, Note
@@ -114,7 +117,7 @@ class V2Watchers:
         self._store = view.store
         self._signal = behind
         self._notified = view.store.revision
-        self._live: dict[bytes, dict[V2Watch, None]] = {}
+        self._live: SortedDict[bytes, dict[V2Watch, None]] = SortedDict()
         self._behind: dict[V2Watch, None] = {}
         view.store.retain_for(self._oldest_needed)
 
@@ -264,12 +267,8 @@ class V2Watchers:
             if watch.wants(path, False)
         ]
         if directory_gone:
-            found += [
-                watch
-                for watched, there in live.items()
-                if paths.is_below(watched, path)
-                for watch in there
-            ]
+            below = live.irange(*keys_below(path), inclusive=(True, False))
+            found += [watch for watched in below for watch in live[watched]]
         return found
 
     # -- catching up from history ------------------------------------------------------------------
