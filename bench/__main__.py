@@ -19,6 +19,7 @@ from bench.disk import fsync_times
 from bench.disturbance import Disturbance
 from bench.failover import command as failover
 from bench.groups import GROUPS, QUICK, Group, Sizes
+from bench.growth import command as growth
 from bench.h2load import LoadFailed
 from bench.loads import command as loads
 from bench.measures import BY_NAME
@@ -44,6 +45,7 @@ SUITES = {
     "failover": (failover.options, failover.run),
     "backup": (backup.options, backup.run),
     "scale": (scale.options, scale.run),
+    "growth": (growth.options, growth.run),
     "usage": (usage.options, usage.run),
 }
 

@@ -135,7 +135,7 @@ class Connection(asyncio.Protocol):
         self.calls: dict[int, _Call] = {}
         self.next_id = 1
         self.keeps_responses = True  # False discards all messages, which saves time and memory
-        self.metadata = b""  # encoded header fields that `call` adds to each request
+        self.metadata = b""  # encoded header fields that `call` and `open_stream` add
         self.decoder = Decoder()
         self.known_blocks: dict[bytes, dict[bytes, bytes]] = {}
         self.received_bytes = 0
@@ -276,7 +276,7 @@ class Connection(asyncio.Protocol):
 
     def open_stream(self, path: str, on_message: Callable[[bytes], None], done: Done) -> Stream:
         call = _Call(done, on_message, self.stream_window)
-        return Stream(self, self._open(static_block(path), call))
+        return Stream(self, self._open(static_block(path) + self.metadata, call))
 
     def _open(self, block: bytes, call: _Call) -> int:
         stream_id = self.next_id
