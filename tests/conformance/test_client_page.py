@@ -6,20 +6,18 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from doc_examples import DOCS
+from doc_examples import programs
 from peers import start
 
 import petcd
 
-NAMES = (
-    "../README.md",
-    "getting-started/quickstart.md",
-    "python/client.md",
-    "python/recipes.md",
-    "python/etcd3.md",
-)
-PAGES = "".join((DOCS / name).read_text() for name in NAMES)
-PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGES, re.MULTILINE | re.DOTALL)
+PROGRAMS = [
+    *programs("../README.md"),
+    *programs("getting-started/quickstart.md"),
+    *programs("python/client.md"),
+    *programs("python/recipes.md"),
+    *programs("python/etcd3.md"),
+]
 PRINTED = re.compile(r"print\(.*\)  # (.*)$", re.MULTILINE)
 
 

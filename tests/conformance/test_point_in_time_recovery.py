@@ -24,7 +24,7 @@ from testkit.polling import wait_until
 from testkit.ports import free_port
 from testkit.servers import Server, real_etcd
 from tests.support.commands import run
-from tests.support.doc_examples import DOCS, Shell
+from tests.support.doc_examples import Shell
 from tests.support.member_content import Call, ask, describe
 from tests.support.released import extract_release
 from tests.support.stored_data import unpack
@@ -141,19 +141,6 @@ def test_a_restore_by_time_is_within_a_second_of_the_requested_time(tmp_path: Pa
         except Ambiguous as error:
             # A member that was stalled by the machine's load admits that its times are imprecise.
             assert "at unknown times" in str(error)
-
-
-def test_the_examples_in_the_manual_work_while_a_member_writes_the_backup(tmp_path: Path) -> None:
-    with Shell(tmp_path) as shell:
-        client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
-        shell.run(
-            f"etcd --backup-dir backups --listen-client-urls {client} --listen-peer-urls {peer} "
-            f"--advertise-client-urls {client} >etcd.log 2>&1 &"
-        )
-        shell.run(f"until etcdctl --endpoints {client} put a b; do sleep 0.5; done")
-        shell.run("until petcd backup verify backups | grep matches; do sleep 0.5; done")
-        page = (DOCS / "operating" / "restore.md").read_text()
-        shell.check(page[: page.index("## Undo a wrong delete")])  # test_runbooks.py runs the rest
 
 
 def test_a_backup_of_the_last_release_is_continued_and_that_release_then_refuses_it(

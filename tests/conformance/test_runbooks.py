@@ -1,144 +1,148 @@
-"""Runs the commands of the runbooks in docs/operating/, and compares the output with the pages."""
+"""Runs the commands of the pages that need a cluster, and compares the output with the pages."""
 
-import contextlib
 import re
-from collections.abc import Iterator
 from pathlib import Path
 
-from doc_examples import DOCS, Shell, section
+import pytest
+from doc_examples import section
+from doc_pages import Page, follow
+from external_tools import etcd_release
 
-from testkit.ports import free_port
-
-CLIENT_PORTS = (12379, 22379, 32379, 14379)
-"""The client ports on the pages. Each member's peer port is the next port."""
-
-
-def runbook(page: str, heading: str) -> str:
-    return section((DOCS / "operating" / page).read_text(), heading)
+pytestmark = pytest.mark.timeout(400)
 
 
-def shell_with_free_ports(directory: Path, **environment: str) -> Shell:
-    ports = {}
-    for port in CLIENT_PORTS:
-        free = free_port(row=2)
-        # `Shell` replaces one port after another, so a free port must not look like a page's.
-        while any(abs(free - other) < 2 for other in CLIENT_PORTS):
-            free = free_port(row=2)
-        ports |= {str(port): str(free), str(port + 1): str(free + 1)}
-    return Shell(directory, replace=ports, environment=environment)
-
-
-@contextlib.contextmanager
-def local_cluster(directory: Path, **environment: str) -> Iterator[Shell]:
-    with shell_with_free_ports(directory, **environment) as shell:
-        shell.check(runbook("cluster.md", "Start a local test cluster"))
-        yield shell
-
-
-def test_members_are_added_removed_and_restarted(tmp_path: Path) -> None:
-    with local_cluster(tmp_path) as shell:
-        shell.check(runbook("cluster.md", "Change the membership"))
-        shell.run("stop_member m4; rm -r m4.etcd")
-        shell.check(runbook("cluster.md", "Change the membership by hand"))
-        shell.check(runbook("cluster.md", "Remove a member"))
-        shell.check(runbook("cluster.md", "Rolling restart"))
-        assert shell.run("etcdctl --endpoints $ENDPOINTS member list")[1].count("started") == 3
-
-
-def assert_three_members_have_one_hash(shell: Shell) -> None:
-    shell.run("etcdctl --endpoints $ENDPOINTS endpoint health")  # waits for the last write
-    _, output = shell.run("etcdctl --endpoints $ENDPOINTS endpoint hashkv")
+def assert_three_members_have_one_hash(page: Page) -> None:
+    page.shell.run("etcdctl --endpoints $ENDPOINTS endpoint health")  # waits for the last write
+    output = page.do("etcdctl --endpoints $ENDPOINTS endpoint hashkv")
     hashes = re.findall(r", (\d+)", output)
     assert len(hashes) == 3 and len(set(hashes)) == 1, output
 
 
-def test_a_cluster_recovers_from_permanent_quorum_loss(tmp_path: Path) -> None:
-    with local_cluster(tmp_path) as shell:
-        shell.check(runbook("disaster-recovery.md", "Recover from permanent quorum loss"))
-        assert_three_members_have_one_hash(shell)
+def test_members_are_bootstrapped_added_removed_and_restarted(tmp_path: Path) -> None:
+    with follow("operating/cluster.md", tmp_path) as page:
+        first = page.start("")
+        for number in 2, 3:
+            command = first.replace("urls http://10.0.0.1", f"urls http://10.0.0.{number}")
+            page.spawn(command.replace("m1", f"m{number}").replace("/etcd", f"/{number}"), "")
+        page.wait_for("etcdctl put bootstrapped yes")
+        page.stop()
+        page.run_until("member add m4")
+        page.shell.run("stop_member m4; rm -r m4.etcd")
+        page.run_until(None)
+        page.shell.check(section(page.text, "Remove a member"))
+        assert page.do("etcdctl --endpoints $ENDPOINTS member list").count("started") == 3
 
 
-def test_a_lost_cluster_is_restored_from_its_backup(tmp_path: Path) -> None:
-    with local_cluster(tmp_path) as shell:
-        shell.check(runbook("disaster-recovery.md", "Restore a lost cluster"))
-        assert_three_members_have_one_hash(shell)
-        shell.run("until [ $(ls -d backups/*/ | wc -l) -ge 2 ]; do sleep 0.2; done")  # timelines
+def test_a_cluster_recovers_from_the_loss_of_one_two_and_all_members(tmp_path: Path) -> None:
+    with follow("operating/disaster-recovery.md", tmp_path) as page:
+        page.start_cluster()
+        for next_disaster in "rm -r m2.etcd", "--backup-dir", None:
+            page.run_until(next_disaster)
+            assert_three_members_have_one_hash(page)
+        page.wait_for("[ $(ls -d backups/*/ | wc -l) -ge 2 ]")  # timelines
 
 
-def test_a_member_is_replaced(tmp_path: Path) -> None:
-    with local_cluster(tmp_path) as shell:
-        shell.check(runbook("disaster-recovery.md", "Replace a member"))
-        assert_three_members_have_one_hash(shell)
+def test_a_backup_is_restored_and_a_wrong_delete_is_undone(tmp_path: Path) -> None:
+    with follow("operating/restore.md", tmp_path) as page:
+        page.start_member("--backup-dir backups")
+        page.do("etcdctl put a b")
+        page.wait_for("petcd backup verify backups | grep matches")
+        page.run_until("petcd backup run")
+        page.stop()
+        page.start_cluster()
+        page.run_until(None)
+        assert page.do("etcdctl --endpoints $ENDPOINTS get greeting") == "greeting\nhello\n"
 
 
-def test_a_wrong_delete_is_undone(tmp_path: Path) -> None:
-    with local_cluster(tmp_path) as shell:
-        shell.check(runbook("restore.md", "Undo from a backup"))
-        shell.check(runbook("restore.md", "Undo from the key history"))
-        assert shell.run("etcdctl --endpoints $ENDPOINTS get greeting") == (0, "greeting\nhello\n")
+def test_a_nospace_alarm_is_cleared_by_compacting_or_by_raising_the_quota(tmp_path: Path) -> None:
+    with follow("operating/maintenance.md", tmp_path) as page:
+        set_quota, raise_quota = re.findall(r"`(export \w+=\d+)`", page.text)
+        page.do(set_quota)
+        page.start_cluster()
+        page.run_until(None)
+
+        page.shell.check(page.text[: page.text.index("\n2. ")])
+        page.do(raise_quota)
+        for n in 1, 2, 3:
+            page.do(f"stop_member m{n}; start_member m{n} {n}2379 {n}2380")
+            page.wait_for(f"etcdctl --endpoints 127.0.0.1:{n}2379 endpoint status")
+        page.shell.check(page.text[page.text.index("\n5. ") :])
 
 
-def test_a_nospace_alarm_is_cleared(tmp_path: Path) -> None:
-    steps = runbook("maintenance.md", "Clear a NOSPACE alarm")
-    (variable, quota), _ = re.findall(r"`export (\w+)=(\d+)`", steps)
-    with local_cluster(tmp_path, **{variable: quota}) as shell:
-        shell.check(steps)
+def test_each_backup_method_works(tmp_path: Path) -> None:
+    with follow("operating/backup.md", tmp_path) as page:
+        page.start_cluster()
+        page.run_until("backup prune")
+        page.do("curl -s 127.0.0.1:12379/metrics | grep '^petcd_backup_restorable_age_seconds '")
+        page.wait_for("rsync -a --exclude '.*' --exclude '*.latest' backups/ /srv/etcd")
+        page.run_until("backup run")
+        page.start("backing up changes")
+        page.stop()
+        page.run_until("snapshot status")
+        assert page.do("etcdctl del greeting") == "1\n"  # The restore must undo this write.
+        page.run_until("etcdctl backup")
+        page.do("for name in m1 m2 m3; do stop_member $name; done; mv m1.etcd /var/lib/etcd")
+        page.run_until("--force-new-cluster")
+        page.start()
+        assert page.do("etcdctl get greeting") == "greeting\nhello\n"
 
 
-def test_a_nospace_alarm_is_cleared_by_raising_the_quota(tmp_path: Path) -> None:
-    steps = runbook("maintenance.md", "Clear a NOSPACE alarm")
-    (variable, quota), (_, raised) = re.findall(r"`export (\w+)=(\d+)`", steps)
-    with local_cluster(tmp_path, **{variable: quota}) as shell:
-        shell.check(steps[: steps.index("\n3. ")])
-        shell.run(f"export {variable}={raised}")
-        for name, port in zip(("m1", "m2", "m3"), CLIENT_PORTS, strict=False):
-            shell.run(f"stop_member {name}; start_member {name} {port} {port + 1}")
-            shell.run(f"until etcdctl --endpoints 127.0.0.1:{port} endpoint status; do :; done")
-        shell.check(steps[steps.index("\n5. ") :])
-
-
-def test_continuous_backup_is_enabled(tmp_path: Path) -> None:
-    with local_cluster(tmp_path) as shell:
-        shell.check(runbook("backup.md", "Enable continuous backup"))
-        _, metrics = shell.run("curl -s 127.0.0.1:12379/metrics")
-        assert re.search(r"^petcd_backup_restorable_age_seconds \d", metrics, re.MULTILINE)
-
-
-def test_a_snapshot_is_saved_and_restored(tmp_path: Path) -> None:
-    with local_cluster(tmp_path) as shell:
-        shell.check(runbook("backup.md", "Save a snapshot"))
-        # The restore must undo this write.
-        assert shell.run("etcdctl --endpoints $ENDPOINTS del greeting") == (0, "1\n")
-        shell.check(runbook("backup.md", "Restore a cluster from a snapshot"))
-
-
-def test_the_ca_is_rotated_while_the_cluster_serves(tmp_path: Path) -> None:
-    with shell_with_free_ports(tmp_path) as shell:
-        shell.check(runbook("tls.md", "Create a cluster with mutual TLS"))
-        # The section ends with a rolling restart, whose new peer connections need the new peer CA.
-        shell.check(runbook("tls.md", "Rotate the CA"))
+def test_the_ca_is_rotated_and_own_certificates_are_served(tmp_path: Path) -> None:
+    with follow("operating/tls.md", tmp_path) as page:
+        # The rotation ends with a rolling restart, whose new peer connections need the new peer CA.
+        page.run_until("--cert-file server.pem")
         # Start another rotation in a copy of the files, which the members never receive.
-        assert shell.run("mkdir copy && cp -rp petcd-tls copy/")[0] == 0
-        assert shell.run("cd copy && petcd init --new-ca && ctl endpoint health")[0] == 0
+        page.do("mkdir copy && cp -rp petcd-tls copy/")
+        page.do("cd copy && petcd init --new-ca && ctl endpoint health")
         for port, name in (12379, "server"), (12380, "peer"):
-            _, output = shell.run(f"cd copy && check_port 127.0.0.1:{port} m1/{name}.pem")
+            output = page.do(f"cd copy && check_port 127.0.0.1:{port} m1/{name}.pem")
             assert output.endswith(" OUTDATED\n"), output
-        assert "UNREACHABLE" in shell.run("check_port 127.0.0.1:14379 m1/server.pem")[1]
+        assert "UNREACHABLE" in page.do("check_port 127.0.0.1:14379 m1/server.pem")
 
-
-def test_a_member_is_checked_and_authentication_is_enabled(tmp_path: Path) -> None:
-    client, peer = (f"127.0.0.1:{free_port()}" for _ in range(2))
-    environment = {"ETCDCTL_ENDPOINTS": client}
-    with Shell(tmp_path, replace={"127.0.0.1:2379": client}, environment=environment) as shell:
-        shell.run(
-            f"etcd --listen-client-urls http://{client} --advertise-client-urls http://{client} "
-            f"--listen-peer-urls http://{peer} >etcd.log 2>&1 &\n"
-            "until etcdctl endpoint health; do sleep 0.2; done"
+        page.do("STARTED=$(cat m?.pid)")
+        page.stop()
+        page.do(
+            "cd petcd-tls && cp ca.pem .. && cp members/m1/peer-ca.pem ../peers-ca.pem && "
+            "for end in pem key; do cp members/m1/server.pem ../server.$end; "
+            "cp members/m1/peer.pem ../m1.$end; cp clients/root.pem ../me.$end; done"
         )
-        shell.check(runbook("monitoring.md", "Health checks"))
-        shell.check(runbook("authentication.md", "Enable authentication"))
+        page.start()
+        page.start("")
+        page.wait_for("check_port 10.0.0.8:2380 m1/peer.pem | grep 'up to date'")
 
 
-def test_the_deployment_files_are_generated(tmp_path: Path) -> None:
-    with Shell(tmp_path) as shell:
-        shell.check((DOCS / "operating/deployment.md").read_text())
+def member_flags(number: int) -> str:
+    client, peer = (f"http://10.0.0.{number}:{port}" for port in (2379, 2380))
+    cluster = ",".join(f"m{each}=http://10.0.0.{each}:2380" for each in (1, 2, 3))
+    return (
+        f"--name m{number} --listen-client-urls {client} --advertise-client-urls {client} "
+        f"--listen-peer-urls {peer} --initial-advertise-peer-urls {peer} "
+        f"--initial-cluster {cluster} --enable-v2 --strict-reconfig-check=false"
+    )
+
+
+def test_an_etcd_cluster_is_migrated_with_both_methods(tmp_path: Path) -> None:
+    etcd = etcd_release("3.5") / "etcd"
+    replace = {"ID_OF_": "$ID_OF_", "--take-over ...": f"--take-over {member_flags(2)}"}
+    with follow("operating/migration.md", tmp_path, replace) as page:
+        for n, directory in enumerate(["$PWD/m1.etcd", "/var/lib/etcd", "m3.etcd"], 1):
+            page.do(f"{etcd} --data-dir {directory} {member_flags(n)} >m{n}.log 2>&1 & M{n}=$!")
+        page.do("touch /etc/default/etcd; ENDPOINTS=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379")
+        page.wait_for("etcdctl --endpoints $ENDPOINTS endpoint health")
+        page.wait_for("curl -s 10.0.0.1:2379/version | grep 'cluster\":\"3.5'")
+        page.do("etcdctl set /old value")
+        for n in 1, 2:
+            page.do(f"ID_OF_M{n}=$(etcdctl member list | grep ' m{n},' | cut -d, -f1)")
+        page.run_until("etcd --name m1")
+        page.wait_for("! kill -0 $M1")
+        page.start()
+        page.run_until("take-over --dry-run")
+        page.do("kill $M2; while kill -0 $M2; do sleep 0.2; done")
+        page.run_until("--take-over")
+        page.start()
+        page.do("kill $M3; while kill -0 $M3; do sleep 0.2; done")
+        page.spawn(f"etcd --data-dir m3.etcd --take-over {member_flags(3)}")
+        page.wait_for("etcdctl set /new value")
+        page.run_until(None)
+        assert page.do("etcdctl get /old") == "/old\nvalue\n"
+        assert_three_members_have_one_hash(page)

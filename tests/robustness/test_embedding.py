@@ -4,21 +4,21 @@ import asyncio
 import contextlib
 import fcntl
 import os
-import re
 import signal
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
-from doc_examples import DOCS
+from doc_examples import Shell, programs
 
 import petcd
 from bench.failover.busy_host import hold
 from testkit.polling import wait_until
-from testkit.ports import free_ports
+from testkit.ports import free_port, free_ports
 
-EXAMPLES = re.findall(r"```python\n(.*?)```", (DOCS / "python/embedding.md").read_text(), re.DOTALL)
+CLUSTER, JOINING, TLS_CLIENT, ASYNCIO = programs("python/embedding.md")
 
 
 @pytest.fixture
@@ -72,9 +72,9 @@ def starts_of(programs) -> list[int]:
 
 
 def test_three_programs_of_ten_lines_form_a_durable_cluster(launch, tmp_path):
-    assert len(EXAMPLES[0].splitlines()) <= 10
+    assert len(CLUSTER.splitlines()) <= 10
     ports, names = free_ports(8), ("m1", "m2", "m3")
-    code = on_loopback(EXAMPLES[0], ports)
+    code = on_loopback(CLUSTER, ports)
     programs = [launch(code, name) for name in names]
     assert starts_of(programs) == [1, 2, 3]
 
@@ -89,9 +89,27 @@ def test_three_programs_of_ten_lines_form_a_durable_cluster(launch, tmp_path):
     programs[0].kill()  # The successor must wait for the member of the killed program.
     assert starts_of([launch(code, "m1")]) == [7]
 
-    joining = on_loopback(EXAMPLES[1], ports)
+    joining = on_loopback(JOINING, ports)
     report = "with server, server.client() as c: print(c.counter('starts').add(1), flush=True)"
     assert starts_of([launch(f"import petcd\n{joining}{report}")]) == [8]
+
+
+def test_the_examples_for_tls_and_asyncio_work(launch, tmp_path, monkeypatch):
+    with Shell(tmp_path) as shell:
+        shell.run(f"petcd init --member m1=127.0.0.1:{free_port(row=2)} --client alice")
+    monkeypatch.chdir(tmp_path / "petcd-tls")
+    with petcd.Server(config_file="members/m1/etcd.yaml") as server:
+        names = {"petcd": petcd, "server": server}
+        exec(TLS_CLIENT, names)
+        with names["client"] as client:
+            assert client.ping(timeout=60)
+
+    url, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
+    code = ASYNCIO.replace("name=", f"listen_client_urls={url!r}, listen_peer_urls={peer!r}, name=")
+    body = textwrap.indent(code, "    ")
+    launch(f"import asyncio, petcd\nasync def main():\n{body}asyncio.run(main())")
+    with petcd.Client(url, timeout=60) as client:
+        assert wait_until(lambda: client.get("greeting")).value == "hello"
 
 
 FORKING = """

@@ -11,6 +11,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
+from doc_examples import programs
 
 import petcd
 from testkit.polling import wait_until
@@ -22,8 +23,7 @@ WAIT_S = 120
 
 
 def test_the_guide_shows_the_whole_example():
-    guide = (ROOT / "docs/python/fastapi.md").read_text()
-    blocks = re.findall(r"^```python\n(.*?)^```$", guide, re.MULTILINE | re.DOTALL)
+    blocks = programs("python/fastapi.md")
     assert "\n\n".join(blocks) == (EXAMPLE / "service.py").read_text().split('"""\n\n', 1)[1]
 
 

@@ -1,9 +1,12 @@
 """Runs the shell examples of the documentation and compares their output with the page.
 
-An example is a fenced `console` block. A line that starts with `$ ` is a command, and a trailing
-backslash continues the command on the next line. The lines up to the next command are the expected
-output (stdout and stderr together), in which `...` matches any text. A command must exit with 0,
-unless it ends with the comment `# exit code N`. Blocks with another language tag are not run.
+In a `console` block, a line that starts with `$ ` is a command, and a trailing backslash continues
+it. The lines up to the next command are the expected output (stdout and stderr together), in which
+`...` matches any text. An `sh` block has only commands, whose output is not compared. A command
+must exit with 0, unless it ends with the comment `# exit code N`.
+
+A block is skipped after the line `<!-- Not run: REASON -->` or `<!-- Run by TEST_FILE -->`.
+`doc_pages` runs whole pages, and tests/tooling/test_doc_examples.py finds blocks that no test runs.
 """
 
 import contextlib
@@ -13,6 +16,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import textwrap
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple, Self
@@ -20,7 +24,12 @@ from typing import NamedTuple, Self
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 COMMAND_TIMEOUT_S = 60
 
-_BLOCK = re.compile(r"^( *)```console\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
+# An `sh` block with another program, such as `apt`, must not change the host by accident.
+PROGRAMS = ("etcd", "petcd", "ETCDCTL_", "curl ", "env ", "openssl ", "pytest ", "set ", "uvicorn ")
+
+_BLOCK = re.compile(
+    r"(?m)^(?: *<!-- ((?:Not run:|Run by) .+) -->\n)?( *)```(\w*)\n((?s:.*?))^\2```$"
+)
 _COMMAND = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 _EXIT_CODE = re.compile(r"# exit code (\d+)$")
 
@@ -33,6 +42,28 @@ class Example(NamedTuple):
     exit_code: int
 
 
+class Block(NamedTuple):
+    """A fenced block, with the comment that exempts it from the run of its page."""
+
+    language: str
+    text: str
+    exemption: str
+
+
+def blocks(markdown: str) -> list[Block]:
+    """Return all fenced blocks in order, including blocks inside lists."""
+    return [
+        Block(language, textwrap.dedent(text), exemption)
+        for exemption, _, language, text in _BLOCK.findall(markdown)
+    ]
+
+
+def programs(name: str) -> list[str]:
+    """Return the Python blocks of the page `name`. The caller must run all of them."""
+    found = blocks((DOCS / name).read_text())
+    return [block.text for block in found if block.language == "python" and not block.exemption]
+
+
 def section(markdown: str, heading: str) -> str:
     """Return the text under `heading`, up to the next heading of the same or a higher level."""
     found = re.search(rf"^(##+) {re.escape(heading)}\n", markdown, re.MULTILINE)
@@ -41,10 +72,17 @@ def section(markdown: str, heading: str) -> str:
 
 
 def examples(markdown: str) -> list[Example]:
-    """Return the commands of all `console` blocks in order, including blocks inside lists."""
+    """Return the commands of all `console` and `sh` blocks in order."""
     found = []
-    for indent, block in _BLOCK.findall(markdown):
-        for command, output in _COMMAND.findall(re.sub(rf"(?m)^{indent}", "", block)):
+    for language, text, exemption in blocks(markdown):
+        if exemption or language not in ("console", "sh"):
+            continue
+        if language == "sh":
+            commands = [(line, "...") for line in re.findall(r"(?:.*\\\n)*.+", text)]
+            assert all(line.startswith(PROGRAMS) for line, _ in commands), f"not run:\n{text}"
+        else:
+            commands = _COMMAND.findall(text)
+        for command, output in commands:
             code = _EXIT_CODE.search(command)
             found.append(Example(command, output, int(code[1]) if code else 0))
     return found
@@ -80,19 +118,19 @@ class Shell:
             "no_proxy": "*",
             **(environment or {}),
         }
-        self._cleanup = contextlib.ExitStack()
-        self._state = Path(self._cleanup.enter_context(tempfile.TemporaryDirectory()))
+        self.cleanup = contextlib.ExitStack()
+        self._state = Path(self.cleanup.enter_context(tempfile.TemporaryDirectory()))
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._cleanup.close()
+        self.cleanup.close()
 
     def run(self, command: str) -> tuple[int, str]:
         """Run one command, and return its exit code and output."""
         saved = self._state / "environment"
-        script = f"set -a\ntrap 'env -0 > \"{saved}\"' EXIT\n{self._replaced(command)}"
+        script = f"set -a\ntrap 'env -0 > \"{saved}\"' EXIT\n{self.replaced(command)}"
         # A file instead of a pipe, which a background process would keep open.
         with tempfile.TemporaryFile() as output:
             process = subprocess.Popen(
@@ -108,7 +146,7 @@ class Shell:
                 code = process.wait(COMMAND_TIMEOUT_S)
             finally:
                 if _signal_group(process.pid, 0):
-                    self._cleanup.callback(_signal_group, process.pid, signal.SIGKILL)
+                    self.cleanup.callback(_signal_group, process.pid, signal.SIGKILL)
             output.seek(0)
             text = output.read().decode(errors="replace")
         variables = (entry.partition("=") for entry in saved.read_text().split("\0") if entry)
@@ -120,15 +158,18 @@ class Shell:
         found = examples(markdown)
         assert found, "there is no console block to run"
         for example in found:
-            code, output = self.run(example.command)
-            shown = f"$ {example.command}\n{output}(exit code {code})\nexpected:\n{example.output}"
-            assert code == example.exit_code, shown
-            assert matches(self._replaced(example.output), output), shown
+            self.check_example(example)
 
-    def _replaced(self, text: str) -> str:
-        for old, new in self._replace.items():
-            text = text.replace(old, new)
-        return text
+    def check_example(self, example: Example) -> None:
+        code, output = self.run(example.command)
+        shown = f"$ {example.command}\n{output}(exit code {code})\nexpected:\n{example.output}"
+        assert code == example.exit_code, shown
+        assert matches(self.replaced(example.output), output), shown
+
+    def replaced(self, text: str) -> str:
+        """Apply `replace` in one pass, because a free port can look like another page's port."""
+        pattern = "|".join(map(re.escape, self._replace))
+        return re.sub(pattern, lambda old: self._replace[old[0]], text) if pattern else text
 
 
 def _signal_group(group: int, number: int) -> bool:

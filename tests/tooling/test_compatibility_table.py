@@ -19,7 +19,7 @@ from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.server.config.flag import Flag, Support
 from petcd.server.config.flag_table import SECTIONS
 from petcd.wire.routes import ANY_METHOD, ROUTES, V2_OTHER
-from petcd.wire.rpcs import RPCS
+from petcd.wire.rpcs import RPCS, Rpc
 
 REFERENCE = Path(__file__).resolve().parents[2] / "docs" / "reference"
 SUPPORT_LABELS = {
@@ -64,6 +64,9 @@ def command_rows(group: Group, path: tuple[str, ...] = ()) -> list[str]:
         below = (*path, child.name)
         if isinstance(child, Entry):
             rows.append(f"| `{' '.join(below)}` | {cell(child.summary)} |")
+        elif child.name in ("auth", "role", "user"):  # Their summaries only repeat their names.
+            names = ", ".join(f"`{each.name}`" for each in child.entries)
+            rows.append(f"| `{child.name}` | {cell(child.summary).rstrip('.')}: {names} |")
         else:
             rows += command_rows(child, below)
     return rows
@@ -78,23 +81,30 @@ def rpc_table() -> list[str]:
         ["RPC", "Effect", "Access", "Rate limit", "Namespace", "Audit", "Learner", "JSON routes"],
         ["---"] * 8,
     ]
+    groups: dict[tuple[str, ...], list[Rpc]] = {}  # the RPCs of one service with equal rules
     for rpc in RPCS.values():
         rules = (rpc.effect, rpc.access, rpc.rate_limit, rpc.namespacing, rpc.audit, rpc.served_by)
-        routes = ", ".join(f"`{route}`" for route in rpc.routes)
-        rows.append([f"`{rpc.path.decode()}`", *(rule.value for rule in rules), routes])
+        service = rpc.path.decode().split("/")[1]
+        groups.setdefault((service, *(rule.value for rule in rules)), []).append(rpc)
+    for (service, *cells), rpcs in groups.items():
+        names = ", ".join(f"`{rpc.path.decode().split('/')[2]}`" for rpc in rpcs)
+        routes = ", ".join(f"`{route}`" for rpc in rpcs for route in rpc.routes)
+        rows.append([f"`/{service}/{names[1:]}", *cells, routes])
     return [f"| {' | '.join(row)} |" for row in rows]
 
 
 def route_table() -> list[str]:
     rows = [["Paths", "Methods", "Ports", "Access", "Rate limit", "Audit", "While starting"]]
     rows.append(["---"] * 7)
+    paths_by_rules: dict[tuple[str, ...], list[str]] = {}
     for route in ROUTES:
         if route not in V2_OTHER:
-            paths = ", ".join(f"`{path}`" for path in route.paths)
             methods = ", ".join(route.methods).replace(ANY_METHOD, "any")
             ports = ", ".join(str(port.name).lower() for port in route.ports)
             rules = (route.access, route.rate_limit, route.audit, route.startup)
-            rows.append([paths, methods, ports, *(rule.value for rule in rules)])
+            cells = (methods, ports, *(rule.value for rule in rules))
+            paths_by_rules.setdefault(cells, []).extend(f"`{path}`" for path in route.paths)
+    rows += ([", ".join(paths), *cells] for cells, paths in paths_by_rules.items())
     return [f"| {' | '.join(row)} |" for row in rows]
 
 

@@ -1,23 +1,17 @@
 """Run the pytest fixtures and the examples of docs/python/testing.md in separate pytest runs."""
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from doc_examples import programs
 
 pytestmark = pytest.mark.wheel_only
 
-ROOT = Path(__file__).resolve().parents[3]
-PROGRAMS = re.findall(
-    r"^```python\n(.*?)^```$",
-    (ROOT / "docs" / "python/testing.md").read_text(),
-    re.DOTALL | re.MULTILINE,
-)
-QUICKSTART = (ROOT / "docs/getting-started/quickstart.md").read_text()
-PROGRAMS += re.findall(r"```python\n(def test_.*?)```", QUICKSTART, re.DOTALL)
+PROGRAMS = programs("python/testing.md")
+PROGRAMS += [code for code in programs("getting-started/quickstart.md") if "def test_" in code]
 
 LIGHT = """
 import sys
