@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from petcd.core.mvcc.revision import Change
-from petcd.core.mvcc.watch.groups import Watcher, WatcherGroup
+from petcd.core.mvcc.watch import hub
+from petcd.core.mvcc.watch.groups import Watcher
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.server.config.settings import ServerConfig, default_config
@@ -14,7 +17,8 @@ from sim.bugs.definition import SeededBug
 from sim.bugs.patching import Patch
 
 _notify = ChangeListeners.notify
-_read = WatchHub._read
+_take_revisions = hub._take_revisions
+_queue_search = WatchHub._queue_search
 _place_one = WatchHub._place_one
 
 
@@ -37,21 +41,23 @@ def _progress_overtakes() -> list[Patch]:
 def _events_repeated() -> list[Patch]:
     """Read the last revision of each batch of history again with the next batch."""
 
-    def read(self: WatchHub, cohort: WatcherGroup, limit: int) -> tuple[list[Change], int]:
-        changes, position = _read(self, cohort, limit)
+    def take(history: Iterator[Change], limit: int) -> tuple[list[Change], int]:
+        changes, position = _take_revisions(history, limit)
         if changes and changes[0].revision != changes[-1].revision:
             position = changes[-1].revision
         return changes, position
 
-    return [Patch(WatchHub, "_read", read)]
+    return [Patch(hub, "_take_revisions", take)]
 
 
 def _nearly_in_sync_is_in_sync() -> list[Patch]:
-    def place_one(self: WatchHub, watcher: Watcher, position: int) -> None:
-        nearly = self._notified - 3 <= position <= self._notified
-        _place_one(self, watcher, self._notified + 1 if nearly else position)
+    def queue_search(self: WatchHub, watcher: Watcher, position: int) -> None:
+        if position >= self._notified - 3:
+            _place_one(self, watcher, self._notified + 1)
+        else:
+            _queue_search(self, watcher, position)
 
-    return [Patch(WatchHub, "_place_one", place_one)]
+    return [Patch(WatchHub, "_queue_search", queue_search)]
 
 
 def _future_begins_now() -> list[Patch]:

@@ -39,6 +39,7 @@ from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.nodes import Node
 from petcd.core.member.v2.view import V2View
 from petcd.core.member.v2.watch import V2Watchers
+from petcd.core.mvcc import row_sums
 from petcd.core.mvcc.index import _fill_steps
 from petcd.core.mvcc.sorted_keys import SortedKeys
 from petcd.core.mvcc.store import Store
@@ -341,6 +342,13 @@ def compacting(world: World) -> Iterator[object]:
     return while_true(world.store.compact_step)
 
 
+def compacting_after_many_blocks(world: World) -> Iterator[object]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(row_sums, "BLOCK_ROWS", 2)
+        world.compact(world.store.revision - 1)
+    return compacting(world)
+
+
 def compacting_what_is_deleted(world: World) -> Iterator[object]:
     world.compact(1)
     world.store.delete_range(DeleteRangeRequest(**EVERYTHING))
@@ -490,6 +498,7 @@ WORK: dict[str, Work] = {
     "range by version in the past": ranging(
         sort_target=SortTarget.VERSION, sort_order=SortOrder.ASCEND, revision=PAST
     ),
+    "oldest key": ranging(sort_target=SortTarget.CREATE, sort_order=SortOrder.ASCEND, limit=1),
     "first by value": ranging(
         sort_target=SortTarget.VALUE, sort_order=SortOrder.DESCEND, limit=1, keys_only=True
     ),
@@ -500,6 +509,7 @@ WORK: dict[str, Work] = {
     **{f"applying {name}": applying(name) for name in ENTRIES},
     "answer in JSON": writing_json,
     "watch": watching(),
+    "search for changes": lambda world: world.store.search_steps(b"/", b"0", 2_400, 10**6),
     "watch with the pairs before": watching(prev_kv=True),
     "watch in fragments": watching(fragment=True),
     "watch of a lock": watching_for_a_lock,
@@ -509,6 +519,7 @@ WORK: dict[str, Work] = {
     "listing by API 2": listing(recursive=False),
     "recursive listing by API 2": listing(recursive=True),
     "compaction": compacting,
+    "second compaction": compacting_after_many_blocks,
     "compaction of what is deleted": compacting_what_is_deleted,
     "dropping notes of API 2": dropping_notes,
     "children for the console": listing_children,

@@ -19,10 +19,11 @@ A compaction makes one pass over the keys that have history, so its cost does no
 number of other keys. A key's rows are deleted oldest first, so a crash never leaves an old value
 without its tombstone, which would bring a deleted key back.
 
-Before it deletes rows, a compaction hashes the history between the previous compact revision and C.
-The hash is skipped if the previous compaction is still running. etcd members compute this hash too,
-to compare their data with each other. ``Compactor.hashes`` holds the last ten hashes. Hashing reads
-every row up to C once; ``hash_compactions=False`` disables it.
+A compaction also computes the HashKV of C as it was before the compaction, as etcd members do to
+compare their data. That hash covers all rows since the previous compact revision, which are summed
+before the pass, and the older rows that remain after the pass. Only changed blocks of older rows
+are read (see `row_sums`). The hash is skipped if the previous compaction is still running.
+``Compactor.hashes`` holds the last ten hashes.
 
 Invariant: a compaction never deletes a row that a read in progress still needs. Such a read pins
 its revision, and rows are deleted only up to ``space.trim_revision()``, which is at most the lowest
@@ -43,22 +44,24 @@ older and newer etcd versions.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Generator
 from typing import Final
 
-from petcd.base.steps import STEP_KEYS
+from petcd.base.steps import STEP_KEYS, StepBudget
 from petcd.core.mvcc.errors import Compacted, FutureRevision
-from petcd.core.mvcc.hashing import HashJob, HashKV, hash_steps
-from petcd.core.mvcc.index import Dropped
+from petcd.core.mvcc.hashing import HashKV
+from petcd.core.mvcc.index import Record
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT, read_mark
-from petcd.core.mvcc.range import walk
 from petcd.core.mvcc.revision import (
     KEY_BUCKET,
     META_BUCKET,
     TOMBSTONE,
+    main_bound,
     row_key,
 )
+from petcd.core.mvcc.row_sums import RowSums, join_sums, sum_of
+from petcd.core.mvcc.walk import walk
 
 # The maximum number of rows of a single key that compaction deletes before it checks `STEP_KEYS`.
 KEY_ROWS_MAX: Final = 64
@@ -70,21 +73,20 @@ class Compactor:
     """Runs compactions: records their progress, deletes old rows and computes their hashes."""
 
     __slots__ = (
-        "_failure", "_hashes_on", "_hashing", "_space", "_trimmed", "_trimming", "_until",
-        "finished", "hashes", "rows_dropped",
+        "_failure", "_hashes_on", "_space", "_steps", "_sums", "_trimmed", "finished", "hashes",
+        "rows_dropped",
     )  # fmt: skip
 
     def __init__(self, space: KeySpace, hash_compactions: bool) -> None:
         self._space = space
         self._hashes_on = hash_compactions
-        self._hashing: Generator[None, None, HashKV | None] | None = None
+        self._steps: Generator[None, None, None] | None = None
+        self._sums = RowSums()
         self._failure: Exception | None = None
         # The revision of the last finished compaction. A compaction is running while this is below
         # compact_revision.
         self.finished = read_mark(space.backend, FINISHED_COMPACT)
-        # The current pass over the keys, its revision, and the revision of the last complete pass.
-        self._trimming: Iterator[tuple[bytes, list[Dropped]]] | None = None
-        self._until = self._trimmed = self.finished
+        self._trimmed = self.finished  # the revision of the last complete pass over the keys
         self.hashes: list[HashKV] = []  # ascending by revision
         self.rows_dropped = 0
 
@@ -106,7 +108,7 @@ class Compactor:
         if revision > space.revision:
             raise FutureRevision(revision, space.revision)
         if self._hashes_on and not self.running:
-            self._hashing = _hash_steps(space, before, revision)
+            self._steps = self._trim_and_hash_steps(before, revision)
         space.backend.put(META_BUCKET, SCHEDULED_COMPACT, row_key(revision, 0))
         space.compact_revision = revision
         space.advance_retained()
@@ -133,11 +135,12 @@ class Compactor:
             return False
         if self._space.sub:
             return True  # The backend cannot commit now, so deletes would only fill its buffer.
-        if self._hashing is not None:
-            self._hash_step(self._hashing)
-            return True
-        self._trim_step()
         space = self._space
+        if self._steps is None:
+            self._steps = self._trim_steps(space.compact_revision)
+        for _ in self._steps:
+            return True
+        self._steps = None
         if not self.is_trimmed(space.compact_revision):
             return True
         space.backend.put(META_BUCKET, FINISHED_COMPACT, row_key(space.compact_revision, 0))
@@ -148,56 +151,48 @@ class Compactor:
         """Return whether all rows that a compaction at ``revision`` deletes are gone."""
         return revision <= self._trimmed
 
-    def _hash_step(self, hashing: Generator[None, None, HashKV | None]) -> None:
-        try:
-            next(hashing)
-        except StopIteration as done:
-            self._hashing = None
-            found: HashKV | None = done.value
-            if found is not None and found.revision > 0:
-                self.hashes = [*self.hashes, found][-HASHES_MAX:]
+    def _trim_and_hash_steps(self, before: int, revision: int) -> Generator[None, None, None]:
+        """Compact from the previous compact revision ``before``, and record the hash.
 
-    def _trim_step(self) -> None:
-        trimming = self._trimming
-        if trimming is None:
-            self._until = self._space.trim_revision()
-            if self._until <= self._trimmed:
-                return
-            trimming = self._trimming = self._space.index.trim_steps(self._until, KEY_ROWS_MAX)
-        work = 0
-        for key, dropped in trimming:
-            if dropped:
-                self._drop(key, dropped)
-            work += 1 + len(dropped)
-            if work >= STEP_KEYS:
-                return
-        self._trimming, self._trimmed = None, self._until
+        No hash is recorded if ``revision`` deleted the last key. etcd then records a hash that
+        differs from its own HashKV of the same revisions, so a member that has not compacted yet
+        appears corrupt. Without a recorded hash, members respond as after a restart, and
+        comparisons of this compaction are skipped.
+        """
+        space = self._space
+        if revision <= 0 or (before > 0 and not (yield from exists_any_steps(space, revision))):
+            return
+        middle = main_bound(before + 1)
+        newer = yield from self._sums.sum_steps(space.backend, middle, main_bound(revision + 1))
+        yield from self._trim_steps(revision)
+        older = yield from self._sums.sum_steps(space.backend, b"", middle)
+        crc = join_sums(join_sums(sum_of(KEY_BUCKET), older), newer)[0]
+        self.hashes = [*self.hashes, HashKV(crc, before, revision)][-HASHES_MAX:]
 
-    def _drop(self, key: bytes, dropped: list[Dropped]) -> None:
+    def _trim_steps(self, revision: int) -> Generator[None, None, None]:
+        """Delete the rows up to ``revision``, in passes that go as far as readers allow."""
+        budget = StepBudget(STEP_KEYS)
+        while self._trimmed < revision:
+            yield
+            until = min(revision, self._space.trim_revision())
+            if until > self._trimmed:
+                for key, dropped in self._space.index.trim_steps(until, KEY_ROWS_MAX):
+                    if dropped:
+                        self._drop(key, dropped)
+                    if budget.spend(1 + len(dropped)):
+                        yield
+                self._trimmed = until
+
+    def _drop(self, key: bytes, dropped: list[Record]) -> None:
         """Delete the rows of the records that were removed from the key's history."""
         delete = self._space.backend.delete
         for main, sub, is_tombstone in dropped:
-            row = row_key(main, sub)
-            delete(KEY_BUCKET, row + TOMBSTONE if is_tombstone else row)
+            row = row_key(main, sub) + TOMBSTONE if is_tombstone else row_key(main, sub)
+            delete(KEY_BUCKET, row)
+            self._sums.forget(row)
         if self._space.hidden.revisions:
             self._space.hidden.forget(key, [main for main, _, _ in dropped])
         self.rows_dropped += len(dropped)
-
-
-def _hash_steps(
-    space: KeySpace, before: int, revision: int
-) -> Generator[None, None, HashKV | None]:
-    """Compute the HashKV result to record for a compaction at ``revision``.
-
-    ``before`` is the revision of the previous compaction. Returns None if ``revision`` deleted the
-    last key. etcd then records a hash that differs from its own HashKV of the same revisions, so a
-    member that has not compacted yet appears corrupt. Without a recorded hash, members respond as
-    after a restart, and comparisons of this compaction are skipped.
-    """
-    if before > 0 and not (yield from exists_any_steps(space, revision)):
-        return None
-    job = HashJob(before, revision, True)
-    return HashKV((yield from hash_steps(space.backend, job)), before, revision)
 
 
 def exists_any_steps(space: KeySpace, revision: int) -> Generator[None, None, bool]:

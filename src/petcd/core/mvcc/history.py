@@ -10,15 +10,17 @@ The watch modules decide which changes a watcher receives.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import Final
 
-from petcd.base.steps import STEP_ROWS
+from petcd.base.steps import STEP_KEYS, STEP_ROWS, StepBudget
+from petcd.core.mvcc.index import Record
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.revision import (
     DELETE,
     KEY_BUCKET,
     PUT,
+    TOMBSTONE,
     Change,
     main_bound,
     mod_revision_field,
@@ -29,6 +31,10 @@ from petcd.wire.fast.hot import decode_kv_key_meta
 
 # Rows per backend read: more than a step handles, so that a step reads the backend only once.
 CHUNK_ROWS: Final = STEP_ROWS + 50
+# The most changes that a search in the index returns, which bounds its memory.
+FOUND_MAX: Final = 1024
+# Reading a row costs as much as looking up this many keys in the index.
+ROW_WORK: Final = 4
 
 
 def read_history(
@@ -40,6 +46,48 @@ def read_history(
         for row, kv in rows:
             if kv:  # skip the empty row that `snapshot restore --bump-revision` writes
                 yield _change(space, row, kv, with_prev)
+
+
+def search_steps(
+    space: KeySpace, start: bytes, end: bytes | None, first: int, work: int
+) -> Generator[None, None, list[Record] | None]:
+    """Find the changes of [start, end) since the revision ``first`` in the index, in order.
+
+    An ``end`` of None selects only the key ``start``. The search ends at the store's revision as of
+    the first step. It returns None if finding and reading the changes takes more than ``work`` key
+    lookups. Until ``first`` is compacted, a changed key stays among the index's known keys.
+    """
+    index, last, budget = space.index, space.revision, StepBudget(STEP_KEYS)
+    found: list[Record] = []
+    while True:
+        keys, stop = [start], end
+        if end is not None:
+            run, stop = index.ordered.run_at(start, end)
+            keys = index.known_keys(start, stop, STEP_KEYS, False) if run.changed >= first else []
+            if len(keys) == STEP_KEYS:
+                stop = keys[-1] + b"\0"
+        work -= 1 + len(keys)
+        if work < 0:
+            return None
+        found_max = min(work // ROW_WORK, FOUND_MAX)
+        for key in keys:
+            found += index.changes_of(key, first, last, found_max + 1)
+            if len(found) > found_max:
+                return None
+        if stop is None or stop == end:
+            return sorted(found)
+        start = stop
+        if budget.spend(1 + len(keys)):
+            yield
+
+
+def read_records(space: KeySpace, records: list[Record], with_prev: bool) -> Iterator[Change]:
+    """Yield the changes that `search_steps` has found. Like a scan, this skips compacted rows."""
+    for main, sub, is_tombstone in records:
+        row = row_key(main, sub) + TOMBSTONE if is_tombstone else row_key(main, sub)
+        kv = space.backend.get(KEY_BUCKET, row)
+        if kv:
+            yield _change(space, row, kv, with_prev)
 
 
 def _change(space: KeySpace, row: bytes, kv: bytes, with_prev: bool) -> Change:

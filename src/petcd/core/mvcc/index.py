@@ -51,8 +51,8 @@ _pack_two: Final = Struct(">QQQQ").pack
 _unpack_from: Final = Struct(">QQ").unpack_from
 
 
-# A record that compaction has removed: (main, sub, is_tombstone).
-Dropped = tuple[int, int, bool]
+# One change of a key: (main, sub, is_tombstone).
+Record = tuple[int, int, bool]
 
 
 class KeyIndex:
@@ -82,7 +82,7 @@ class KeyIndex:
     def add(self, key: bytes, main: int, sub: int) -> None:
         """Record a put of a key that does not currently exist."""
         self.live.add(key, pack_entry(main, 1, main, sub))
-        self.ordered.add(key)
+        self.ordered.add(key, main)
         self.turnover.note(main, key, True)
         if self.history.size and key in self.history:
             self.dead.remove(key)
@@ -91,6 +91,7 @@ class KeyIndex:
         """Record a put of a live key, whose current index entry is ``entry``."""
         create, version, old_main, old_sub, key = entry
         self.live.replace(key, pack_entry(create, version + 1, main, sub))
+        self.ordered.touch(key, main)
         self._append(key, _pack(old_main, old_sub << 1))
 
     def add_tombstone(self, entry: Entry, main: int, sub: int) -> None:
@@ -109,9 +110,9 @@ class KeyIndex:
         else:
             records += new_records
 
-    def move_to_dead(self, keys: list[bytes]) -> None:
-        """Move deleted keys, given in ascending order, from ``ordered`` to ``dead``."""
-        self.ordered.remove_all(keys)
+    def move_to_dead(self, keys: list[bytes], main: int) -> None:
+        """Move the keys deleted at ``main``, in ascending order, from ``ordered`` to ``dead``."""
+        self.ordered.remove_all(keys, main)
         self.dead.add_all(keys)
 
     # ------------------------------------------------------------ loading
@@ -182,14 +183,23 @@ class KeyIndex:
 
     def puts_of(self, key: bytes) -> list[int]:
         """Return the revisions of all puts of the key that compaction has not removed."""
-        records = self.history.get(key) or bytearray()
-        found = []
-        for i in range(0, len(records), RECORD_BYTES):
-            main, mark = _unpack_from(records, i)
-            if not mark & 1:
-                found.append(int(main))
-        current = self.live_main(key)
-        return [*found, current] if current else found
+        changes = self.changes_of(key, 0, 1 << 63, SUB_END)
+        return [main for main, _, is_tombstone in changes if not is_tombstone]
+
+    def changes_of(self, key: bytes, first: int, last: int, limit: int) -> list[Record]:
+        """Return the key's changes in revisions [first, last]: all, or ``limit`` or more."""
+        found: list[Record] = []
+        packed = self.live.get(key)
+        main, sub = (last + 1, 0) if packed is None else unpack_revision(packed)
+        if main < first:
+            return found
+        records = self.history.get(key)
+        if records is not None:
+            low = _records_until(records, first - 1)
+            found = _unpack_records(records, low, min(_records_until(records, last), low + limit))
+        if main <= last:
+            found.append((main, sub, False))
+        return found
 
     def deleted_at(self, key: bytes, main: int) -> int:
         """Return the revision of the delete that removed the value which ``key`` got at ``main``.
@@ -246,7 +256,7 @@ class KeyIndex:
 
     # ------------------------------------------------------------ trimming
 
-    def trim_steps(self, revision: int, limit: int) -> Iterator[tuple[bytes, list[Dropped]]]:
+    def trim_steps(self, revision: int, limit: int) -> Iterator[tuple[bytes, list[Record]]]:
         """Call `trim` for every key that has history, and yield each key with the result.
 
         A key is yielded again if it has more than ``limit`` records to remove. Writes above
@@ -266,7 +276,7 @@ class KeyIndex:
                 yield key, dropped
                 break
 
-    def trim(self, key: bytes, revision: int, limit: int) -> list[Dropped]:
+    def trim(self, key: bytes, revision: int, limit: int) -> list[Record]:
         """Remove up to ``limit`` of the key's records that a compaction at ``revision`` deletes.
 
         These are the records superseded at or below ``revision``, and a tombstone below
@@ -286,10 +296,7 @@ class KeyIndex:
             if not mark & 1 or main == revision:
                 n -= 1
         n = min(n, limit)
-        dropped = []
-        for i in range(n):
-            main, mark = _unpack_from(records, i * RECORD_BYTES)
-            dropped.append((main, mark >> 1, bool(mark & 1)))
+        dropped = _unpack_records(records, 0, n)
         if n * RECORD_BYTES < len(records):
             del records[: n * RECORD_BYTES]
         else:
@@ -312,6 +319,14 @@ def _fill_steps(
         for key in chunk:
             sample.add(key)
     yield from keys.fill_steps(chunks, sample, SAMPLE_SHARE)
+
+
+def _unpack_records(records: bytearray, low: int, high: int) -> list[Record]:
+    found: list[Record] = []
+    for n in range(low, high):
+        main, mark = _unpack_from(records, n * RECORD_BYTES)
+        found.append((main, mark >> 1, bool(mark & 1)))
+    return found
 
 
 def _records_until(records: bytearray, revision: int) -> int:

@@ -204,7 +204,7 @@ class KeySpace:
             if self.hidden.revisions:
                 self.hidden.deleted(key, main)
             sub += 1
-        index.move_to_dead(keys)
+        index.move_to_dead(keys, main)
         if len(self._deleted) >= self.step_work:
             self._sort_deleted()
 

@@ -57,6 +57,7 @@ def load_steps(space: KeySpace) -> Generator[int, None, None]:
     )
     space.revision = max(space.revision, space.compact_revision)
     space.index.turnover = Turnover(space.revision)
+    space.index.ordered.touch_all(space.revision)
 
 
 def attach_steps(space: KeySpace) -> Generator[None, None, None]:

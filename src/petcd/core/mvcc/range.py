@@ -5,7 +5,7 @@ request                 strategy
 ======================  ===================================================================
 one key                 one index lookup and one row
 current revision        count by rank difference; take the keys from the sorted list
-... sorted or filtered  scan the range's index entries; read rows only for the result
+... sorted or filtered  scan the candidates (see `walk`); read rows only for the result
 a recent revision       current keys, minus those created since, plus those deleted since
 any other revision      look up every live or deleted key of the range at that revision
 ======================  ===================================================================
@@ -45,12 +45,13 @@ from typing import Final
 
 from petcd.base.steps import STEP_BYTES, STEP_KEYS, finish
 from petcd.base.untracked import untracked
-from petcd.core.mvcc.entry import Entry, unpack_entry
+from petcd.core.mvcc.entry import Entry
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.revision import KEY_BUCKET, SUB_END, row_key
 from petcd.core.mvcc.validation import has_filters
 from petcd.core.mvcc.value_order import sort_by_value
+from petcd.core.mvcc.walk import FEW_KEYS, entries_at, walk, walk_candidates
 from petcd.wire.fast.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint
@@ -146,50 +147,6 @@ def pinned_range_steps(
     with ``space.pin`` until the read ends.
     """
     return _Reader(space, request, revision, current, RANGE_KVS if framed else b"").steps()
-
-
-def walk(
-    space: KeySpace, start: bytes, end: bytes, revision: int, sub_end: int = SUB_END
-) -> Iterator[list[Entry]]:
-    """Yield the index entries in [start, end) at ``revision``, ``STEP_KEYS`` keys at a time.
-
-    The caller must keep ``revision`` pinned against compaction. If a key was overwritten or deleted
-    after ``revision``, its entry has 0 as create revision and version, because the index stores
-    these fields only for current values.
-    """
-    while True:
-        if space.is_newest(revision, sub_end):
-            keys = space.index.ordered.first(start, end, STEP_KEYS)
-        else:
-            keys = space.index.known_keys(start, end, STEP_KEYS, False)
-        yield entries_at(space, keys, revision, sub_end)
-        if len(keys) < STEP_KEYS:
-            return
-        start = keys[-1] + b"\0"
-
-
-def entries_at(
-    space: KeySpace, keys: list[bytes], revision: int, sub_end: int = SUB_END
-) -> list[Entry]:
-    """Return the index entries of the given keys that exist at ``revision``.
-
-    If a key was overwritten or deleted after ``revision``, its entry has 0 as create revision and
-    version, because the index stores these fields only for current values.
-    """
-    index = space.index
-    live = index.live
-    entries: list[Entry] = []
-    for key in keys:
-        packed = live.get(key)
-        if packed is not None:
-            entry = unpack_entry(packed, key)
-            if entry[2] < revision or (entry[2] == revision and entry[3] < sub_end):
-                entries.append(entry)
-                continue
-        found = index.in_history(key, revision, sub_end)
-        if found is not None:
-            entries.append((0, 0, found[0], found[1], key))
-    return entries
 
 
 def kv_from_memory(space: KeySpace, entry: Entry) -> bytes:
@@ -376,7 +333,9 @@ class _Reader:
         """
         request = self._request
         limit = max(request.limit, 0)
-        early = limit and request.sort_order == SortOrder.NONE and not self._filtered
+        is_unsorted = request.sort_order == SortOrder.NONE and not self._filtered
+        by_key = request.sort_target == SortTarget.KEY and request.sort_order != SortOrder.DESCEND
+        early = limit and (is_unsorted or by_key)
         picked: list[bytes] = []
         ranks = array("q")
         count = yield from self._pick(limit + 1 if early else 0, picked, ranks)
@@ -390,10 +349,14 @@ class _Reader:
         return self._result(0 < limit < len(picked), count)
 
     def _walk(self) -> Iterator[list[Entry]]:
-        """Yield the range's visible entries, ``STEP_KEYS`` keys at a time."""
+        """Yield the range's visible entries in chunks: all of them, if they must be counted."""
         request, hidden = self._request, self._space.hidden
         end = open_end(request.range_end)
-        for entries in walk(self._space, request.key, end, self._revision, self._sub_end):
+        if self._count > FEW_KEYS and (self._filtered or request.sort_target != SortTarget.KEY):
+            chunks = walk_candidates(self._space, request, end, self._revision, self._sub_end)
+        else:
+            chunks = walk(self._space, request.key, end, self._revision, self._sub_end)
+        for entries in chunks:
             if hidden.revisions:
                 yield [entry for entry in entries if not hidden.has(entry[4], entry[2])]
             else:
@@ -428,7 +391,9 @@ class _Reader:
             if field is not None:
                 ranks.extend(map(itemgetter(field), entries))
             self._space.counts.read_bytes += _PICKED_BYTES * len(entries)
-        return count
+            if self._count >= 0 and 0 < keep == len(picked):
+                break
+        return max(count, self._count)
 
     def _complete(self, entries: list[Entry]) -> Generator[None, None, list[Entry]]:
         """Return the index entries with any missing create revision and version filled in.

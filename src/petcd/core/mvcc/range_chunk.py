@@ -14,7 +14,8 @@ from __future__ import annotations
 
 from petcd.base.steps import STEP_BYTES, STEP_KEYS
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.range import RANGE_KVS, entries_at, kv_from_memory, open_end, resolve_revision
+from petcd.core.mvcc.range import RANGE_KVS, kv_from_memory, open_end, resolve_revision
+from petcd.core.mvcc.walk import entries_at
 from petcd.wire.fast.hot import kv_without_value
 from petcd.wire.kv import RangeRequest
 from petcd.wire.varint import uvarint

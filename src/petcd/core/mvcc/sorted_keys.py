@@ -15,7 +15,8 @@ Invariants: there is at least one run. A change that leaves a run with fewer tha
 keys merges it with a neighbour. ``_sizes`` holds the number of keys in each run, including fresh
 keys, and ``_group_sizes`` holds the total for each group of ``GROUP_RUNS`` runs.
 
-The caller must ensure that an added key is not already in the set.
+The caller must ensure that an added key is not already in the set. A caller that reads a run's
+``changed`` or ``by_age`` must write only through the methods that take a revision.
 """
 
 from __future__ import annotations
@@ -44,11 +45,20 @@ _LAST_RUNS: Final = 16
 
 
 class Run:
-    """A block of adjacent keys. It is split when it grows beyond ``keys_max``."""
+    """A block of adjacent keys. It is split when it grows beyond ``keys_max``.
 
-    __slots__ = ("fresh", "keys", "keys_max")
+    Attributes:
+        changed: No key between the run's bounds was added, touched or removed after this revision.
+        by_age: Empty, or all keys from the oldest to the newest. Only a reader fills this list.
+        is_by_change: Whether a key's age counts from its last change, instead of its creation.
+    """
 
-    def __init__(self, keys: list[bytes], keys_max: int) -> None:
+    __slots__ = ("by_age", "changed", "fresh", "is_by_change", "keys", "keys_max")
+
+    def __init__(self, keys: list[bytes], keys_max: int, changed: int = 0) -> None:
+        self.changed = changed
+        self.by_age: list[bytes] = []
+        self.is_by_change = False
         self.keys = untracked(keys)
         self.fresh: list[bytes] = untracked([])
         self.keys_max = keys_max
@@ -156,6 +166,12 @@ class SortedKeys:
             for at in range(bisect_left(keys, start), len(keys)):
                 yield keys[at]
 
+    def run_at(self, start: bytes, end: bytes) -> tuple[Run, bytes]:
+        """Return the first run that overlaps [start, end), and the end of the overlap."""
+        bounds = self._bounds
+        n = bisect_right(bounds, start)
+        return self._runs[n], bounds[n] if n < len(bounds) and (not end or bounds[n] < end) else end
+
     # ------------------------------------------------------------ writing
 
     def fill_steps(
@@ -183,10 +199,26 @@ class SortedKeys:
         self._size = sum(self._sizes)
         self._sum_groups(0)
 
-    def add(self, key: bytes) -> None:
+    def touch_all(self, revision: int) -> None:
+        """Record that any key may have changed up to ``revision``."""
+        for run in self._runs:
+            run.changed = revision
+
+    def touch(self, key: bytes, revision: int) -> None:
+        """Record that the value of a key in the set has changed."""
+        run = self._runs[bisect_right(self._bounds, key)]
+        run.changed = revision
+        if run.is_by_change:
+            run.by_age.clear()
+
+    def add(self, key: bytes, revision: int = 0) -> None:
         """Add a key that is not in the set."""
         n = bisect_right(self._bounds, key)
-        self._runs[n].fresh.append(key)
+        run = self._runs[n]
+        run.changed = revision
+        run.fresh.append(key)
+        if run.by_age:
+            run.by_age.append(key)
         self._resize(n, 1)
 
     def add_all(self, keys: list[bytes]) -> None:
@@ -213,12 +245,18 @@ class SortedKeys:
             del keys[at]
             self._resize(n, -1)
 
-    def remove_all(self, keys: list[bytes]) -> None:
+    def remove_all(self, keys: list[bytes], revision: int = 0) -> None:
         """Remove keys, given in ascending order, that are in the set."""
         at = 0
         while at < len(keys):
             n, stop = self._next_of_one_run(keys, at)
-            present, removed = self._runs[n].in_order(), keys[at:stop]
+            run = self._runs[n]
+            present, removed = run.in_order(), keys[at:stop]
+            run.changed = revision
+            if len(removed) == 1 and run.by_age:
+                run.by_age.remove(removed[0])
+            else:
+                run.by_age.clear()
             low = bisect_left(present, removed[0])
             if present[low : low + len(removed)] == removed:
                 del present[low : low + len(removed)]
@@ -255,13 +293,15 @@ class SortedKeys:
     def _redistribute(self, first: int, stop: int) -> None:
         """Replace the blocks [first, stop) with new blocks of about ``RUN_KEYS`` keys each."""
         keys: list[bytes] = []
+        changed = 0
         for run in self._runs[first:stop]:
             keys.extend(run.in_order())
+            changed = max(changed, run.changed)
         count = max(1, (len(keys) + RUN_KEYS // 2) // RUN_KEYS)
         runs = []
         for n in range(count):
-            keys_max = self._next_keys_max(RUN_KEYS)
-            runs.append(Run(keys[len(keys) * n // count : len(keys) * (n + 1) // count], keys_max))
+            part = keys[len(keys) * n // count : len(keys) * (n + 1) // count]
+            runs.append(Run(part, self._next_keys_max(RUN_KEYS), changed))
         self._runs[first:stop] = runs
         self._bounds[first : stop - 1] = [run.keys[0] for run in runs[1:]]
         self._sizes[first:stop] = [len(run.keys) for run in runs]

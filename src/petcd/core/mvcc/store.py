@@ -51,7 +51,8 @@ from petcd.core.mvcc.errors import (
     StoreReplaced,
 )
 from petcd.core.mvcc.hashing import HashJob, HashKV, hash_steps
-from petcd.core.mvcc.history import prev_kv, read_history
+from petcd.core.mvcc.history import prev_kv, read_history, read_records, search_steps
+from petcd.core.mvcc.index import Record
 from petcd.core.mvcc.keyspace import Counts, KeySpace, Pin
 from petcd.core.mvcc.lease_book import LeaseBook
 from petcd.core.mvcc.loading import attach_steps, load_steps
@@ -370,6 +371,16 @@ class Store:
         many changes of ``start_revision``.
         """
         return read_history(self._space, start_revision, start_sub, end_revision, with_prev)
+
+    def search_steps(
+        self, key: bytes, end: bytes | None, first: int, work: int
+    ) -> Generator[None, None, list[Record] | None]:
+        """Find a range's changes without reading the history (see `history.search_steps`)."""
+        return self._while_current(search_steps(self._space, key, end, first, work))
+
+    def read_records(self, records: list[Record], with_prev: bool) -> Iterator[Change]:
+        """Yield the changes that `search_steps` has found, as `history` does."""
+        return read_records(self._space, records, with_prev)
 
     # ------------------------------------------------------------ writes
 

@@ -16,8 +16,9 @@ from petcd.base.steps import ROW_BYTES, STEP_KEYS, StepBudget
 from petcd.core.mvcc.entry import Entry
 from petcd.core.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.range import entries_at, open_end, walk
+from petcd.core.mvcc.range import open_end
 from petcd.core.mvcc.sorted_keys import SortedKeys
+from petcd.core.mvcc.walk import entries_at, walk
 from petcd.wire.fast.hot import decode_kv_meta, kv_value
 from petcd.wire.kv import Compare, CompareResult, CompareTarget, RangeRequest, RequestOp, TxnRequest
 

@@ -23,7 +23,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "core/mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
-        "delete", "entry", "key_map", "key_queue", "txn_plan",
+        "delete", "entry", "key_map", "key_queue", "txn_plan", "walk", "row_sums",
     ),
     "core/mvcc/watch": ("events", "groups", "hub", "ranges", "stream", "delivery", "output"),
     "core/raft": (
@@ -85,7 +85,7 @@ HOTTEST: dict[str, tuple[str, ...]] = {
     "core/member": ("apply", "member"),
     "core/mvcc": (
         "revision", "entry", "index", "key_map", "keyspace", "loading", "range", "store", "txn",
-        "txn_plan",
+        "txn_plan", "walk",
     ),
     "core/raft": ("sizes",),
     "storage": ("pending_writes", "checksums"),

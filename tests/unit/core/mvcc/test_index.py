@@ -43,7 +43,7 @@ class Model:
             self.rows[main] = self.live[key] = (key, main, 1)
         elif chance.random() < 0.4:
             self.index.add_tombstone(self.index.entry(key), main, 0)
-            self.index.move_to_dead([key])
+            self.index.move_to_dead([key], main)
             self.rows[main] = (self.live.pop(key)[0], 0, 0)
         else:
             self.index.overwrite(self.index.entry(key), main, 0)

@@ -3,7 +3,7 @@
 import pytest
 
 from petcd.core.mvcc import range as ranges
-from petcd.core.mvcc import value_order
+from petcd.core.mvcc import value_order, walk
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, RangeResponse
@@ -172,6 +172,7 @@ def test_framed_key_values_form_a_valid_range_response(letters):
 @pytest.fixture
 def slices_of_two(monkeypatch):
     monkeypatch.setattr(ranges, "STEP_KEYS", 2)
+    monkeypatch.setattr(walk, "STEP_KEYS", 2)
     monkeypatch.setattr(value_order, "STEP_ROWS", 2)
 
 

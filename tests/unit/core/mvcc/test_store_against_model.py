@@ -13,7 +13,16 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from petcd.core.mvcc import compaction, delete, hashing, keyspace, turnover, value_order
+from petcd.core.mvcc import (
+    compaction,
+    delete,
+    hashing,
+    keyspace,
+    sorted_keys,
+    turnover,
+    value_order,
+    walk,
+)
 from petcd.core.mvcc import range as ranges
 from petcd.core.mvcc import txn as txns
 from petcd.core.mvcc.errors import MvccError
@@ -413,6 +422,10 @@ def fields_of(change: Any) -> tuple[Any, ...]:
 def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     """Slices of one or two, so that the small key space takes several."""
     monkeypatch.setattr(ranges, "STEP_KEYS", 2)
+    monkeypatch.setattr(ranges, "FEW_KEYS", 0)
+    monkeypatch.setattr(walk, "STEP_KEYS", 2)
+    monkeypatch.setattr(walk, "FEW_KEYS", 1)
+    monkeypatch.setattr(sorted_keys, "RUN_KEYS", 2)
     monkeypatch.setattr(turnover, "RECORDS_MAX", 6)
     monkeypatch.setattr(txns, "STEP_KEYS", 2)
     monkeypatch.setattr(delete, "STEP_KEYS", 2)

@@ -44,16 +44,13 @@ class Outlet:
     Attributes:
         parked: The watchers that had events while the stream could not accept them. They catch up
             from the store's history after the stream has drained.
-        is_resuming: True while the hub has a task that sends the stream's backlog and resumes its
-            parked watchers.
     """
 
-    __slots__ = ("is_resuming", "output", "parked")
+    __slots__ = ("output", "parked")
 
     def __init__(self, output: WatchOutput) -> None:
         self.output = output
         self.parked: dict[Watcher, None] = {}
-        self.is_resuming = False
 
 
 class Watcher:

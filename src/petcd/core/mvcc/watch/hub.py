@@ -9,6 +9,8 @@
     cohorts    groups of watchers, each at one other revision; `catch_up_step` reads the history
                once per cohort, and merges two cohorts when they reach the same revision; a cohort
                at a future revision waits until that revision exists
+    searches   new watchers with a past start revision; a quiet range gets its events through the
+               key index, and a busy range joins a cohort
     parked     watchers whose stream is full; each stores only its next revision
     postponed  watchers whose next response does not fit into the memory budget at present
 
@@ -42,15 +44,17 @@ petcd.
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterator
+from collections import OrderedDict, deque
+from collections.abc import Callable, Generator, Iterator
 from itertools import islice
 from typing import Final, Protocol
 
 from sortedcontainers import SortedDict
 
 from petcd.base.memory_budget import MemoryBudget
-from petcd.base.steps import STEP_BYTES, STEP_ROWS
+from petcd.base.steps import STEP_BYTES, STEP_ITEMS, STEP_ROWS
+from petcd.core.mvcc.errors import StoreReplaced
+from petcd.core.mvcc.index import Record
 from petcd.core.mvcc.revision import Change
 from petcd.core.mvcc.watch.delivery import Delivery, Steps
 from petcd.core.mvcc.watch.events import HeaderFactory, PrevReader
@@ -64,6 +68,10 @@ from petcd.wire.fast.hot import watch_response
 FRAGMENT_BYTES: Final = 1536 * 1024 + 512 * 1024
 # The position of new watchers whose start revision is compacted. It is below any compact revision.
 _NEVER_RETAINED: Final = -2
+# The key lookups that any search may take, which cost less than the shortest read of the history.
+SEARCH_WORK_MIN: Final = 64
+# Bounds the memory of the running searches, and the time by which they delay other tasks.
+SEARCHES_MAX: Final = 16
 REASON_TOO_LARGE: Final = (
     "petcd: the events of revision %d are too large for the member's memory or for one message; "
     "read the keys again and watch from the current revision"
@@ -86,6 +94,12 @@ class WatchedStore(Protocol):
     def history(
         self, start_revision: int, end_revision: int, with_prev: bool = True
     ) -> Iterator[Change]: ...
+
+    def search_steps(
+        self, key: bytes, end: bytes | None, first: int, work: int
+    ) -> Generator[None, None, list[Record] | None]: ...
+
+    def read_records(self, records: list[Record], with_prev: bool) -> Iterator[Change]: ...
 
     def prev_kv(self, change: Change) -> bytes | None: ...
 
@@ -124,13 +138,17 @@ class WatchHub:
         self._streams: dict[WatchStream, None] = {}
         self._synced = WatcherGroup(0)
         self._cohorts: SortedDict[int, WatcherGroup] = SortedDict()
+        # The groups that wait for a search, by (position, key, range end).
+        self._searches: OrderedDict[tuple[int, bytes, bytes | None], WatcherGroup] = OrderedDict()
+        self._searching = 0  # the number of searches that are tasks
         self._postponed: dict[Watcher, None] = {}
+        self._resuming: set[Outlet] = set()  # the streams for which `_resume` is running
         self._in_tasks: list[int] = []  # the positions of the groups that tasks hold
         self._tasks: deque[Steps] = deque()
         # Round-robin cursor for `catch_up_step`, which serves one cohort per call. It holds the
         # next revision that the cohort served last needs.
         self._last_served = 0
-        self._task_is_next = self._signalled = False
+        self._task_is_next = self._oldest_is_next = self._signalled = False
         store.retain_for(self._oldest_needed)
 
     # ------------------------------------------------------------ called by the server ------------
@@ -183,17 +201,24 @@ class WatchHub:
         remains.
 
         Tasks and cohorts are served round-robin, so a long task or a cohort that lags far behind
-        does not delay the others.
+        does not delay the others. The oldest cohort gets every second delivery, and absorbs the
+        cohorts that it reaches, so together they read the history at most twice.
         """
+        self._start_searches()
         behind = self._count_behind()
         self._task_is_next = not self._task_is_next
         if self._tasks and (self._task_is_next or not behind):
             self.run(self._tasks.popleft())
         elif behind:
             retained = self._store.retained_revision()  # while `_cohorts` still has the cohort
-            index = self._cohorts.bisect_right(self._last_served)
-            self._advance(self._cohorts.popitem(index if index < behind else 0)[1], retained)
-        self._signalled = bool(self._tasks) or self._count_behind() > 0
+            self._oldest_is_next = not self._oldest_is_next
+            if self._oldest_is_next or behind == 1:
+                self._advance(self._cohorts.popitem(0)[1], retained)
+            else:
+                index = self._cohorts.bisect_right(self._last_served)
+                cohort = self._cohorts.popitem(index if 0 < index < behind else 1)[1]
+                self._last_served = self._advance(cohort, retained)
+        self._signalled = bool(self._tasks or self._searches) or self._count_behind() > 0
         return self._signalled
 
     def progress_tick(self) -> None:
@@ -245,6 +270,8 @@ class WatchHub:
         store.retained_revision()  # a new watcher must not retain history that is already compacted
         if 0 < watcher.start_revision < store.compact_revision:
             self._place_one(watcher, _NEVER_RETAINED)
+        elif 0 < watcher.start_revision <= self._notified:
+            self._queue_search(watcher, watcher.start_revision)
         else:
             self._place_one(watcher, watcher.start_revision or store.revision + 1)
 
@@ -279,8 +306,8 @@ class WatchHub:
 
     def resume(self, outlet: Outlet) -> None:
         """Send the backlog of a stream, and then resume the stream's parked watchers."""
-        if not outlet.is_resuming:
-            outlet.is_resuming = True
+        if outlet not in self._resuming:
+            self._resuming.add(outlet)
             self.run(self._resume(outlet))
 
     def forget(self, stream: WatchStream) -> None:
@@ -337,10 +364,12 @@ class WatchHub:
         self._in_tasks.remove(position)
 
     def _oldest_needed(self) -> int:
-        """Return the revision before the next event of any watcher that is not parked."""
+        """Return the revision before the next event of any watcher that waits for the member."""
         positions = [(self._notified if self._synced.size else self._store.revision) + 1]
         positions += islice(self._cohorts, 1)
+        positions += [name[0] for name in self._searches]
         positions += [watcher.next_revision for watcher in self._postponed]
+        positions += [one.next_revision for outlet in self._resuming for one in outlet.parked]
         return min(positions + self._in_tasks) - 1
 
     def _place_later(self, group: WatcherGroup, position: int) -> Steps:
@@ -371,7 +400,7 @@ class WatchHub:
                 self._resume_some(outlet.parked)
                 if outlet.parked:
                     yield
-        outlet.is_resuming = False
+        self._resuming.remove(outlet)
         if had_backlog:
             self.retry_postponed()
 
@@ -406,51 +435,76 @@ class WatchHub:
 
     # ------------------------------------------------------------ catching up ---------------------
 
-    def _advance(self, cohort: WatcherGroup, retained: int) -> None:
-        """Start sending the next missed events to a group that was just taken out of `_cohorts`."""
-        self._last_served = cohort.position
+    def _queue_search(self, watcher: Watcher, position: int) -> None:
+        name = (position, watcher.key, watcher.end)
+        self._searches.setdefault(name, WatcherGroup(position)).add(watcher)
+        self._signal()
+
+    def _start_searches(self) -> None:
+        """Start as many searches as fit in a step.
+
+        Cohorts share their reads of the history, which has at least one row per revision. The
+        waiting searches therefore share a budget of one key lookup per missed revision.
+        """
+        left = STEP_ITEMS
+        while self._searches and left > 0 and self._searching < SEARCHES_MAX:
+            (position, key, end), group = self._searches.popitem(last=False)
+            work = SEARCH_WORK_MIN + (self._notified - position) // (1 + len(self._searches))
+            left -= work
+            self._run_retaining(position, self._search(group, key, end, work))
+
+    def _search(self, group: WatcherGroup, key: bytes, end: bytes | None, work: int) -> Steps:
+        """Send a range's missed events if `work` key lookups find them, and place the group."""
+        store, limit = self._store, self._notified + 1
+        self._searching += 1
+        try:
+            found = yield from store.search_steps(key, end, group.position, work)
+        except StoreReplaced:
+            found = None
+        while found is not None and group.position < limit:
+            found = [record for record in found if group.position <= record[0] < limit]
+            if found:
+                yield  # the rows may be large, and several searches start in one step
+            if not group.size or group.position < store.retained_revision():
+                break
+            history = store.read_records(found, group.prev_kv_count > 0)
+            changes, position = _take_revisions(history, limit)
+            if position == group.position:
+                break  # only a cohort delivers a large revision
+            yield from Delivery(self, self._notified).steps(group, store.shown(changes), True)
+            group.position = position
+        self._searching -= 1
+        self._place(group, group.position)
+
+    def _advance(self, cohort: WatcherGroup, retained: int) -> int:
+        """Start sending the next missed events to a group that was just taken out of `_cohorts`.
+
+        Returns the position that the group will have after these events.
+        """
         if cohort.position < retained:
             self.run(self._end_compacted(cohort))
-            return
+            return cohort.position
         limit = self._notified + 1
         index = self._cohorts.bisect_right(cohort.position)
         if index < len(self._cohorts):
             limit = min(limit, self._cohorts.peekitem(index)[0])
-        changes, position = self._read(cohort, limit)
+        history = self._store.history(cohort.position, limit, cohort.prev_kv_count > 0)
+        changes, position = _take_revisions(history, limit)
         delivery = Delivery(self, self._notified)
         if position == cohort.position:
             steps, position = self._deliver_large(delivery, cohort), position + 1
         else:
             steps = delivery.steps(cohort, self._store.shown(changes), True)
-        self._last_served = position
         if _step(steps):
             self._run_retaining(cohort.position, self._continue(delivery, steps, cohort, position))
         else:
             self._place(cohort, position)
-
-    def _read(self, cohort: WatcherGroup, limit: int) -> tuple[list[Change], int]:
-        """Read one batch of changes from `cohort.position` on, stopping before revision `limit`.
-
-        The batch contains only complete revisions. Returns the changes and the next revision to
-        read. That revision is `cohort.position` if the first revision is too large for a batch.
-        """
-        changes: list[Change] = []
-        size = 0
-        for change in self._store.history(cohort.position, limit, cohort.prev_kv_count > 0):
-            revision = change.revision
-            if size >= STEP_BYTES or len(changes) >= STEP_ROWS:
-                if revision != changes[-1].revision:
-                    return changes, revision
-                if size >= 4 * STEP_BYTES or len(changes) >= 2 * STEP_ROWS:
-                    return [c for c in changes if c.revision < revision], revision
-            changes.append(change)
-            size += len(change.kv)
-        return changes, limit
+        return position
 
     def _deliver_large(self, delivery: Delivery, cohort: WatcherGroup) -> Steps:
         """Read the revision `cohort.position` in batches, and deliver it as one response."""
         store, revision = self._store, cohort.position
-        yield  # `_read` has used up this step
+        yield  # `_advance` has used up this step
         history = store.history(revision, revision + 1, cohort.prev_kv_count > 0)
         while cohort.size and revision >= store.retained_revision():
             changes, is_complete = _take_changes(history)
@@ -496,6 +550,26 @@ def _step(steps: Steps) -> bool:
     for _ in steps:
         return True
     return False
+
+
+def _take_revisions(history: Iterator[Change], limit: int) -> tuple[list[Change], int]:
+    """Read one batch of complete revisions from `history`, which ends before revision `limit`.
+
+    Returns the changes and the next revision to read. There are no changes if the first revision is
+    too large for a batch.
+    """
+    changes: list[Change] = []
+    size = 0
+    for change in history:
+        revision = change.revision
+        if size >= STEP_BYTES or len(changes) >= STEP_ROWS:
+            if revision != changes[-1].revision:
+                return changes, revision
+            if size >= 4 * STEP_BYTES or len(changes) >= 2 * STEP_ROWS:
+                return [c for c in changes if c.revision < revision], revision
+        changes.append(change)
+        size += len(change.kv)
+    return changes, limit
 
 
 def _take_changes(history: Iterator[Change]) -> tuple[list[Change], bool]:

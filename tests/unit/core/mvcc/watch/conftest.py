@@ -63,6 +63,10 @@ class ListStore:
                 prev = c.prev_revision if with_prev else None
                 yield Change(c.revision, c.sub, c.kind, c.key, c.kv, prev)
 
+    def search_steps(self, key, end, first, work):
+        """Has no index, so every range is read from the history."""
+        yield from ()
+
     def prev_kv(self, change: Change) -> bytes | None:
         self.prev_reads += 1
         if change.prev_revision is None or change.revision - 1 < self.compact_revision:

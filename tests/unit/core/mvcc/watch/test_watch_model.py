@@ -15,6 +15,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from petcd.core.mvcc import history, sorted_keys
 from petcd.core.mvcc.watch import delivery as watch_delivery
 from petcd.core.mvcc.watch import events as watch_events
 from petcd.core.mvcc.watch import hub as watch_hub
@@ -343,6 +344,8 @@ steps = st.lists(
 def make_limits_small(limits: pytest.MonkeyPatch) -> None:
     """So that a handful of changes reaches every bound."""
     limits.setattr(watch_hub, "STEP_ROWS", 1)
+    limits.setattr(history, "STEP_KEYS", 1)
+    limits.setattr(sorted_keys, "RUN_KEYS", 1)
     limits.setattr(watch_stream, "STEP_KEYS", 3)
     limits.setattr(watch_delivery, "STEP_ROWS", 3)
     limits.setattr(watch_delivery, "LARGE_RESPONSE_WORK", 10)

@@ -1,0 +1,153 @@
+"""Reads the index entries of a range at a revision, in chunks between which the store may change.
+
+`walk` yields every entry. `walk_candidates` omits entries that a request cannot return, by two
+facts that each block of adjacent keys records (see `sorted_keys.Run`):
+
+* A block whose last change is below a minimum revision has no key that passes this filter.
+* A request for the n oldest or newest keys, as in a lock or a queue, needs only the n oldest or
+  newest keys of each block, and one more key to compute ``more``.
+
+The `range` module applies filters, sort order and limit to the candidates as to any other entries,
+so a candidate too many never changes a result.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from typing import Final
+
+from petcd.base.steps import STEP_KEYS, StepBudget
+from petcd.base.untracked import untracked
+from petcd.core.mvcc.entry import Entry, unpack_entry
+from petcd.core.mvcc.index import KeyIndex
+from petcd.core.mvcc.keyspace import KeySpace
+from petcd.core.mvcc.revision import SUB_END
+from petcd.core.mvcc.sorted_keys import Run
+from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
+
+# Reading this many entries is as fast as a search in a block's keys by age.
+FEW_KEYS: Final = 32
+
+
+def walk(
+    space: KeySpace, start: bytes, end: bytes, revision: int, sub_end: int = SUB_END
+) -> Iterator[list[Entry]]:
+    """Yield the index entries in [start, end) at ``revision``, ``STEP_KEYS`` keys at a time.
+
+    The caller must keep ``revision`` pinned against compaction. If a key was overwritten or deleted
+    after ``revision``, its entry has 0 as create revision and version, because the index stores
+    these fields only for current values.
+    """
+    while True:
+        keys = _next_keys(space, start, end, revision, sub_end)
+        yield entries_at(space, keys, revision, sub_end)
+        if len(keys) < STEP_KEYS:
+            return
+        start = keys[-1] + b"\0"
+
+
+def entries_at(
+    space: KeySpace, keys: list[bytes], revision: int, sub_end: int = SUB_END
+) -> list[Entry]:
+    """Return the index entries of the given keys that exist at ``revision``.
+
+    If a key was overwritten or deleted after ``revision``, its entry has 0 as create revision and
+    version, because the index stores these fields only for current values.
+    """
+    index = space.index
+    live = index.live
+    entries: list[Entry] = []
+    for key in keys:
+        packed = live.get(key)
+        if packed is not None:
+            entry = unpack_entry(packed, key)
+            if entry[2] < revision or (entry[2] == revision and entry[3] < sub_end):
+                entries.append(entry)
+                continue
+        found = index.in_history(key, revision, sub_end)
+        if found is not None:
+            entries.append((0, 0, found[0], found[1], key))
+    return entries
+
+
+def _next_keys(
+    space: KeySpace, start: bytes, end: bytes, revision: int, sub_end: int
+) -> list[bytes]:
+    """Return the first ``STEP_KEYS`` keys in [start, end) that may exist at ``revision``."""
+    if space.is_newest(revision, sub_end):
+        return space.index.ordered.first(start, end, STEP_KEYS)
+    return space.index.known_keys(start, end, STEP_KEYS, False)
+
+
+def walk_candidates(
+    space: KeySpace, request: RangeRequest, end: bytes, revision: int, sub_end: int
+) -> Iterator[list[Entry]]:
+    """Yield the entries of `walk` that may be in the result of ``request``, in key order."""
+    index, start, budget = space.index, request.key, StepBudget(STEP_KEYS)
+    changed_min = max(request.min_mod_revision, request.min_create_revision)
+    wants_few = _wants_few_by_age(request) and not space.hidden.revisions
+    entries: list[Entry] = []
+    while True:
+        run, stop = index.ordered.run_at(start, end)
+        if run.changed >= changed_min:
+            keys = _next_keys(space, start, stop, revision, sub_end)
+            is_current = run.changed < revision or space.is_newest(revision, sub_end)
+            if wants_few and is_current and len(keys) > FEW_KEYS:
+                keys = _first_by_age(index, run, request, start, stop, budget)
+            elif len(keys) == STEP_KEYS:
+                stop = keys[-1] + b"\0"
+            entries += entries_at(space, keys, revision, sub_end)
+            budget.charge(len(keys))
+        if stop == end:
+            yield entries
+            return
+        start = stop
+        if budget.spend():
+            yield entries
+            entries = []
+
+
+def _wants_few_by_age(request: RangeRequest) -> bool:
+    """Whether a request has a small limit, and sorts and filters by only one kind of revision."""
+    if not 0 < request.limit <= FEW_KEYS or request.sort_order == SortOrder.NONE:
+        return False
+    if request.sort_target == SortTarget.CREATE:
+        return not (request.min_mod_revision or request.max_mod_revision)
+    if request.sort_target == SortTarget.MOD:
+        return not (request.min_create_revision or request.max_create_revision)
+    return False
+
+
+def _first_by_age(
+    index: KeyIndex, run: Run, request: RangeRequest, start: bytes, end: bytes, budget: StepBudget
+) -> list[bytes]:
+    """Return the first ``limit + 1`` keys of a block in the request's order, and their ties.
+
+    Only keys in [start, end) that pass the filters count. The result is in key order.
+    """
+    is_by_change = request.sort_target == SortTarget.MOD
+
+    def revision_of(key: bytes) -> int:
+        entry = index.entry(key)
+        return entry[2] if is_by_change else entry[0]
+
+    if not run.by_age or run.is_by_change != is_by_change:
+        run.by_age = untracked(sorted(run.in_order(), key=revision_of))
+        run.is_by_change = is_by_change
+        budget.charge(len(run.by_age))
+    budget.charge(FEW_KEYS // 2)
+    lowest = request.min_mod_revision or request.min_create_revision
+    highest = request.max_mod_revision or request.max_create_revision
+    low = bisect_left(run.by_age, lowest, key=revision_of) if lowest else 0
+    high = bisect_right(run.by_age, highest, key=revision_of) if highest else len(run.by_age)
+    passing = run.by_age[low:high]
+    if request.sort_order == SortOrder.DESCEND:
+        passing.reverse()
+    found: list[bytes] = []
+    for key in passing:
+        if start <= key and (not end or key < end):
+            if len(found) > request.limit and revision_of(key) != revision_of(found[-1]):
+                break
+            found.append(key)
+    return sorted(found)

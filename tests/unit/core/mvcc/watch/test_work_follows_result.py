@@ -1,0 +1,119 @@
+"""The work of an operation follows its result, not the size of the store.
+
+Work is counted as function calls. An operation that scans makes several calls per key or row.
+"""
+
+import sys
+
+import pytest
+
+from petcd.wire.kv import DeleteRangeRequest, RangeRequest, SortOrder, SortTarget
+
+SIZES = (2_000, 12_000)
+
+
+def calls_of(operation):
+    calls = 0
+
+    def count(frame, event, argument):
+        nonlocal calls
+        calls += event in ("call", "c_call")
+
+    sys.setprofile(count)
+    try:
+        operation()
+    finally:
+        sys.setprofile(None)
+    return calls
+
+
+def key(number):
+    return b"/%06d" % (number * 7919 % 100_003)
+
+
+def filled(new_store, size):
+    store = new_store()
+    for number in range(size):
+        store.put_plain(key(number), b"v")
+    store.backend.commit()
+    return store
+
+
+def resuming_quiet_watchers(store, make_world):
+    for number in range(20):
+        store.put_plain(b"quiet/%02d/key" % number, b"v")
+    world = make_world(store)
+    client = world.client()
+
+    def resume():
+        for number in range(20):
+            prefix = b"quiet/%02d" % number
+            client.created(prefix + b"/", range_end=prefix + b"0", start_revision=2 + number)
+        world.catch_up()
+        assert [len(response.events) for response in client.take()] == [1] * 20
+
+    return resume
+
+
+def compacting_one_revision(store, make_world):
+    store.compact_fully(store.revision)
+
+    def compact():
+        store.compact_fully(store.put_plain(key(1_000), b"v"))
+        assert (store.compacted_rows, len(store.compaction_hashes)) == (1, 2)
+
+    return compact
+
+
+def passing_a_lock_on(store, make_world):
+    def first(order, **filters):
+        options = {"sort_target": SortTarget.CREATE, "sort_order": order, "limit": 1}
+        return store.pairs(b"/", b"0", **options, **filters)[0].key
+
+    def pass_on():
+        store.delete_range(DeleteRangeRequest(key=key(0)))
+        revision = store.put_plain(b"/new", b"")
+        assert first(SortOrder.ASCEND) == key(1)
+        assert first(SortOrder.DESCEND, max_create_revision=revision - 1) == key(len(store) - 1)
+
+    assert first(SortOrder.ASCEND) == key(0)
+    return pass_on
+
+
+def filtering_by_revision(store, make_world):
+    request = RangeRequest(key=b"/", range_end=b"0", min_mod_revision=store.revision + 1)
+
+    def read():
+        found = store.range(request)
+        assert (found.kvs, found.count) == ([], len(store))
+
+    return read
+
+
+@pytest.mark.parametrize(
+    "prepare",
+    [resuming_quiet_watchers, compacting_one_revision, passing_a_lock_on, filtering_by_revision],
+)
+def test_operation_does_not_visit_keys_or_rows_outside_its_result(prepare, new_store, make_world):
+    small, large = (calls_of(prepare(filled(new_store, size), make_world)) for size in SIZES)
+    assert large - small < (SIZES[1] - SIZES[0]) / 2, (small, large)
+
+
+def test_busy_watchers_at_many_revisions_read_the_history_at_most_twice(
+    new_store, make_world, monkeypatch
+):
+    store = filled(new_store, 6_000)
+    world, rows, history = make_world(store), [], type(store).history
+
+    def counted(*arguments):
+        for change in history(*arguments):
+            rows.append(change.revision)
+            yield change
+
+    monkeypatch.setattr(type(store), "history", counted)
+    client = world.client()
+    for revision in range(2, 6_000, 500):
+        client.created(b"/", range_end=b"0", start_revision=revision)
+    world.catch_up()
+    assert world.hub.events_total == sum(range(500, 6_001, 500))
+    assert len(rows) < 2.2 * 6_000
