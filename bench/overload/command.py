@@ -48,6 +48,7 @@ def misses(name: str, trial: Trial) -> list[str]:
         "lease lost": seen.is_lease_lost,
         "stall": seen.stall_s >= STALL_MAX_S,
         "memory": name == "many-lists" and seen.memory_growth_bytes >= GROWTH_BYTES_MAX,
+        "failed calls": "delete" in name and name in REQUESTS and seen.failed_calls > 0,
         "rate": trial.rate_kept is not None and trial.rate_kept < RATE_KEPT_MIN,
         "probe": "no response" in trial.note,
         "an error without a reason": "NO MESSAGE" in trial.note or "lost" in trial.note,

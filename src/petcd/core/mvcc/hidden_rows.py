@@ -30,9 +30,10 @@ class HiddenRows:
     The rows are indexed by key.
     """
 
-    __slots__ = ("live", "revisions")
+    __slots__ = ("changed", "live", "revisions")
 
     def __init__(self) -> None:
+        self.changed = 0  # the last revision since loading that may have changed `live`
         self.live = SortedList()
         self.revisions: dict[bytes, tuple[int, ...]] = {}
 
@@ -66,6 +67,7 @@ class HiddenRows:
         """Hide the key's current value, which was put at revision ``main``."""
         self.revisions[key] = (*self.revisions.get(key, ()), main)
         self.live.add(key)
+        self.changed = main
 
     def hide_loaded(self, index: KeyIndex, key: bytes, main: int) -> None:
         """Hide the key's put at revision ``main``, which was loaded from the backend.
@@ -87,12 +89,14 @@ class HiddenRows:
         if key not in self.revisions:
             return
         self.live.discard(key)
+        self.changed = main
         self.forget(key, [main])
 
     def deleted(self, key: bytes, main: int) -> None:
         """Record a delete at revision ``main``. The tombstone of a hidden value is hidden too."""
         if self.has_live(key):
             self.live.remove(key)
+            self.changed = main
             self.revisions[key] = (*self.revisions[key], main)
 
     def forget(self, key: bytes, mains: list[int]) -> None:

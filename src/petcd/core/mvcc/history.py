@@ -63,7 +63,7 @@ def search_steps(
         keys, stop = [start], end
         if end is not None:
             run, stop = index.ordered.run_at(start, end)
-            keys = index.known_keys(start, stop, STEP_KEYS, False) if run.changed >= first else []
+            keys = index.known_keys(start, stop, STEP_KEYS) if run.changed >= first else []
             if len(keys) == STEP_KEYS:
                 stop = keys[-1] + b"\0"
         work -= 1 + len(keys)

@@ -241,15 +241,12 @@ class KeyIndex:
             yield chunk
         yield None
 
-    def known_keys(self, start: bytes, end: bytes, limit: int, after: bool) -> list[bytes]:
+    def known_keys(self, start: bytes, end: bytes, limit: int) -> list[bytes]:
         """Return the first ``limit`` live or deleted keys in [start, end), in ascending order.
 
-        With ``after``, ``start`` itself is excluded. The list of live keys and the list of deleted
-        keys each contribute up to ``limit`` keys before the merged result is truncated, so no key
-        is skipped.
+        The list of live keys and the list of deleted keys each contribute up to ``limit`` keys
+        before the merged result is truncated, so no key is skipped.
         """
-        if after:
-            start += b"\0"
         found = self.ordered.first(start, end, limit) + self.dead.first(start, end, limit)
         found.sort()
         return found[:limit]

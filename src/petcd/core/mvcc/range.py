@@ -49,6 +49,7 @@ from petcd.core.mvcc.entry import Entry
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.revision import KEY_BUCKET, SUB_END, row_key
+from petcd.core.mvcc.turnover import CreatedAndDeleted
 from petcd.core.mvcc.validation import has_filters
 from petcd.core.mvcc.value_order import sort_by_value
 from petcd.core.mvcc.walk import FEW_KEYS, entries_at, walk, walk_candidates
@@ -166,15 +167,15 @@ class _Reader:
 
     ``_kvs`` collects the encoded result, and ``_read`` counts the KeyValues in it. For a read at
     the latest revision, the constructor sets ``_count`` to the number of keys in the range. For an
-    older revision or a single key, ``_count`` is -1. ``_hides`` is true if the constructor counted
-    the range and found keys in it that are hidden from v3 clients.
+    older revision or a single key, ``_count`` is -1. Once the range is counted,
+    ``_hidden`` is the number of its keys that are hidden from v3 clients, which ``_count`` omits.
     """
 
     __slots__ = (
         "_count",
         "_current",
         "_filtered",
-        "_hides",
+        "_hidden",
         "_kvs",
         "_read",
         "_request",
@@ -208,14 +209,15 @@ class _Reader:
         self._kvs: list[bytes] = []
         self._read = 0  # the number of KeyValues in _kvs
         self._count = -1
-        self._hides = False
+        self._hidden = 0
         if request.range_end and self._is_newest():
-            low, high = self._ranks()
-            self._count = high - low
-            if space.hidden.live:
-                hidden = space.hidden.count(request.key, open_end(request.range_end))
-                self._hides = hidden > 0
-                self._count -= hidden
+            self._count_keys(0)
+
+    def _count_keys(self, removed: int) -> None:
+        """Count the range, which has lost ``removed`` keys on balance since the read's revision."""
+        space, start, end = self._space, self._request.key, open_end(self._request.range_end)
+        self._hidden = space.hidden.count(start, end) if space.hidden.revisions else 0
+        self._count = space.index.count(start, end) + removed - self._hidden
 
     def _is_newest(self) -> bool:
         """Return whether the read is at the store's latest revision.
@@ -223,10 +225,6 @@ class _Reader:
         Such a read can use the index's list of current keys and needs no history.
         """
         return self._space.is_newest(self._revision, self._sub_end)
-
-    def _ranks(self) -> tuple[int, int]:
-        request = self._request
-        return self._space.index.ranks(request.key, open_end(request.range_end))
 
     def _result(self, more: bool, count: int) -> RangeResult:
         return RangeResult(self._kvs, more, count, self._current)
@@ -236,49 +234,36 @@ class _Reader:
         request = self._request
         if not request.range_end:
             return self._one_key()
-        by_key = request.sort_target == SortTarget.KEY and not self._filtered
+        changed = self._count_by_turnover() if self._count < 0 else None
         count = self._count
-        if count >= 0:
-            wanted = min(request.limit, count) if request.limit > 0 else count
-            if request.count_only:
-                return self._result(False, count)
-            if by_key and wanted <= STEP_KEYS and not self._hides and self._is_newest():
-                yield from self._emit(self._by_rank(*self._ranks(), wanted))
-                return self._result(wanted < count, count)
-            if by_key and request.sort_order != SortOrder.DESCEND:
-                yield from self._in_key_order(wanted)
-                return self._result(wanted < count, count)
-        elif by_key and request.sort_order != SortOrder.DESCEND and self._sub_end == SUB_END:
-            recent = yield from self._by_turnover()
-            if recent is not None:
-                return recent
-        return (yield from self._by_walk())
-
-    def _by_turnover(self) -> Generator[None, None, RangeResult | None]:
-        """Read a range at a recent revision, in key order.
-
-        The keys at that revision are the current keys, minus those created since, plus those
-        deleted since. Returns None without yielding if ``index.turnover``, which records these
-        creations and deletions, does not reach back to the revision, or if any rows are hidden from
-        v3 clients.
-        """
-        request, index = self._request, self._space.index
-        start, end = request.key, open_end(request.range_end)
-        changed = index.turnover.since(self._revision, start, end)
-        if changed is None or self._space.hidden.revisions:
-            return None
-        created, deleted = changed
-        count = index.count(start, end) - len(created) + len(deleted)
-        if request.count_only:
+        if count >= 0 and request.count_only:
             return self._result(False, count)
+        if count < 0 or request.sort_target != SortTarget.KEY or self._filtered:
+            return (yield from self._by_walk())
         wanted = min(request.limit, count) if request.limit > 0 else count
-        if wanted <= STEP_KEYS:
-            live = index.ordered.first(start, end, wanted + len(created))
-            keys = sorted([*[key for key in live if key not in created], *deleted])
-            yield from self._emit(entries_at(self._space, keys[:wanted], self._revision))
-        else:
+        if wanted + self._hidden <= STEP_KEYS and (changed is not None or self._is_newest()):
+            yield from self._emit(self._page(wanted, changed))
+        elif request.sort_order != SortOrder.DESCEND:
             yield from self._in_key_order(wanted)
+        else:
+            return (yield from self._by_walk())
         return self._result(wanted < count, count)
+
+    def _count_by_turnover(self) -> CreatedAndDeleted | None:
+        """Count the range at a recent revision, and return its keys created and deleted since.
+
+        Returns None if ``index.turnover`` does not reach back to the revision, or if other keys
+        were hidden from v3 clients then.
+        """
+        request, space = self._request, self._space
+        if self._sub_end != SUB_END or space.hidden.changed > self._revision:
+            return None
+        changed = space.index.turnover.since(
+            self._revision, request.key, open_end(request.range_end)
+        )
+        if changed is not None:
+            self._count_keys(len(changed[1]) - len(changed[0]))
+        return changed
 
     def _entries(self, keys: list[bytes]) -> list[Entry]:
         return entries_at(self._space, keys, self._revision, self._sub_end)
@@ -301,18 +286,31 @@ class _Reader:
             self._append([kv])
         return self._result(False, 1)
 
-    def _by_rank(self, low: int, high: int, wanted: int) -> list[Entry]:
-        """Return the index entries of the first ``wanted`` keys in a slice of the sorted live keys.
+    def _page(self, wanted: int, changed: CreatedAndDeleted | None) -> list[Entry]:
+        """Return the entries of the range's first ``wanted`` keys, in the request's key order.
 
-        The slice is [low, high). For a descending sort, return the entries of the slice's last
-        ``wanted`` keys instead, in reverse order.
+        The keys are the current keys, minus those created since, plus those deleted since.
         """
-        index = self._space.index
-        if self._request.sort_order == SortOrder.DESCEND:
-            keys = index.ordered.by_rank(high - wanted, high)[::-1]
+        request, index = self._request, self._space.index
+        start, end = request.key, open_end(request.range_end)
+        is_descending = request.sort_order == SortOrder.DESCEND
+        needed = wanted + self._hidden
+        live = needed if changed is None else needed + len(changed[0])
+        if is_descending:
+            low, high = index.ranks(start, end)
+            keys = index.ordered.by_rank(max(low, high - live), high)[::-1]
         else:
-            keys = index.ordered.by_rank(low, low + wanted)
-        return [index.entry(key) for key in keys]
+            keys = index.ordered.first(start, end, live)
+        if changed is not None:
+            created, deleted = changed
+            keys = [*[key for key in keys if key not in created], *deleted]
+            keys = sorted(keys, reverse=is_descending)[:needed]
+        entries = self._entries(keys)
+        return self._shown(entries)[:wanted] if self._hidden else entries
+
+    def _shown(self, entries: list[Entry]) -> list[Entry]:
+        hidden = self._space.hidden
+        return [e for e in entries if not hidden.has(e[4], e[2])] if hidden.revisions else entries
 
     def _in_key_order(self, wanted: int) -> Generator[None, None, None]:
         """Append the KeyValues of the range's first ``wanted`` keys to the result.
@@ -349,18 +347,16 @@ class _Reader:
         return self._result(0 < limit < len(picked), count)
 
     def _walk(self) -> Iterator[list[Entry]]:
-        """Yield the range's visible entries in chunks: all of them, if they must be counted."""
-        request, hidden = self._request, self._space.hidden
+        """Return the range's visible entries in chunks: all of them, if they must be counted."""
+        request = self._request
         end = open_end(request.range_end)
         if self._count > FEW_KEYS and (self._filtered or request.sort_target != SortTarget.KEY):
-            chunks = walk_candidates(self._space, request, end, self._revision, self._sub_end)
+            chunks = walk_candidates(
+                self._space, request, end, self._revision, self._sub_end, self._hidden
+            )
         else:
             chunks = walk(self._space, request.key, end, self._revision, self._sub_end)
-        for entries in chunks:
-            if hidden.revisions:
-                yield [entry for entry in entries if not hidden.has(entry[4], entry[2])]
-            else:
-                yield entries
+        return map(self._shown, chunks)
 
     def _pick(
         self, keep: int, picked: list[bytes], ranks: array[int]

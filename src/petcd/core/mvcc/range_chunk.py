@@ -15,7 +15,8 @@ from __future__ import annotations
 from petcd.base.steps import STEP_BYTES, STEP_KEYS
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.range import RANGE_KVS, kv_from_memory, open_end, resolve_revision
-from petcd.core.mvcc.walk import entries_at
+from petcd.core.mvcc.revision import SUB_END
+from petcd.core.mvcc.walk import entries_at, next_keys
 from petcd.wire.fast.hot import kv_without_value
 from petcd.wire.kv import RangeRequest
 from petcd.wire.varint import uvarint
@@ -47,8 +48,8 @@ def read_chunk(
     deleted keys.
     """
     resolve_revision(revision, space.revision, space.compact_revision)
-    start, end = after or request.key, open_end(request.range_end)
-    keys = space.index.known_keys(start, end, STEP_KEYS, bool(after))
+    start, end = after + b"\0" if after else request.key, open_end(request.range_end)
+    keys = next_keys(space, start, end, revision, SUB_END)
     hidden = space.hidden
     parts: list[bytes] = []
     left, count, last_key = STEP_BYTES, 0, b""

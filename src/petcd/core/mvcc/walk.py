@@ -40,7 +40,7 @@ def walk(
     these fields only for current values.
     """
     while True:
-        keys = _next_keys(space, start, end, revision, sub_end)
+        keys = next_keys(space, start, end, revision, sub_end)
         yield entries_at(space, keys, revision, sub_end)
         if len(keys) < STEP_KEYS:
             return
@@ -71,27 +71,30 @@ def entries_at(
     return entries
 
 
-def _next_keys(
+def next_keys(
     space: KeySpace, start: bytes, end: bytes, revision: int, sub_end: int
 ) -> list[bytes]:
     """Return the first ``STEP_KEYS`` keys in [start, end) that may exist at ``revision``."""
     if space.is_newest(revision, sub_end):
         return space.index.ordered.first(start, end, STEP_KEYS)
-    return space.index.known_keys(start, end, STEP_KEYS, False)
+    return space.index.known_keys(start, end, STEP_KEYS)
 
 
 def walk_candidates(
-    space: KeySpace, request: RangeRequest, end: bytes, revision: int, sub_end: int
+    space: KeySpace, request: RangeRequest, end: bytes, revision: int, sub_end: int, hidden: int
 ) -> Iterator[list[Entry]]:
-    """Yield the entries of `walk` that may be in the result of ``request``, in key order."""
+    """Yield the entries of `walk` that may be in the result of ``request``, in key order.
+
+    ``hidden`` is the number of keys in the range that the caller will omit.
+    """
     index, start, budget = space.index, request.key, StepBudget(STEP_KEYS)
     changed_min = max(request.min_mod_revision, request.min_create_revision)
-    wants_few = _wants_few_by_age(request) and not space.hidden.revisions
+    wants_few = _wants_few_by_age(request) and not hidden
     entries: list[Entry] = []
     while True:
         run, stop = index.ordered.run_at(start, end)
         if run.changed >= changed_min:
-            keys = _next_keys(space, start, stop, revision, sub_end)
+            keys = next_keys(space, start, stop, revision, sub_end)
             is_current = run.changed < revision or space.is_newest(revision, sub_end)
             if wants_few and is_current and len(keys) > FEW_KEYS:
                 keys = _first_by_age(index, run, request, start, stop, budget)

@@ -4,6 +4,10 @@ Every member applies each request. The member that received the request from the
 callback here by request ID, and responds. A request that is not applied in time fails, but may
 still be applied later: after a timeout, the client does not know the outcome.
 
+etcd's timeout ends the wait for a proposal that was lost. While this member applies one large
+entry, no later entry can have an outcome, so a timeout would be no evidence of a loss. That time
+therefore does not count, up to `PAUSE_S_MAX` per request. A client's own deadline still applies.
+
 A request that was sent to a previous leader fails with a timeout error as soon as the new leader's
 first entry is applied. If the request has not been applied by then, the new leader did not inherit
 it in its log, so it has almost certainly been lost. After a leadership transfer, this member waits
@@ -32,6 +36,8 @@ from petcd.wire.stepwise import is_light
 
 # A connection may have as many pending requests as this limit has free, which is at most half.
 PENDING_MAX: Final = 200_000
+# Bounds the wait for a lost proposal while large entries keep arriving.
+PAUSE_S_MAX: Final = 60.0
 
 
 def is_essential(data: bytes) -> bool:
@@ -85,6 +91,7 @@ class PendingRequests:
         self._gave_up = gave_up
         self._die = die
         self._is_expiring = False
+        self._paused_s = 0.0
 
     def enqueue(self, proposal: Proposal) -> None:
         """Queue a proposal in its connection's lane, or fail the proposal if a limit is reached."""
@@ -111,6 +118,7 @@ class PendingRequests:
         """Wait for the outcome of a proposal, without queueing the proposal."""
         assert proposal.id not in self.by_id, proposal.id
         self.by_id[proposal.id] = proposal
+        proposal.paused_s = self._paused_s
 
     def forget(self, proposal: Proposal) -> None:
         """Drop a pending proposal without calling back."""
@@ -138,6 +146,10 @@ class PendingRequests:
 
     # -- failures ----------------------------------------------------------------------------------
 
+    def pause(self, span_s: float) -> None:
+        """Exclude a period that has just ended from the timeouts of the pending requests."""
+        self._paused_s += span_s
+
     def expire(self) -> None:
         """Start failing the requests that have timed out."""
         if not self._is_expiring and self._oldest(self._now_s() - self._timeout_s):
@@ -145,10 +157,11 @@ class PendingRequests:
             self._run("request timeouts", self._expiry_steps())
 
     def _oldest(self, until_s: float) -> list[Proposal]:
-        """Return one step's worth of the oldest requests that arrived no later than `until_s`."""
+        """Return one step's worth of the oldest requests whose timeout began by `until_s`."""
         oldest: list[Proposal] = []
         for proposal in self.by_id.values():
-            if proposal.arrived_s > until_s or len(oldest) == STEP_REQUESTS:
+            paused_s = min(self._paused_s - proposal.paused_s, PAUSE_S_MAX)
+            if proposal.arrived_s + paused_s > until_s or len(oldest) == STEP_REQUESTS:
                 break
             oldest.append(proposal)
         return oldest

@@ -65,11 +65,12 @@ class Proposal:
         caller: The call or HTTP responder that waits for the outcome, or None.
         lane: None for a proposal that bypasses the queue.
         leader_number: Once the stage is PROPOSED, how many leaders the member had seen by then.
+        paused_s: How long the member had paused timeouts in total when the proposal arrived.
     """
 
     __slots__ = (
         "arrived_s", "caller", "context", "data", "finish", "id", "lane", "leader_number",
-        "size_bytes", "stage",
+        "paused_s", "size_bytes", "stage",
     )  # fmt: skip
 
     def __init__(
@@ -92,6 +93,7 @@ class Proposal:
         self.stage = WAITING
         self.lane: Lane | None = None
         self.leader_number = 0
+        self.paused_s = 0.0
 
 
 class ProposalQueue:

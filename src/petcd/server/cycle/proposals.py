@@ -60,6 +60,8 @@ class Proposals:
         self._leader_id = 0  # the last known leader
         self._leader_number = 0  # how often `_leader_id` has changed
         self._settled_number = 0  # the requests sent to leaders before this number have failed
+        # The time of the last tick, and the index of the entry that was half applied then, or 0.
+        self._ticked_s, self._unfinished_index = 0.0, 0
 
     @property
     def is_stopped(self) -> bool:
@@ -244,6 +246,11 @@ class Proposals:
 
     def tick(self) -> None:
         """Fail the requests that have timed out or were lost with a previous leader."""
+        member, now_s = self._member, self._now_s()
+        index = member.applied_index + 1 if member.is_entry_unfinished else 0
+        if index and index == self._unfinished_index:
+            self.pending.pause(now_s - self._ticked_s)
+        self._ticked_s, self._unfinished_index = now_s, index
         self.pending.expire()
         if self._held_back:
             self._held_back = [each for each in self._held_back if each.stage != DONE]

@@ -67,6 +67,10 @@ def directories(controller: str) -> Iterator[Path]:
 def numbers(file: Path) -> list[int]:
     """Return the integers in a file, or an empty list if the file is missing or contains `max`."""
     try:
-        return [int(word) for word in file.read_text().split()]
+        descriptor = os.open(file, os.O_RDONLY)  # `read_text` takes several times as long
+        try:
+            return [int(word) for word in os.read(descriptor, 4096).split()]
+        finally:
+            os.close(descriptor)
     except (OSError, ValueError):
         return []

@@ -49,8 +49,9 @@ def usage() -> Sizes:
     pages = numbers(USAGE)
     if len(pages) < 6:
         return Sizes(0, 0, 0)
-    virtual, resident, mapped_files, _, _, data = (n * resource.getpagesize() for n in pages[:6])
-    return Sizes(resident - mapped_files, data, virtual)
+    virtual, resident, mapped_files, _, _, data = pages[:6]
+    page_bytes = resource.getpagesize()
+    return Sizes((resident - mapped_files) * page_bytes, data * page_bytes, virtual * page_bytes)
 
 
 def limits() -> Sizes:

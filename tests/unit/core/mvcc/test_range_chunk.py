@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.core.mvcc import range_chunk as range_chunk
+from petcd.core.mvcc import range_chunk, walk
 from petcd.core.mvcc.errors import Compacted
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, RangeResponse
 
@@ -13,6 +13,7 @@ ALL = RangeRequest(key=b"\0", range_end=b"\0")
 def filled(store, monkeypatch):
     """A store with 40 keys, and four keys per chunk."""
     monkeypatch.setattr(range_chunk, "STEP_KEYS", 4)
+    monkeypatch.setattr(walk, "STEP_KEYS", 4)
     for number in range(40):
         store.put_plain(b"k%02d" % number, b"v")
     return store

@@ -68,6 +68,7 @@ def test_sorted_and_filtered_ranges_match_the_model_during_writes(store, new_mod
         request = RangeRequest(
             key=random.choice(KEYS[:60]),
             range_end=random.choice((b"\0", random.choice(KEYS))),
+            revision=random.choice((0, 0, max(1, store.revision - 2))),
             limit=random.randrange(4),
             sort_order=random.randrange(3),
             sort_target=(SortTarget.CREATE, SortTarget.MOD, random.randrange(5))[number // 40 % 3],

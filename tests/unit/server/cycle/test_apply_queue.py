@@ -6,11 +6,13 @@ import pytest
 
 from petcd.base.scheduler import CallerGone
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, PUT
+from petcd.core.member.errors import TimedOut
 from petcd.core.member.meta import load_applied
 from petcd.core.member.unfinished import Unfinished
 from petcd.core.member.v2.expiry import LEASE_BASE
 from petcd.core.raft.types import ConfChange, ConfChangeType
 from petcd.server import timers
+from petcd.server.cycle import pending_requests
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
@@ -184,3 +186,14 @@ def test_expired_leases_are_revoked_in_steps_within_one_interval(trio, monkeypat
     trio.run_until(lambda: batches)
     trio.run(timers.LEASE_INTERVAL_S / 2)
     assert [len(batch) for batch in batches] == [4, 4, 2] and not len(lessor)
+
+
+@pytest.mark.parametrize(("entry_s", "outcome_type"), [(12.0, int), (18.0, TimedOut)])
+def test_writes_wait_for_a_large_entry_up_to_a_limit(trio, monkeypatch, entry_s, outcome_type):
+    monkeypatch.setattr(pending_requests, "PAUSE_S_MAX", 10.0)
+    entry = LongEntry(trio, trio.leader())
+    put = trio.put(trio.leader(), b"k", b"v")
+    trio.run(entry_s)
+    entry.end()
+    trio.run(0.5)
+    assert type(put[0]) is type(entry.outcome[0]) is outcome_type

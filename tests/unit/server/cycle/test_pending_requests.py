@@ -216,3 +216,13 @@ def test_a_proposal_that_is_dropped_while_it_waits_never_reaches_raft(rig):
     first, dropped, last = (rig.ask("a", bytes(GUARANTEED_BYTES)) for _ in range(3))
     rig.pending.forget(dropped)
     assert [rig.apply_batch(is_lagging=True) for _ in range(3)] == [[first], [last], []]
+
+
+def test_a_pause_extends_only_the_timeouts_of_the_requests_that_waited(rig):
+    rig.ask()
+    rig.loop.now_s = 20.0
+    rig.pending.pause(19.0)
+    rig.ask()
+    for rig.loop.now_s, expired in ((25.9, []), (26.0, [1]), (27.0, [1, 2])):
+        rig.pending.expire()
+        assert list(rig.outcomes) == expired

@@ -43,6 +43,7 @@ class Rig:
         )
         self.of_pending.scheduler.run.side_effect = lambda steps, *_, **__: self.tasks.append(steps)
         self.proposals, mocks = isolated(Proposals, pending=self.pending, loop=loop)
+        mocks.member.is_entry_unfinished = False
         self.trigger, self.member, self.queue = mocks.trigger, mocks.member, self.pending.queue
         self.trigger.is_stopped = mocks.transfer.may_still_come.return_value = False
         self.member.leader_id = self.member.term = self.member.applied_term = 1
