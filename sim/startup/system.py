@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
+from copy import copy
 from functools import partial
 from random import Random
 from socket import AF_INET
@@ -53,6 +54,7 @@ def simulated_system(schedule: Schedule, random: Random) -> Iterator[None]:
         "random.randrange": random.randrange,
         "random.SystemRandom": lambda: random,
         "secrets.token_bytes": random.randbytes,
+        "secrets.randbits": copy(random).getrandbits,
         "os.fsync": partial(_sync, is_wal=False),
         "petcd.storage.files.sync_data": partial(_sync, is_wal=True),
         "petcd.server.server.ThreadPoolExecutor": ThreadPool,

@@ -129,11 +129,13 @@ class Metadata(Message):
     """The metadata record of each WAL file: the member and cluster that the WAL belongs to.
 
     `restored_checksum` is a petcd extension: a checksum of the data that a restore gave the member.
+    `directory_id` is another extension, which `core.member.directory_ids` describes.
     """
 
     NodeID: int = field(1, UINT64, ALWAYS)
     ClusterID: int = field(2, UINT64, ALWAYS)
     restored_checksum: int | None = field(100, UINT64, OPTIONAL)
+    directory_id: int | None = field(101, UINT64, OPTIONAL)
 
 
 class StoredLease(Message):

@@ -42,11 +42,13 @@ from petcd.core.cluster.ids import format_id
 # * Level 5: in addition, the member probes its links for the leader, takes the learner limit from
 #   the entry that adds a learner, and records whether a removal was automatic.
 # * Level 6: in addition, the member stamps its entries, and accepts only the results of its own
-#   entries (see `petcd.server.cycle.request_ids`). It also serves batches of lease renewals.
+#   entries (see `petcd.server.cycle.request_ids`). It also serves batches of lease renewals, and
+#   publishes its directory ID.
 LEVEL = 6
 AUTOPILOT_LEVEL = 4
 RECONCILER_LEVEL = 5
 RENEWAL_BATCH_LEVEL = 6
+DIRECTORY_ID_LEVEL = 6
 
 OPEN, WAITING, REFUSED = range(3)
 

@@ -149,11 +149,12 @@ class Applier:
         quota: Quota,
         backend: Buckets,
         users: AuthStore,
+        directory_id: int = 0,
     ) -> None:
         self.store = store
         self.lessor = lessor
         self.membership = membership
-        self.timeline = Timeline(backend, membership)
+        self.timeline = Timeline(backend, membership, directory_id)
         self.migration = Migration(backend, membership, store, users)
         self.alarms = alarms
         self.quota = quota
@@ -495,11 +496,12 @@ class Applier:
         is_pending = self.timeline.id == PENDING
         is_migrating = self.migration.is_pending
         self.timeline.note_older_members()
-        kind = publish_member(self.membership, body)
+        request = publish_member(self.membership, body)
         if is_migrating:
             self.migration.record()
         if is_pending:
-            self.timeline.start(request_id, kind)
+            self.timeline.start(request_id, request.petcd_version)
+        self.timeline.record_directory(request.member_ID, request.directory_id)
         return None
 
 

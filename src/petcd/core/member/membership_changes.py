@@ -30,10 +30,10 @@ def change_membership(membership: Membership, change: ConfChange) -> None:
         membership.add(member)
 
 
-def publish_member(membership: Membership, body: bytes) -> str:
+def publish_member(membership: Membership, body: bytes) -> PublishRequest:
     """Apply a member's attributes from an encoded ClusterMemberAttrSetRequest.
 
-    Returns the member's petcd version and feature level, or "" for etcd. Raises DecodeError.
+    Returns the decoded request. Raises DecodeError.
     """
     request = PublishRequest.decode(body)
     attributes = request.member_attributes
@@ -43,7 +43,7 @@ def publish_member(membership: Membership, body: bytes) -> str:
         )
     if request.wants_others and request.member_ID != membership.local_id:
         membership.publication_requests += 1
-    return request.petcd_version
+    return request
 
 
 def set_cluster_version(membership: Membership, body: bytes) -> None:

@@ -12,13 +12,15 @@ from petcd.wire.membership import Attributes
 
 
 class PublishRequest(Message):
-    """etcd's membershippb.ClusterMemberAttrSetRequest, plus two fields of petcd's own.
+    """etcd's membershippb.ClusterMemberAttrSetRequest, plus three fields of petcd's own.
 
     `petcd_version` is "" for etcd members. `petcd.core.cluster.kinds` describes its format.
     `wants_others` requests that all other petcd members publish their attributes again.
+    `petcd.core.member.directory_ids` describes `directory_id`.
     """
 
     member_ID: int = field(1, UINT64)
     member_attributes: Attributes | None = field(2, Attributes)
     petcd_version: str = field(100, STRING)
     wants_others: bool = field(101, BOOL)
+    directory_id: int = field(102, UINT64)

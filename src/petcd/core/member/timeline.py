@@ -27,6 +27,9 @@ Members exchange a *claim* about their timeline, and reject a peer with a confli
 
     key `petcdTimelineShared`: the timeline ID while "=" holds, and otherwise any other value
     key `petcdTimelinesForced`: the IDs of the timelines that --force-new-cluster has ended
+
+A pending timeline has no ID to compare. A *peer claim* therefore adds a space and the claim of
+`directory_ids`, which covers that time. After --force-new-cluster, the previous claims cover it.
 """
 
 import hashlib
@@ -34,9 +37,10 @@ from typing import Final
 
 from petcd.base.buckets import Buckets
 from petcd.core.cluster import Membership
-from petcd.core.cluster.kinds import RECONCILER_LEVEL, level_of
+from petcd.core.cluster.kinds import DIRECTORY_ID_LEVEL, RECONCILER_LEVEL, level_of
 from petcd.core.cluster.membership import CLUSTER, MEMBERS_REMOVED
 from petcd.core.cluster.quorum_check import voters_of
+from petcd.core.member import directory_ids
 from petcd.core.raft.types import ConfChange, ConfChangeType
 
 TIMELINE_KEY: Final = b"petcdTimeline"
@@ -50,7 +54,11 @@ _LEVEL_MIN: Final = 4
 
 
 def are_conflicting(one: str, other: str) -> bool:
-    """Whether two claims prove that their members have different histories."""
+    """Whether two claims or peer claims prove that their members have different histories."""
+    one, _, ones = one.partition(" ")
+    other, _, others = other.partition(" ")
+    if directory_ids.contradicts(ones, others) or directory_ids.contradicts(others, ones):
+        return True
     kinds = {one[:1], other[:1]}
     if one[1:] == other[1:]:
         return kinds in ({"!", "="}, {"!", "~"})
@@ -60,7 +68,8 @@ def are_conflicting(one: str, other: str) -> bool:
 class Timeline:
     """Reads and updates the timeline ID. A new snapshot needs no reload."""
 
-    def __init__(self, backend: Buckets, membership: Membership) -> None:
+    def __init__(self, backend: Buckets, membership: Membership, directory_id: int = 0) -> None:
+        self.directory_id = directory_id
         self._backend = backend
         self._membership = membership
         self._claim, self._claim_changes = "", -1
@@ -74,11 +83,28 @@ class Timeline:
         return self._membership.cluster_id if row is None else int.from_bytes(row, "big")
 
     def claim(self) -> str:
-        """Return what this member tells its peers about its timeline."""
+        """Return this member's claim about its timeline ID."""
+        return self.peer_claim().partition(" ")[0]
+
+    def peer_claim(self) -> str:
+        """Return this member's claims about its timeline ID and about directory IDs."""
         # Each entry or snapshot that changes the rows also changes the member list.
         if self._claim_changes != self._membership.changes:
-            self._claim, self._claim_changes = self._read_claim(), self._membership.changes
+            claim = self._read_claim()
+            self._claim = f"{claim} {self._read_directory_claim(claim)}".rstrip()
+            self._claim_changes = self._membership.changes
         return self._claim
+
+    def _read_directory_claim(self, claim: str) -> str:
+        membership = self._membership
+        started = [member.id for member in membership.members() if member.client_urls]
+        if not started and self.directory_id:
+            return "?" + directory_ids.format_claim({membership.local_id: self.directory_id})
+        # petcd 0.3.0 keeps no records, but the directories that it creates have the ID 0. Only "="
+        # proves that the stored levels are current, because etcd does not update them.
+        levels = {m: level_of(membership.kind_of(m) or "") for m in started if claim[:1] == "="}
+        older = {m: 0 for m, level in levels.items() if level < DIRECTORY_ID_LEVEL}
+        return directory_ids.format_claim(older | self._directories())
 
     def _read_claim(self) -> str:
         row, shared = (self._backend.get(CLUSTER, key) for key in (TIMELINE_KEY, SHARED_KEY))
@@ -98,14 +124,13 @@ class Timeline:
 
     def rejects(self, sender_id: int, claim: str) -> bool:
         """Whether this member must ignore the peer `sender_id`, which has made `claim`."""
-        own, membership = self.claim(), self._membership
+        own, membership = self.peer_claim(), self._membership
         if claim == own or not are_conflicting(own, claim):
             return False
         if membership.is_removed(sender_id):
             # A member that --force-new-cluster removed must learn of its removal. A member of an
             # unrelated history must not, because it would exit.
-            forced = self._backend.get(CLUSTER, FORCED_KEY) or b""
-            return claim[1:] not in forced.hex(" ", 8).split()
+            return "?" in claim or claim[1:17] not in self._forced()
         # A sole voter must notice the leader of another history (see `server.cycle.mailbox`).
         is_sole_voter = voters_of(membership.members()) == [membership.local]
         return not is_sole_voter or membership.get(sender_id) is not None
@@ -127,6 +152,10 @@ class Timeline:
         elif before is not None:
             self._backend.delete(CLUSTER, TIMELINE_KEY)
 
+    def record_directory(self, member_id: int, directory_id: int) -> None:
+        """Record the directory ID in the publication that was just applied."""
+        directory_ids.save(self._backend, self.id, self._directories() | {member_id: directory_id})
+
     def note_older_members(self) -> None:
         """Give up the claim "=" for good if etcd or an older petcd has started in this timeline.
 
@@ -145,6 +174,13 @@ class Timeline:
                 forced = self._backend.get(CLUSTER, FORCED_KEY) or b""
                 self._backend.put(CLUSTER, FORCED_KEY, forced + self.id.to_bytes(8, "big"))
             self._backend.put(CLUSTER, TIMELINE_KEY, _NO_ID)
+
+    def _forced(self) -> list[str]:
+        return (self._backend.get(CLUSTER, FORCED_KEY) or b"").hex(" ", 8).split()
+
+    def _directories(self) -> dict[int, int]:
+        timeline_ids = [self.id, *(int(each, 16) for each in self._forced())]
+        return directory_ids.load(self._backend, self._membership, timeline_ids)
 
     def _has_removed(self) -> bool:
         return bool(list(self._backend.scan(MEMBERS_REMOVED, b"", None)))

@@ -10,6 +10,7 @@
 
 import os
 import random
+import secrets
 import struct
 from collections.abc import Callable
 from contextlib import ExitStack, closing
@@ -48,6 +49,7 @@ def create_member(
     """Create the files of a member that has never run. Raises DataUnusable, StorageError."""
     opening = Opening(config, random.randrange, progress)
     identity = start.identity
+    identity.directory_id = secrets.randbits(64)
     backend = _empty_backend(data_dir)
     add_checksums(data_dir, backend)
     wal = Wal.create(data_dir.wal_path, identity.encode(), files=_files(config))

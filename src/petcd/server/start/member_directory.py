@@ -15,6 +15,7 @@ Reading the source data is left to `restore` and `backup`.
 """
 
 import os
+import secrets
 from collections.abc import Iterable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
@@ -66,11 +67,12 @@ def write_member_dir(
     Args:
         buckets: Rows by bucket, as from `storage.snapshots.file.read_buckets`. The membership and
             the applied index stored in these rows are replaced by `records` and `position`.
-        identity: The member ID and cluster ID.
+        identity: The member ID and cluster ID. This function adds a new directory ID.
         tail: WAL entries to write after `position`.
 
     Raises StorageFailed, WalExists, DataDirUnusable, and any error from iterating `buckets`.
     """
+    identity.directory_id = secrets.randbits(64)
     try:
         with new_member(lock) as member:
             write_format(member)

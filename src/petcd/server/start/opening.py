@@ -237,6 +237,7 @@ class Opening:
             quota=Quota(config.quota_backend_bytes),
             backend=backend,
             users=users,
+            directory_id=identity.directory_id or 0,
         )
         applied = load_applied(backend)
         node = RawNode(

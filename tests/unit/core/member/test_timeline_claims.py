@@ -7,22 +7,28 @@ import pytest
 
 from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.cluster.membership import CLUSTER
+from petcd.core.member import directory_ids
 from petcd.core.member.timeline import PENDING, SHARED_KEY, TIMELINE_KEY, Timeline
 from petcd.core.raft.types import ConfChange, ConfChangeType
 from petcd.storage.memory import MemoryBackend, MemoryStore
 
-NEW, RELEASED, ETCD = "0.3.0+5", "0.2.0+4", ""
+CURRENT, NEW, RELEASED, ETCD = "0.4.0+6", "0.3.0+5", "0.2.0+4", ""
 FOUNDED = [("add", 1, None), ("add", 2, None), ("add", 3, None)]
 RESTORED = b"restored"
 
 
-def replay(local_id, log, *, row=None, as_etcd=0, salt=0):
-    """Apply `log` to data with the timeline `row`. etcd applies the first `as_etcd` entries."""
+def replay(local_id, log, *, row=None, as_etcd=0, salt=0, is_older=False, has_id=False):
+    """Apply `log` to data with the timeline `row`. etcd applies the first `as_etcd` entries.
+
+    With `is_older`, petcd 0.3.0 applies the other entries. `salt` differs between histories.
+    """
     backend = MemoryBackend(MemoryStore())
+    if row:
+        directory_ids.save(backend, int.from_bytes(row), {1: 91, 2: 92, 3: 93})
     for key in (TIMELINE_KEY, SHARED_KEY) if row else ():
         backend.put(CLUSTER, key, row)
     membership = Membership(backend=backend, cluster_id=7, local_id=local_id)
-    timeline = Timeline(backend, membership)
+    timeline = Timeline(backend, membership, (100 * salt + local_id) * has_id)
     for index, (action, member_id, kind) in enumerate(log):
         is_petcd, is_pending = index >= as_etcd, timeline.id == PENDING
         if is_petcd:
@@ -33,6 +39,8 @@ def replay(local_id, log, *, row=None, as_etcd=0, salt=0):
             membership.publish(member_id, "name", ["url"], kind if is_petcd else NEW)
             if is_pending and is_petcd:
                 timeline.start(index + salt, kind)
+            if is_petcd and not is_older:
+                timeline.record_directory(member_id, (100 * salt + member_id) * (kind == CURRENT))
         else:
             membership.remove(member_id)
             request_id = member_id | 1 if action == "force" else 0
@@ -59,10 +67,11 @@ def test_members_of_one_history_accept_each_other_however_far_they_lag(row):
                     log += [("force", other, None) for other in members if other != one]
                     members = [one]
                 log.append(("publish", one, kind))
+        ahead = replay(members[0], log, row=row)
         for lagging, end in product(members[1:], range(3, len(log) + 1)):
-            ahead, behind = replay(members[0], log, row=row), replay(lagging, log[:end], row=row)
-            assert not ahead.rejects(lagging, behind.claim()), (seed, end)
-            assert not behind.rejects(members[0], ahead.claim()), (seed, end)
+            behind = replay(lagging, log[:end], row=row)
+            assert not ahead.rejects(lagging, behind.peer_claim()), (seed, end)
+            assert not behind.rejects(members[0], ahead.peer_claim()), (seed, end)
 
 
 @pytest.mark.parametrize("row", [None, RESTORED])
@@ -88,3 +97,44 @@ def test_a_restored_member_rejects_its_old_cluster_before_it_has_a_quorum(kind):
     old = replay(3, [*FOUNDED, ("publish", 3, kind)])
     new = replay(1, FOUNDED, row=old.id.to_bytes(8))
     assert new.rejects(3, old.claim()) and old.rejects(1, new.claim())
+
+
+def rejections(one, one_id, other, other_id):
+    return {one.rejects(other_id, other.peer_claim()), other.rejects(one_id, one.peer_claim())}
+
+
+def started(kind):
+    return [*FOUNDED, *(("publish", member_id, kind) for member_id in (3, 2, 1))]
+
+
+@pytest.mark.parametrize("row", [None, RESTORED])
+@pytest.mark.parametrize(
+    ("log", "is_older"),
+    [
+        (started(CURRENT), False),
+        (started(NEW), True),
+        (started(ETCD), False),
+        ([*started(CURRENT), ("remove", 1, None)], False),
+        ([*started(CURRENT), ("force", 1, None), ("force", 2, None)], False),
+        ([*started(CURRENT), ("force", 1, None), ("publish", 3, CURRENT)], False),
+    ],
+)
+def test_a_pending_member_and_an_old_disk_reject_each_other(row, log, is_older):
+    old = replay(3, log, row=row, is_older=is_older)
+    assert rejections(old, 3, replay(1, FOUNDED, row=row, salt=1, has_id=True), 1) == {True}
+
+
+@pytest.mark.parametrize("row", [None, RESTORED])
+@pytest.mark.parametrize("first", [CURRENT, NEW, ETCD])
+def test_a_pending_member_of_the_same_history_is_accepted(row, first):
+    log = [*FOUNDED, ("publish", 3, first), ("publish", 1, CURRENT), ("remove", 1, None)]
+    for end, is_older, applied in product(range(3, 7), (False, True), (0, 3)):
+        ahead = replay(3, log[:end], row=row, is_older=is_older)
+        assert rejections(ahead, 3, replay(1, log[:applied], row=row, has_id=True), 1) == {False}
+
+
+def test_the_claim_is_bounded_and_retains_the_initial_members():
+    later = [(step, m, CURRENT) for m in range(4, 40) for step in ("add", "publish", "remove")]
+    old = replay(3, started(CURRENT) + later)
+    assert old.peer_claim().count(":") == directory_ids.RECORDS_MAX
+    assert rejections(old, 3, replay(1, FOUNDED, salt=1, has_id=True), 1) == {True}

@@ -8,6 +8,7 @@
     X-Raft-To              the intended receiver's member ID (streams only)
     X-Petcd-Restored       the checksum of the restored data; must be equal if both members have one
     X-Petcd-Timeline       must not conflict with the receiver's claim (`core.member.timeline`)
+    X-Petcd-Directories    the rest of that claim, which petcd 0.3.0 ignores
 
 IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp package.
 """
@@ -36,6 +37,7 @@ MIN_CLUSTER_VERSION = "3.0.0"
 """The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
 _RESTORED = b"x-petcd-restored"
 _TIMELINE = b"x-petcd-timeline"
+_DIRECTORIES = b"x-petcd-directories"
 _DEFAULT_VERSION = b"2.0.0"
 _VERSION = re.compile(rb"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 
@@ -106,13 +108,17 @@ class Identity:
 
 
 def timeline_headers(timeline: Timeline | None) -> list[Header]:
-    """Return the header with this member's claim about its timeline, if the member makes one."""
-    return [(_TIMELINE, timeline.claim().encode())] if timeline and timeline.claim() else []
+    """Return the headers with this member's peer claim, if the member makes one."""
+    claim, _, directories = (timeline.peer_claim() if timeline else "").encode().partition(b" ")
+    return [
+        (name, text) for name, text in ((_TIMELINE, claim), (_DIRECTORIES, directories)) if text
+    ]
 
 
 def claim_of(other: Headers) -> str:
-    """Return a peer's claim about its timeline, or ""."""
-    return (other.header(_TIMELINE) or b"").decode("latin-1")
+    """Return the peer claim in a request or response, or ""."""
+    parts = other.header(_TIMELINE) or b"", other.header(_DIRECTORIES) or b""
+    return b" ".join(parts).decode("latin-1").rstrip()
 
 
 def names_other_cluster(headers: Headers, cluster_id: int) -> bool:

@@ -175,7 +175,7 @@ class PortHandler:
     def _rejection(self, route: Route, request: HttpRequest) -> tuple[int, str] | None:
         """Return the status and the error text if the caller may not use `route`."""
         identity = self._context.identity
-        own_claim = identity.timeline.claim() if identity.timeline else ""
+        own_claim = identity.timeline.peer_claim() if identity.timeline else ""
         if request.header(b"origin") is not None:
             return 403, "the peer port does not serve web pages: use a client URL"
         if route.access is OWN_PEER:
