@@ -120,6 +120,7 @@ class ServerProcess(SocketLoop):
         config = replace(host.config, data_dir=str(host.volume.path))
         self.life = ProcessRecord(host.name, config, host.volume.facts, host.network.schedule.now_s)
         self.is_ready = False
+        self.server: Server | None = None
         self.files = ExitStack()
         self.replay: tuple[tuple[int, int], Replay] | None = None
         self._wal: RecordingWal | None = None
@@ -129,7 +130,7 @@ class ServerProcess(SocketLoop):
 
     async def _main(self) -> None:
         try:
-            server = Server(self.life.config, self.host.log, _HostProcess(self))
+            server = self.server = Server(self.life.config, self.host.log, _HostProcess(self))
             await server.start()
             self.is_ready = True
             await server.removed

@@ -6,7 +6,8 @@ member stops as soon as one of these conditions holds:
 
 * The other voters that serve linearizable reads, and are not `LEAVING`, are a quorum.
 * The leader finds that all running voters are stopping, as after the deletion of a namespace.
-* The member is not part of a working quorum: `FAILED_READS_MAX` reads in a row have failed.
+* The member is not part of a working quorum: `FAILED_READS_MAX` reads in a row have failed while
+  it had no leader. Other reads may only be slow, because a leader without a quorum steps down.
 
 A member becomes `LEAVING` before it counts. Of the members that stop under the first condition, the
 last to become `LEAVING` has therefore counted none of the others. If they block each other, all but
@@ -96,7 +97,8 @@ class StopDelay:
             await self._tasks.sleep(POLL_TIMEOUTS * self._election_s)
             if self._is_released:
                 break
-            failed_reads = 0 if await self._can_read() else failed_reads + 1
+            has_quorum = await self._can_read() or self._member.leader_id
+            failed_reads = 0 if has_quorum else failed_reads + 1
         self._state = State.LEAVING
 
     def _shortage(self, states: dict[int, State]) -> str:
