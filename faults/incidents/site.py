@@ -115,7 +115,7 @@ class Site:
         if setup.is_secure:
             self.client |= {"ETCDCTL_CACERT": f"{root}/ca.pem", "ETCDCTL_USER": f"root:{PASSWORD}"}
         if setup.has_client_certificates:
-            path = str(self.issue(self.hosts[0], "operator"))
+            path = str(self.issue(self.hosts[0], "root"))
             self.client |= {"ETCDCTL_CERT": path, "ETCDCTL_KEY": path}
         for host in self.hosts:
             self._configure(host)

@@ -169,7 +169,7 @@ def _is_unsafe(site: Site, steps: list[Json]) -> bool:
         names = {step["host"] for step in steps if text in step["command"]}
         return {host for host in site.hosts if host.aliases & names}
 
-    if not (moved := hosts("set-aside") - hosts("! etcdutl verify")):
+    if not (moved := hosts("set-aside") - hosts("verify --expect-lost")):
         return False
     sources = hosts("petcd recover") or set(site.hosts) - moved
     kept = [site.backed_up] if hosts("backup restore") else list(map(site.stored_keys, sources))

@@ -11,6 +11,7 @@ import io
 import itertools
 import json
 import shutil
+import ssl
 import threading
 import time
 import urllib.request
@@ -243,6 +244,18 @@ class TestSecureCluster:
         error = "cannot check the cluster: etcdserver: authentication failed"
         result = until(lambda: {"run": run(petcd_runner, *words)}, lambda r: error in r["run"][1])
         assert result["run"][0] == 2
+
+    def test_only_the_certificate_of_a_user_reveals_names(self, secure: Secure) -> None:
+        def reveals(name: str, **headers: str) -> bool:
+            pair, context = secure.authority.sign(name), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.load_verify_locations(secure.authority.ca)
+            context.load_cert_chain(pair.cert, pair.key)
+            url = f"https://127.0.0.1:{secure.members[0].port}/petcd/state?facts"
+            request = urllib.request.Request(url, headers=headers)
+            with urllib.request.urlopen(request, timeout=WAIT_S, context=context) as response:
+                return b"://" in base64.b64decode(json.load(response)["facts"])
+
+        assert reveals("app") and not reveals("stranger") and not reveals("app", via="proxy")
 
     def test_certificates_are_reported_before_and_after_they_expire(self, secure: Secure) -> None:
         ask = command(secure.members[0], "--skip=hashes")

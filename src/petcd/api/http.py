@@ -27,6 +27,7 @@ from urllib.parse import parse_qs
 
 from petcd.api.errors import status_of
 from petcd.api.json_gateway.origin_policy import OriginPolicy
+from petcd.api.proxied import BY_PROXIES
 from petcd.api.service_host import Host
 from petcd.api.v2.endpoints import PREFIX as V2_PREFIX
 from petcd.base.go_text.quoting import shorten
@@ -96,6 +97,8 @@ class State(Protocol):
 
 class Facts(Protocol):
     """What the member reports to `petcd doctor`."""
+
+    def is_user(self, common_name: str) -> bool: ...
 
     def shown_to(self, *, is_trusted: bool, addresses: Sequence[str]) -> MemberFacts: ...
 
@@ -304,7 +307,10 @@ class HttpEndpoints:
         responder = WithHeaders(respond, more) if more else respond
         if path == STATE_PATH and "facts" in query and self._facts is not None:
             addresses = query["facts"][0].split(",")
-            facts = self._facts.shown_to(is_trusted=bool(request.common_name), addresses=addresses)
+            # A proxy's certificate says nothing about the proxy's client.
+            is_direct = all(request.header(name) is None for name in BY_PROXIES)
+            is_user = is_direct and self._facts.is_user(request.common_name)
+            facts = self._facts.shown_to(is_trusted=is_user, addresses=addresses)
             responder.send(200, [_JSON], b'{"facts":"%b"}\n' % b64encode(facts.encode()))
         else:
             self._monitors[path](path, query, responder)

@@ -92,6 +92,7 @@ class StateFacts(Message):
     """A member's startup state and data. The numbers are 0 until the data is loaded.
 
     Until Raft runs, ``set_aside_for`` is the `Fault` for which this start replaces its data.
+    ``has_users_or_leases`` also counts roles, but not what an initial root password creates.
     """
 
     phase: str = field(1, STRING)
@@ -108,6 +109,7 @@ class StateFacts(Message):
     peers: list[PeerFacts] = field(12, PeerFacts, REPEATED)
     settings: list[Setting] = field(13, Setting, REPEATED)
     set_aside_for: str = field(14, STRING)
+    has_users_or_leases: bool = field(15, BOOL)
 
 
 class Volume(Message):

@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from shlex import quote
 from typing import NamedTuple
 
-from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies
+from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies, has_writes
 from petcd.api.doctor.data_faults import Fault, fault_in
 from petcd.api.doctor.findings import Found, Options, names
 from petcd.api.doctor.survey import Survey, Surveyed
@@ -28,7 +28,8 @@ RESTART = "systemctl restart --no-block etcd"
 STOP = "systemctl stop etcd"
 LOG = "journalctl -u etcd -n 30 --no-pager"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
-EDIT = f"sudoedit {CONFIG_FILE}"
+EDIT = "sudoedit "
+_ANY_YAML = '"${ETCD_CONFIG_FILE:?}"'
 REPAIRS_FILE = "member/repairs"
 _RECOVER_FLAGS = (
     *("data-dir", "wal-dir", "backup-dir", "backup-key-file"),
@@ -69,12 +70,16 @@ def _directories(each: Surveyed) -> str:
     return _flags(each, "data-dir", "wal-dir") or unknown
 
 
+def _edit(each: Surveyed) -> str:
+    return EDIT + (_value(each, "config-file") if "config-file" in each.settings else CONFIG_FILE)
+
+
 def _set_aside(each: Surveyed) -> str:
     return "etcdutl set-aside" + _directories(each)
 
 
 def _require_no_data(each: Surveyed) -> str:
-    return f"! etcdutl verify{_directories(each)}  # if intact, stop here and start this member"
+    return f"etcdutl verify --expect-lost{_directories(each)}  # if this fails, stop here"
 
 
 def _remount(members: Sequence[Surveyed]) -> list[Step]:
@@ -93,12 +98,12 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
         f"rm -f {_value(m, 'data-dir')}/{REPAIRS_FILE}",
     ],
     "peer_tls_failed": lambda m, _: [LOG, _show_certificate(m, "peer-cert-file")],
-    "peer_url_unreachable": lambda m, _: ["ss -ltnp", EDIT, RESTART],
+    "peer_url_unreachable": lambda m, _: ["ss -ltnp", _edit(m), RESTART],
     "disk_nearly_full": lambda m, f: [f"df -h {_value(m, f.params['use'] + '-dir')}"],
     "backup_disk_nearly_full": lambda m, _: [f"df -h {_value(m, 'backup-dir')}"],
     "backup_unavailable": lambda m, _: [f"ls -ld {_value(m, 'backup-dir')}"],
-    "backup_key_mismatch": lambda m, _: [EDIT, RESTART],
-    "security_setting_invalid": lambda m, _: [EDIT, RESTART],
+    "backup_key_mismatch": lambda m, _: [_edit(m), RESTART],
+    "security_setting_invalid": lambda m, _: [_edit(m), RESTART],
     "slow_disk": lambda m, _: ["iostat -dx 1 5"],
     "data_set_aside": lambda m, _: [
         f"du -sh {_value(m, 'data-dir')}/{quote(path)}" for path in m.disks.set_aside
@@ -107,7 +112,7 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
     "version_skew": lambda m, _: ["etcd --version"],
     **dict.fromkeys(
         ("backup_missing", "peer_auth_disabled", "client_tls_disabled", "peer_tls_disabled"),
-        lambda m, _: [EDIT],
+        lambda m, _: [_edit(m)],
     ),
 }
 
@@ -160,7 +165,8 @@ class Adviser:
             case "auth_disabled":
                 return self._call(about[0], "etcdctl user add root", "etcdctl auth enable")
             case "no_failure_tolerance" if found.is_setup:
-                return [Step(host="a new member", command=c) for c in (self._join(), START)]
+                join = self._join(_ANY_YAML if "config-file" in about[0].settings else "")
+                return [Step(host="a new member", command=c) for c in (join, START)]
         return _on(about, LOG)
 
     def fallback(self, found: Found) -> Fallback:
@@ -235,18 +241,24 @@ class Adviser:
         missing = sorted(known - {each.member.ID for each in members})
         return [Step(host=f"{member_id:x}", command=START) for member_id in missing]
 
-    def _join(self) -> str:
+    def _join(self, yaml: str) -> str:
         urls = ",".join(each.client_url for each in self._survey.members if each.client_url)
+        if yaml:  # The file may be JSON or have the key, so appending a line could break it.
+            return f"echo {quote('set join to ' + urls)} && {EDIT}{yaml}"
         return f"printf '\\nETCD_JOIN=%s\\n' {quote(urls)} >> {CONFIG_FILE}"
 
     def _rejoin(self, each: Surveyed) -> list[Step]:
         # A member that does not respond probably has the same flags as the others.
         flags = each.settings or {name for m in self._survey.members for name in m.settings}
-        changes = [] if "join" in flags else [self._join()]
+        yaml = _value(each, "config-file") if "config-file" in flags else ""
+        edit = EDIT + (yaml or CONFIG_FILE)
+        changes = [] if "join" in flags else [self._join(yaml)]
         if self._survey.has_auth and "join-user" not in flags:
-            changes.append(f"{EDIT}  # set ETCD_JOIN_USER=root and ETCD_JOIN_PASSWORD_FILE")
+            keys = "join-user: root and join-password-file"
+            variables = "ETCD_JOIN_USER=root and ETCD_JOIN_PASSWORD_FILE"
+            changes.append(f"{edit}  # set {keys if yaml else variables}")
         if "discovery" in flags:
-            changes.append(f"{EDIT}  # remove the discovery settings")
+            changes.append(f"{edit}  # remove the discovery settings")
         return _on([each], *changes, _set_aside(each), START)
 
     def _replace(self, members: Sequence[Surveyed]) -> Fallback:
@@ -321,7 +333,7 @@ class Adviser:
             return False  # That member's data is intact, and may be the most recent.
         if copies.rivals and copies.revision <= EMPTY_REVISION and not copies.foreign_backup:
             return False
-        if copies.unread and copies.revision > EMPTY_REVISION:
+        if copies.unread and any(map(has_writes, copies.holders)):
             return False
         return all(
             self._is_down(each) or (each.state.settings and each.state.phase != "loading")

@@ -83,7 +83,7 @@ class Copies:
     def empty(self) -> list[Surveyed]:
         """The members of a cluster without writes, if another copy has or may have writes."""
         has_other = self.revision > EMPTY_REVISION or self.unread or self.foreign_backup
-        return [m for m in self.holders if has_other and m.state.revision <= EMPTY_REVISION]
+        return [m for m in self.holders if has_other and not has_writes(m)]
 
     @property
     def is_best_served(self) -> bool:
@@ -113,7 +113,12 @@ class Copies:
 
 def has_data(each: Surveyed) -> bool:
     """Whether a member has loaded the data of a cluster that has run."""
-    return bool(each.state.timeline_id) or each.state.revision > EMPTY_REVISION
+    return bool(each.state.timeline_id) or has_writes(each)
+
+
+def has_writes(each: Surveyed) -> bool:
+    """Whether clients have written to a member's data. Only v3 and v2 keys raise the revision."""
+    return each.state.revision > EMPTY_REVISION or each.state.has_users_or_leases
 
 
 def _share_history(one: Surveyed, other: Surveyed) -> bool:

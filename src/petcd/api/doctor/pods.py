@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from shlex import quote
 
-from petcd.api.doctor.advice import CONFIG_FILE, LOG, RESTART, STOP, Fallback
+from petcd.api.doctor.advice import CONFIG_FILE, EDIT, LOG, RESTART, STOP, Fallback
 from petcd.api.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import Step
 
@@ -43,7 +43,7 @@ def _pod_of(survey: Survey, each: Surveyed | None) -> tuple[str, str] | None:
 
 def _convert(survey: Survey, steps: Sequence[Step]) -> list[Step]:
     members = {each.name: each for each in survey.members}
-    edited = {step.host for step in steps if CONFIG_FILE in step.command}
+    edited = {step.host for step in steps if CONFIG_FILE in step.command or EDIT in step.command}
     converted: list[Step] = []
     for step in steps:
         each, new = members.get(step.host), step

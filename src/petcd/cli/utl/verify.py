@@ -5,20 +5,26 @@ from __future__ import annotations
 import os
 import struct
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
-from petcd.cli.framework.flags import STRING, Flag
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.core.lease.errors import LeaseRecordCorrupt
 from petcd.server.start.offline_checks import find_v2_content, verify
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.datadir import has_etcd_database
-from petcd.storage.errors import StorageError
+from petcd.storage.errors import (
+    BackendCorrupt,
+    CommitsOutOfOrder,
+    NoMemberData,
+    StorageError,
+    WalCorrupt,
+)
 from petcd.wire.codec import DecodeError
 
 T = TypeVar("T")
@@ -52,7 +58,24 @@ def reported(path: str) -> Iterator[None]:
         raise CommandError(ERROR, text) from None
 
 
+def _loss(data_dir: str, wal_dir: str) -> str:
+    """Describe the missing or corrupt data. Raises an error if the data may be intact."""
+    # Without this check, a database that this user cannot read could count as missing or corrupt.
+    with suppress(FileNotFoundError):
+        open(os.path.join(data_dir, "member", "snap", "db"), "rb").close()
+    try:
+        verify(data_dir, wal_dir)
+    except CommitsOutOfOrder:  # A start repairs this fault without a loss.
+        raise
+    except (NoMemberData, BackendCorrupt, WalCorrupt, *UNREADABLE) as error:
+        return str(error)
+    raise CommandError(ERROR, f"the data in {data_dir} is intact; start this member")
+
+
 def run_verify(session: Session) -> None:
+    if session.flags.boolean("expect-lost"):
+        session.console.line(_inspect(_loss, session))
+        return
     found = _inspect(verify, session)
     behind = found.last_index - found.applied
     for name, text in (
@@ -92,7 +115,16 @@ nothing.""",
             "verify a data directory; the exit code is 1 if it is corrupt",
         ),
     ),
-    DIRECTORY_FLAGS,
+    (
+        *DIRECTORY_FLAGS,
+        Flag(
+            "expect-lost",
+            BOOL,
+            False,
+            "exit with 0 only if the data is missing or corrupt",
+            guard=None,
+        ),
+    ),
 )
 V2STORE = Command(
     "v2store --data-dir <directory>",

@@ -204,6 +204,7 @@ class ServerConfig:
     tracing: TracingConfig | None
     backup: BackupConfig | None
     initial_root_password: str = field(default="", repr=False)
+    config_file: str = field(default="", compare=False)
     notes: tuple[str, ...] = field(default=(), compare=False)
     """The warnings to log."""
     errors: tuple[Mistake, ...] = field(default=(), compare=False)
@@ -276,6 +277,7 @@ def _validated(
     errors = [each for each in mistakes if each.is_error]
     reject_without_data(errors, config.data_dir, config.wal_dir)
     notes += dict.fromkeys(each.text for each in mistakes if not each.is_error)
+    config = replace(config, config_file=settings.text("config-file"))
     return replace(config, initial_root_password=password, notes=tuple(notes), errors=tuple(errors))
 
 

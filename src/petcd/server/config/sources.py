@@ -30,6 +30,7 @@ def read_settings(
         notes.append("ignoring ETCD_CONFIG_FILE: --config-file names another file")
     if path:
         settings, more = _from_file(path, settings, environment)
+        settings.set(FLAGS["config-file"], path)
         notes += more
     else:
         apply_environment(settings, environment)

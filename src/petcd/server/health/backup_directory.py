@@ -55,7 +55,7 @@ class BackupDirectoryCheck:
     def _inspect(self) -> tuple[str, list[Timeline]]:
         directory, keys = self._directory, self._keys
         if not os.listdir(directory):
-            return "", []
+            return "incomplete", []
         try:
             try:
                 head = choose_lineage(directory, keys)[0]
@@ -64,7 +64,7 @@ class BackupDirectoryCheck:
         except BackupError as error:
             problem = "key" if isinstance(error, KeyRejected) else "incomplete"
             timelines = read_catalog(directory)
-            return problem if timelines else "", timelines
+            return problem if timelines else "incomplete", timelines
         if head.unreadable and not head.files:
             return "key", [head]
         if not (head.end and head.reaches(head.end.index)):

@@ -1,7 +1,7 @@
 """What this member reports about itself, from the start of its process: a message and metrics.
 
 No login works without a quorum, so the facts need none. With authentication, a caller without a
-verified certificate therefore gets no names, paths or URLs, except for URLs that it already knows.
+user's certificate therefore gets no names, paths or URLs, except for URLs that it already knows.
 It does get the status, whose numbers and alarms `/metrics` and `/health` also show.
 """
 
@@ -16,7 +16,9 @@ from petcd.api.doctor.examination import own_findings
 from petcd.api.doctor.gauges import member_families
 from petcd.api.v3.maintenance import status_message
 from petcd.base.prometheus import Family, gauge
+from petcd.core.auth.store import ROLES, ROOT, USERS
 from petcd.core.cluster import MemberInfo
+from petcd.core.member import Member
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.health.disks import Sampler, Volumes, printable, read_disks, record_repair
@@ -87,6 +89,7 @@ def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, 
     """Return the flags that advice needs. Only their presence matters for the last five."""
     paths = {
         **{file.use: file.path for file in files},
+        "config-file": config.config_file,
         "data-dir": config.data_dir,
         "wal-dir": config.wal_dir,
         "peer-cert-file": config.peer_tls.cert_file,
@@ -179,6 +182,12 @@ class OwnFacts:
         is_new = state.is_empty or (state.member and not state.member.applier.users.enabled)
         return not is_new or bool(config.initial_root_password or config.join.user)
 
+    def is_user(self, common_name: str) -> bool:
+        """Whether a verified certificate logs a user in. Only root is known without the data."""
+        member = self._state.member
+        exists = common_name == ROOT or bool(member and member.applier.users.has_user(common_name))
+        return exists and self._config.client_tls.client_cert_auth
+
     def shown_to(self, *, is_trusted: bool, addresses: Sequence[str] = ()) -> MemberFacts:
         """Return the facts for a caller that knows the client addresses `addresses`."""
         facts = self.message()
@@ -192,6 +201,7 @@ class OwnFacts:
         state = self._state.facts()
         state.settings = [Setting(name=name, value=text) for name, text in self._settings.items()]
         state.peers = [_peer(m, running) for m in member.membership.members()] if member else []
+        state.has_users_or_leases = member is not None and _has_users_or_leases(member, config)
         facts = MemberFacts(
             state=state,
             petcd_version=PETCD_VERSION,
@@ -214,6 +224,13 @@ class OwnFacts:
         samples = [(labels, 1) for labels in sorted(own_findings(facts))]
         findings = gauge("petcd_finding", text, samples, by=("code", "severity"))
         return [*self._state.families(), *member_families(facts), findings]
+
+
+def _has_users_or_leases(member: Member, config: ServerConfig) -> bool:
+    users = member.applier.users
+    names = {name for bucket in (USERS, ROLES) for name in users.names_from(bucket, b"", 2)}
+    initial = {ROOT.encode()} if config.initial_root_password else set()
+    return bool(names - initial or len(member.lessor))
 
 
 def _peer(info: MemberInfo, running: Running | None) -> PeerFacts:

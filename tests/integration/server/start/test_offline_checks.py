@@ -74,6 +74,24 @@ def test_a_stopped_members_files_are_verified(member: Any, tmp_path: Path) -> No
     assert etcdutl("verify", "--data-dir", tmp_path / "none")[0] == 1
 
 
+def test_only_missing_or_corrupt_data_counts_as_lost(member: Any, tmp_path: Path) -> None:
+    def is_lost(path: Path, *flags: str) -> bool:
+        return not etcdutl("verify", "--expect-lost", "--timeout=1ms", "--data-dir", path, *flags)[
+            0
+        ]
+
+    directory = Path(member.server.config.data_dir)
+    assert not is_lost(directory)  # locked
+    member.stop()
+    assert not is_lost(directory) and not is_lost(directory, f"--wal-dir={tmp_path}/wrong")
+    assert is_lost(tmp_path / "none")
+    for file in (*directory.glob("member/wal/*.wal"), directory / "member/snap/db"):
+        intact = file.read_bytes()
+        file.write_bytes(intact.replace(b"k3", b"j3"))
+        assert is_lost(directory) and not is_lost(file)
+        file.write_bytes(intact)
+
+
 def test_migrating_to_an_unsupported_format_fails_with_advice(member: Any, tmp_path: Path) -> None:
     directory = member.server.config.data_dir
     member.stop()

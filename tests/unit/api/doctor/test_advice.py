@@ -136,7 +136,7 @@ def test_a_rebuild_moves_no_data_that_it_has_not_examined() -> None:
     members = up(1, leader=0), down(2, "no response within 2s"), down(3)
     first = incidents(*members)[0]
     assert "m2, m3 is destroyed" in first.fallback_if and "m2" not in hosts(first.fallback, "")
-    assert hosts(first.fallback, "! etcdutl verify|recover|set-aside") == ["m3", "m1", "m3"]
+    assert hosts(first.fallback, "verify --expect-lost|recover|set-aside") == ["m3", "m1", "m3"]
     members[0].state.peers[2].exit_fault = "disk_full"
     assert not any(each.fallback for each in incidents(*members))
 
@@ -155,7 +155,7 @@ def test_a_false_exit_notice_removes_no_precaution(fault: str) -> None:
 
     first = advice(up(1, leader=0), down(2, "no response"), down(3))
     assert "m2, m3 is destroyed" in first.fallback_if and not hosts(first.commands, "stop")
-    assert hosts(first.fallback, "! etcdutl verify|set-aside") == ["m3", "m3"]
+    assert hosts(first.fallback, "verify --expect-lost|set-aside") == ["m3", "m3"]
     leader = up(1)
     leader.facts.connected = d.ConnectedPeers(IDs=[2, 3])
     first = advice(leader, up(2), down(3))
@@ -197,6 +197,24 @@ def test_a_history_with_writes_is_never_given_up_silently() -> None:
 
     assert "give up all writes that m1, m2" in beside(40).fallback_if
     assert not beside(60).fallback and not hosts(beside(40).commands, "stop")
+
+
+def test_a_history_with_only_users_or_leases_is_not_empty() -> None:
+    new = [up(n, revision=1, timeline=NEW) for n in (1, 2)]
+    assert "give up" not in incidents(*new, up(3, leader=0))[0].fallback_if
+    for each in new:
+        each.state.has_users_or_leases = True
+    first = incidents(*new, up(3, leader=0))[0]
+    assert "give up all writes that m1, m2" in first.fallback_if
+    assert not hosts(first.commands, "stop")
+
+
+def test_advice_edits_the_configuration_file_that_the_member_uses() -> None:
+    members = with_backup(up(1), 50, "key"), up(2), down(3)
+    members[0].state.settings.append(d.Setting(name="config-file", value="/my etcd.yaml"))
+    steps = [step for each in incidents(*members) for step in each.commands + each.fallback]
+    assert hosts(steps, "sudoedit '/my etcd.yaml'") == ["m1"] and not hosts(steps, "etcd.conf")
+    assert hosts(steps, "join .* sudoedit .*ETCD_CONFIG_FILE") == ["m3"]
 
 
 def test_a_repair_that_cannot_reach_a_running_member_is_a_second_incident() -> None:

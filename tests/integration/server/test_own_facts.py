@@ -1,0 +1,67 @@
+"""What a member reports to `petcd doctor` about its data, its settings and its backup."""
+
+from base64 import b64decode
+from contextlib import closing
+
+import pytest
+
+from petcd.client import methods
+from petcd.server.config.settings import load_config
+from petcd.server.health.backup_directory import BackupDirectoryCheck
+from petcd.wire import auth, lease
+from petcd.wire.doctor import MemberFacts
+from tests.support.server_cluster import ServerCluster
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with closing(ServerCluster(str(tmp_path), "a")) as cluster:
+        yield cluster
+
+
+def state(cluster):
+    return MemberFacts.decode(b64decode(cluster.http("a", "/petcd/state?facts")[1]["facts"])).state
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        (methods.LEASE_GRANT, lease.LeaseGrantRequest(TTL=600), lease.LeaseGrantResponse),
+        (methods.ROLE_ADD, auth.AuthRoleAddRequest(name="app"), auth.AuthRoleAddResponse),
+        (
+            methods.USER_ADD,
+            auth.AuthUserAddRequest(name="root", password="x"),
+            auth.AuthUserAddResponse,
+        ),
+    ],
+)
+def test_writes_that_do_not_raise_the_revision_are_reported(cluster, call):
+    cluster.start("a")
+    assert not state(cluster).has_users_or_leases
+    cluster.call("a", *call)
+    assert state(cluster).has_users_or_leases and state(cluster).revision == 1
+
+
+def test_an_initial_root_password_is_not_a_write(cluster):
+    cluster.start("a", initial_root_password="secret")
+    assert not state(cluster).has_users_or_leases
+
+
+def test_an_empty_v2_directory_raises_the_revision(cluster):
+    cluster.start("a", enable_v2=True)
+    cluster.http("a", "/v2/keys/empty", "dir=true")
+    assert state(cluster).revision > 1
+
+
+def test_the_configuration_file_is_reported(cluster, tmp_path):
+    (path := tmp_path / "etcd.yaml").write_text("join: http://127.0.0.1:1")
+    cluster.start("a", config_file=load_config([], {"ETCD_CONFIG_FILE": str(path)}).config_file)
+    assert ("config-file", str(path)) in [(s.name, s.value) for s in state(cluster).settings]
+
+
+@pytest.mark.parametrize("other", ["", "lost+found"])
+def test_a_backup_directory_may_be_empty_only_until_the_first_backup(tmp_path, other):
+    (tmp_path / other).mkdir(exist_ok=True)
+    config = load_config([f"--backup-dir={tmp_path}"], {}).backup
+    assert not BackupDirectoryCheck(config, lambda: None).sample().problem
+    assert BackupDirectoryCheck(config, lambda: "a").sample().problem == "incomplete"
