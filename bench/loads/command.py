@@ -8,7 +8,7 @@ from pathlib import Path
 from statistics import median
 
 from bench.loads.releases import COMMITS, LAST_RELEASE
-from bench.loads.setups import LOADS, SETUPS, SOURCE, Figures, running_target
+from bench.loads.setups import LOADS, PLAIN, SETUPS, SOURCE, Figures, running_target
 from bench.loads.tables import Rows, heading, row, write_pages
 from testkit.go_programs import GoUnavailable, build_go_program
 from testkit.servers import ROOT, ServerFailed, compiled, real_version
@@ -40,6 +40,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         help=f"the earlier petcd (default: {LAST_RELEASE}; none if quick or not compiled)",
     )
     parser.add_argument("--plain", action="store_true", help="do not compile petcd with mypyc")
+    parser.add_argument("--with-plain", action="store_true", help="also measure plain Python")
     parser.add_argument("--readme", action="store_true", help="update the tables in the docs")
     chosen = parser.parse_args(arguments)
     for name in chosen.names:
@@ -56,7 +57,8 @@ def options(arguments: list[str]) -> argparse.Namespace:
             parser.error(f"there is no etcd in {chosen.etcd}")
         os.environ["PETCD_REAL_ETCD"] = str(chosen.etcd.resolve())
     release = chosen.release or (LAST_RELEASE if compiled() and not chosen.quick else "none")
-    chosen.releases = [each for each in reversed(COMMITS) if release in (each, "all")]
+    chosen.builds = [PLAIN] if chosen.with_plain else []
+    chosen.builds += [each for each in reversed(COMMITS) if release in (each, "all")]
     return chosen
 
 
@@ -69,7 +71,7 @@ async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str],
     async with AsyncExitStack() as stack:
         targets = [
             await stack.enter_async_context(running_target(kind, delays, program, keys))
-            for kind in ("petcd", "etcd", *chosen.releases)
+            for kind in ("petcd", "etcd", *chosen.builds)
         ]
         default = [name for name, load in LOADS.items() if delays.round_trip_s or not load.pause_s]
         for name in chosen.names or default:
@@ -88,7 +90,7 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
     results: dict[str, Rows] = {}
     try:
         other = str(chosen.etcd) if chosen.etcd else f"etcd {real_version()}"
-        others = [other, *(f"petcd {version}" for version in chosen.releases)]
+        others = [other, *(f"petcd {build}" for build in chosen.builds)]
         for setup in [chosen.setup] if chosen.setup else SETUPS:
             say(f"\n{SETUPS[setup].title}\n\n{heading(setup, others)}")
             results[setup] = await run_setup(setup, chosen, say)
@@ -96,6 +98,8 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
         say(f"failed: {error}")
         return 1
     if chosen.readme:
-        release = f" --release {chosen.release}" if chosen.release else ""
-        write_pages(ROOT, others, results, f"--repeat {chosen.repeat}{release}")
+        columns = 2 + chosen.with_plain  # the manual has no figures of earlier releases
+        results = {s: {n: r[:columns] for n, r in rows.items()} for s, rows in results.items()}
+        flags = f"--repeat {chosen.repeat}" + " --with-plain" * chosen.with_plain
+        write_pages(ROOT, others[: columns - 1], results, flags)
     return 0

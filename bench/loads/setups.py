@@ -13,9 +13,10 @@ from bench.loads.releases import COMMITS, release_command
 from testkit.clusters import Cluster, enable_tls, fresh_members
 from testkit.environment import with_slow_syncs
 from testkit.ports import free_port
-from testkit.servers import Server, ServerFailed, command_of
+from testkit.servers import ROOT, Server, ServerFailed, command_of
 
 SOURCE = Path(__file__).parent / "go_load"
+PLAIN = "plain"  # the kind of a petcd that is not compiled
 
 
 class Load(NamedTuple):
@@ -163,8 +164,11 @@ def _start_relay(members: list[Server], program: Path, delay_s: float) -> subpro
 async def running_target(
     kind: str, setup: Setup, program: Path, keys: int
 ) -> AsyncIterator[Target]:
-    """Yield a cluster of `petcd`, `etcd` or a petcd release, with its keys written."""
-    command = release_command(kind) if kind in COMMITS else command_of(kind)
+    """Yield a cluster of `petcd`, `etcd`, `PLAIN` or a petcd release, with its keys written."""
+    if kind == PLAIN:
+        command = ["env", f"PYTHONPATH={ROOT / 'src'}", *command_of("petcd")]
+    else:
+        command = release_command(kind) if kind in COMMITS else command_of(kind)
     members = fresh_members([kind] * (3 if setup.is_cluster else 1))
     urls = [enable_tls(m) if setup.is_cluster else f"http://127.0.0.1:{m.port}" for m in members]
     for member in members:
