@@ -30,7 +30,7 @@ def range_to_watch(request: WatchCreateRequest) -> tuple[bytes, bytes]:
 
 
 class WatchPermissions:
-    """Rechecks the watch streams of one gRPC service after users or roles change."""
+    """Rechecks the watch streams of one gRPC service after access is revoked."""
 
     def __init__(self, host: Host) -> None:
         self.streams: dict[WatchStream, Call] = {}

@@ -163,6 +163,8 @@ class Compactor:
         if revision <= 0 or (before > 0 and not (yield from exists_any_steps(space, revision))):
             return
         middle = main_bound(before + 1)
+        if not self.hashes or self.hashes[-1].revision != before:
+            yield from self._sums.sum_steps(space.backend, b"", middle)  # forms the blocks
         newer = yield from self._sums.sum_steps(space.backend, middle, main_bound(revision + 1))
         yield from self._trim_steps(revision)
         older = yield from self._sums.sum_steps(space.backend, b"", middle)

@@ -234,7 +234,8 @@ class _Reader:
         request = self._request
         if not request.range_end:
             return self._one_key()
-        changed = self._count_by_turnover() if self._count < 0 else None
+        is_large = self._count < 0 and self._has_many_keys()
+        changed = self._count_by_turnover() if is_large else None
         count = self._count
         if count >= 0 and request.count_only:
             return self._result(False, count)
@@ -248,6 +249,11 @@ class _Reader:
         else:
             return (yield from self._by_walk())
         return self._result(wanted < count, count)
+
+    def _has_many_keys(self) -> bool:
+        """Whether a walk needs more than one step, and so more than a scan of the turnover."""
+        index, start, end = self._space.index, self._request.key, open_end(self._request.range_end)
+        return index.count(start, end) + len(index.dead.first(start, end, STEP_KEYS)) >= STEP_KEYS
 
     def _count_by_turnover(self) -> CreatedAndDeleted | None:
         """Count the range at a recent revision, and return its keys created and deleted since.
@@ -324,7 +330,7 @@ class _Reader:
             yield
 
     def _by_walk(self) -> Steps:
-        """Serve the request by scanning the index entries of the whole range.
+        """Serve the request by scanning the range's index entries that `_walk` returns.
 
         The scan counts the keys and applies the filters. The selected keys are then sorted, and
         rows are read from the backend for the keys within the request's limit.

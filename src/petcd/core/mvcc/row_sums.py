@@ -28,6 +28,8 @@ from petcd.core.mvcc.revision import KEY_BUCKET
 
 # A deleted row makes the next hash read at most this many rows. A block takes about 200 bytes.
 BLOCK_ROWS: Final = 64
+# Bounds a scan of adjacent blocks, because a scan does not pause within deleted rows.
+SCAN_BLOCKS: Final = 8
 # Polynomials have the coefficient of x^0 in the highest of their 32 bits.
 _POLYNOMIAL: Final = 0x82F63B78
 _ONE: Final = 1 << 31
@@ -82,10 +84,10 @@ class RowSums:
         total = _EMPTY
         for n in range(first, stop):
             known, end = self._sums[n], self._ends[n]
-            if budget.spend():
+            if budget.spend(BLOCK_ROWS if known is None else 1):
                 yield
             if known is None:
-                if n + 1 < stop and self._sums[n + 1] is None:
+                if n % SCAN_BLOCKS and n + 1 < stop and self._sums[n + 1] is None:
                     continue  # one scan reads both blocks
                 known = _EMPTY
                 for rows in backend.scan_chunks(KEY_BUCKET, low, end, BLOCK_ROWS):
@@ -93,7 +95,7 @@ class RowSums:
                     read = sum_of(data, len(rows))
                     blocks._append(rows[-1][0] + b"\0", read)
                     total = join_sums(total, read)
-                    if budget.spend(BLOCK_ROWS + len(data) // ROW_BYTES):
+                    if budget.spend(len(rows) + len(data) // ROW_BYTES):
                         yield
             blocks._append(end, known)
             total, low = join_sums(total, known), end

@@ -49,16 +49,14 @@ class Run:
 
     Attributes:
         changed: No key between the run's bounds was added, touched or removed after this revision.
-        by_age: Empty, or all keys from the oldest to the newest. Only a reader fills this list.
-        is_by_change: Whether a key's age counts from its last change, instead of its creation.
+        by_age: Empty, or all keys in the order of their creation. Only a reader fills this list.
     """
 
-    __slots__ = ("by_age", "changed", "fresh", "is_by_change", "keys", "keys_max")
+    __slots__ = ("by_age", "changed", "fresh", "keys", "keys_max")
 
     def __init__(self, keys: list[bytes], keys_max: int, changed: int = 0) -> None:
         self.changed = changed
         self.by_age: list[bytes] = []
-        self.is_by_change = False
         self.keys = untracked(keys)
         self.fresh: list[bytes] = untracked([])
         self.keys_max = keys_max
@@ -206,10 +204,7 @@ class SortedKeys:
 
     def touch(self, key: bytes, revision: int) -> None:
         """Record that the value of a key in the set has changed."""
-        run = self._runs[bisect_right(self._bounds, key)]
-        run.changed = revision
-        if run.is_by_change:
-            run.by_age.clear()
+        self._runs[bisect_right(self._bounds, key)].changed = revision
 
     def add(self, key: bytes, revision: int = 0) -> None:
         """Add a key that is not in the set."""
@@ -253,10 +248,11 @@ class SortedKeys:
             run = self._runs[n]
             present, removed = run.in_order(), keys[at:stop]
             run.changed = revision
-            if len(removed) == 1 and run.by_age:
-                run.by_age.remove(removed[0])
-            else:
+            if len(removed) > FEW_KEYS:
                 run.by_age.clear()
+            elif run.by_age:
+                for key in removed:
+                    run.by_age.remove(key)
             low = bisect_left(present, removed[0])
             if present[low : low + len(removed)] == removed:
                 del present[low : low + len(removed)]

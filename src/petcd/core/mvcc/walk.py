@@ -4,8 +4,8 @@
 facts that each block of adjacent keys records (see `sorted_keys.Run`):
 
 * A block whose last change is below a minimum revision has no key that passes this filter.
-* A request for the n oldest or newest keys, as in a lock or a queue, needs only the n oldest or
-  newest keys of each block, and one more key to compute ``more``.
+* A request for the n first or last created keys, as in a lock, needs only the n first or last
+  created keys of each block, and one more key to compute ``more``.
 
 The `range` module applies filters, sort order and limit to the candidates as to any other entries,
 so a candidate too many never changes a result.
@@ -112,14 +112,13 @@ def walk_candidates(
 
 
 def _wants_few_by_age(request: RangeRequest) -> bool:
-    """Whether a request has a small limit, and sorts and filters by only one kind of revision."""
-    if not 0 < request.limit <= FEW_KEYS or request.sort_order == SortOrder.NONE:
-        return False
-    if request.sort_target == SortTarget.CREATE:
-        return not (request.min_mod_revision or request.max_mod_revision)
-    if request.sort_target == SortTarget.MOD:
-        return not (request.min_create_revision or request.max_create_revision)
-    return False
+    """Whether a request has a small limit, and sorts and filters only by create revision."""
+    return (
+        0 < request.limit <= FEW_KEYS
+        and request.sort_target == SortTarget.CREATE
+        and request.sort_order != SortOrder.NONE
+        and not (request.min_mod_revision or request.max_mod_revision)
+    )
 
 
 def _first_by_age(
@@ -129,19 +128,15 @@ def _first_by_age(
 
     Only keys in [start, end) that pass the filters count. The result is in key order.
     """
-    is_by_change = request.sort_target == SortTarget.MOD
 
     def revision_of(key: bytes) -> int:
-        entry = index.entry(key)
-        return entry[2] if is_by_change else entry[0]
+        return index.entry(key)[0]
 
-    if not run.by_age or run.is_by_change != is_by_change:
+    if not run.by_age:
         run.by_age = untracked(sorted(run.in_order(), key=revision_of))
-        run.is_by_change = is_by_change
         budget.charge(len(run.by_age))
     budget.charge(FEW_KEYS // 2)
-    lowest = request.min_mod_revision or request.min_create_revision
-    highest = request.max_mod_revision or request.max_create_revision
+    lowest, highest = request.min_create_revision, request.max_create_revision
     low = bisect_left(run.by_age, lowest, key=revision_of) if lowest else 0
     high = bisect_right(run.by_age, highest, key=revision_of) if highest else len(run.by_age)
     passing = run.by_age[low:high]

@@ -3,7 +3,7 @@
     every --compact-hash-check-time, for each compaction since the last one that matched everywhere:
     own hash + the peers' hashes  -->  verdict  -->  CORRUPT alarm for each member that differs
 
-A compaction reads every row anyway and stores the hash (`mvcc.compaction`), so the comparison is
+A compaction computes and stores the hash in any case (`mvcc.compaction`), so the comparison is
 almost free. The majority's hash counts as correct, not the leader's, because the leader may be
 corrupt. If no hash has a majority, the alarm names member 0, which means the whole cluster.
 

@@ -28,7 +28,7 @@ def small_blocks(monkeypatch):
     monkeypatch.setattr(row_sums, "BLOCK_ROWS", 4)
     for module in (walk, ranges):
         monkeypatch.setattr(module, "FEW_KEYS", 3)
-    for module in (walk, history, row_sums):
+    for module in (walk, ranges, history, row_sums):
         monkeypatch.setattr(module, "STEP_KEYS", 7)
 
 
@@ -71,7 +71,7 @@ def test_sorted_and_filtered_ranges_match_the_model_during_writes(store, new_mod
             revision=random.choice((0, 0, max(1, store.revision - 2))),
             limit=random.randrange(4),
             sort_order=random.randrange(3),
-            sort_target=(SortTarget.CREATE, SortTarget.MOD, random.randrange(5))[number // 40 % 3],
+            sort_target=random.choice((SortTarget.CREATE, random.randrange(5))),
         )
         for name in random.sample(FILTERS, random.choice((0, 1, 1, 2))):
             setattr(request, name, max(0, store.revision - random.choice((-1, 0, 1, 3, 10, 40))))

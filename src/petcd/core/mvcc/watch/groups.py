@@ -44,13 +44,15 @@ class Outlet:
     Attributes:
         parked: The watchers that had events while the stream could not accept them. They catch up
             from the store's history after the stream has drained.
+        parked_from: No parked watcher needs a revision below this revision.
     """
 
-    __slots__ = ("output", "parked")
+    __slots__ = ("output", "parked", "parked_from")
 
     def __init__(self, output: WatchOutput) -> None:
         self.output = output
         self.parked: dict[Watcher, None] = {}
+        self.parked_from = 0
 
 
 class Watcher:

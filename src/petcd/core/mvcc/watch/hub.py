@@ -49,7 +49,7 @@ from collections.abc import Callable, Generator, Iterator
 from itertools import islice
 from typing import Final, Protocol
 
-from sortedcontainers import SortedDict
+from sortedcontainers import SortedDict, SortedList
 
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.steps import STEP_BYTES, STEP_ITEMS, STEP_ROWS
@@ -70,6 +70,8 @@ FRAGMENT_BYTES: Final = 1536 * 1024 + 512 * 1024
 _NEVER_RETAINED: Final = -2
 # The key lookups that any search may take, which cost less than the shortest read of the history.
 SEARCH_WORK_MIN: Final = 64
+# The shortest search and its delivery cost as much as this many rows of the history.
+SEARCH_ROWS: Final = 8
 # Bounds the memory of the running searches, and the time by which they delay other tasks.
 SEARCHES_MAX: Final = 16
 REASON_TOO_LARGE: Final = (
@@ -143,7 +145,7 @@ class WatchHub:
         self._searching = 0  # the number of searches that are tasks
         self._postponed: dict[Watcher, None] = {}
         self._resuming: set[Outlet] = set()  # the streams for which `_resume` is running
-        self._in_tasks: list[int] = []  # the positions of the groups that tasks hold
+        self._held = SortedList()  # the positions of the groups in `_searches` and in tasks
         self._tasks: deque[Steps] = deque()
         # Round-robin cursor for `catch_up_step`, which serves one cohort per call. It holds the
         # next revision that the cohort served last needs.
@@ -294,7 +296,10 @@ class WatchHub:
 
     def park(self, watcher: Watcher, missed_revision: int) -> None:
         """Take a watcher out of its group until its stream has drained."""
-        self._suspend(watcher, missed_revision, watcher.outlet.parked)
+        outlet = watcher.outlet
+        if not outlet.parked or missed_revision < outlet.parked_from:
+            outlet.parked_from = missed_revision
+        self._suspend(watcher, missed_revision, outlet.parked)
 
     def postpone(self, watcher: Watcher, missed_revision: int) -> None:
         """Take a watcher out of its group until memory has been released."""
@@ -359,18 +364,18 @@ class WatchHub:
         self.run(self._retaining(position, steps))
 
     def _retaining(self, position: int, steps: Steps) -> Steps:
-        self._in_tasks.append(position)
+        self._held.add(position)
         yield from steps
-        self._in_tasks.remove(position)
+        self._held.remove(position)
 
     def _oldest_needed(self) -> int:
         """Return the revision before the next event of any watcher that waits for the member."""
         positions = [(self._notified if self._synced.size else self._store.revision) + 1]
         positions += islice(self._cohorts, 1)
-        positions += [name[0] for name in self._searches]
+        positions += islice(self._held, 1)
         positions += [watcher.next_revision for watcher in self._postponed]
-        positions += [one.next_revision for outlet in self._resuming for one in outlet.parked]
-        return min(positions + self._in_tasks) - 1
+        positions += [outlet.parked_from for outlet in self._resuming if outlet.parked]
+        return min(positions) - 1
 
     def _place_later(self, group: WatcherGroup, position: int) -> Steps:
         yield
@@ -436,8 +441,15 @@ class WatchHub:
     # ------------------------------------------------------------ catching up ---------------------
 
     def _queue_search(self, watcher: Watcher, position: int) -> None:
+        """Queue a search, unless one read of the history is cheaper than the waiting searches."""
         name = (position, watcher.key, watcher.end)
-        self._searches.setdefault(name, WatcherGroup(position)).add(watcher)
+        if name not in self._searches:
+            if self._notified - position < SEARCH_ROWS * len(self._searches):
+                self._place_one(watcher, position)
+                return
+            self._searches[name] = WatcherGroup(position)
+            self._held.add(position)
+        self._searches[name].add(watcher)
         self._signal()
 
     def _start_searches(self) -> None:
@@ -451,6 +463,7 @@ class WatchHub:
             (position, key, end), group = self._searches.popitem(last=False)
             work = SEARCH_WORK_MIN + (self._notified - position) // (1 + len(self._searches))
             left -= work
+            self._held.remove(position)
             self._run_retaining(position, self._search(group, key, end, work))
 
     def _search(self, group: WatcherGroup, key: bytes, end: bytes | None, work: int) -> Steps:

@@ -90,9 +90,22 @@ def filtering_by_revision(store, make_world):
     return read
 
 
+def paging_backward_past_a_hidden_key(store, make_world):
+    store.put_plain(b"/directory/", b"")
+    store.hide([b"/directory/"])
+    options = {"revision": store.put_plain(b"/new", b"") - 1, "sort_order": SortOrder.DESCEND}
+    return lambda: store.pairs(b"/", b"0", limit=3, **options)
+
+
 @pytest.mark.parametrize(
     "prepare",
-    [resuming_quiet_watchers, compacting_one_revision, passing_a_lock_on, filtering_by_revision],
+    [
+        resuming_quiet_watchers,
+        compacting_one_revision,
+        passing_a_lock_on,
+        filtering_by_revision,
+        paging_backward_past_a_hidden_key,
+    ],
 )
 def test_operation_does_not_visit_keys_or_rows_outside_its_result(prepare, new_store, make_world):
     small, large = (calls_of(prepare(filled(new_store, size), make_world)) for size in SIZES)
@@ -117,3 +130,43 @@ def test_busy_watchers_at_many_revisions_read_the_history_at_most_twice(
     world.catch_up()
     assert world.hub.events_total == sum(range(500, 6_001, 500))
     assert len(rows) < 2.2 * 6_000
+
+
+def test_many_watchers_that_missed_few_revisions_share_one_read(new_store, make_world):
+    world = make_world(filled(new_store, 100))
+    client = world.client()
+    for number in range(2_000):
+        client.create(key(number), start_revision=2)
+    assert world.catch_up() < 30 and world.hub.events_total == 100
+
+
+def test_compaction_waits_for_a_queued_search(new_store, make_world):
+    store = new_store()
+    for value in (b"1", b"2", b"3"):
+        store.put_plain(b"k", value)
+    world = make_world(store)
+    client = world.client()
+    client.created(start_revision=2)
+    store.compact(store.revision)
+    assert all(store.compact_step() for _ in range(20))
+    world.catch_up()
+    assert [event.kv.value for event in client.take()[0].events] == [b"1", b"2", b"3"]
+    assert not all(store.compact_step() for _ in range(20))
+
+
+def test_compaction_waits_for_a_watcher_that_is_parked_behind_the_members_backlog(
+    new_store, make_world, monkeypatch
+):
+    monkeypatch.setattr("petcd.core.mvcc.watch.events.CHUNK_EVENTS", 1)
+    monkeypatch.setattr("petcd.core.mvcc.watch.output.CHUNKS_PER_STEP", 1)
+    store = new_store()
+    world = make_world(store)
+    client = world.client()
+    client.created()
+    for _ in range(2):
+        for _ in range(5):
+            store.put_plain(b"k", b"v")
+        world.hub.notify(store.take_changes())
+    store.compact(store.revision)
+    world.catch_up()
+    assert sum(len(response.events) for response in client.take()) == 10
