@@ -13,6 +13,7 @@ from petcd.core.auth import AuthError, Identity
 from petcd.core.member.apply import Applier
 from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.nodes import Event
+from petcd.core.member.v2.notes import REMOVALS
 from petcd.core.member.v2.watch import V2Watchers
 from sim.apply.entries import PATHS
 from sim.check.invariants import InvariantViolation
@@ -21,6 +22,8 @@ from sim.check.invariants import InvariantViolation
 USER = "ann"
 # Each poll reads its revision from the start, so a large revision would take quadratic time.
 POLLS_MAX = 20
+# The paths whose events also reach a watcher of all keys.
+SHOWN = [path.encode() for path in PATHS if "/_" not in path]
 
 
 def check_access(state: Applier, events: Sequence[Event]) -> None:
@@ -54,13 +57,20 @@ def check_access(state: Applier, events: Sequence[Event]) -> None:
 
 def check_stream(watchers: V2Watchers, events: Sequence[Event]) -> None:
     """Stream `events`, which are the latest events that a live watcher of all keys got."""
-    received: list[Event | None] = []
-    watch = watchers.add(b"/", True, True, events[0].index if events else 0, received.append)
-    while watchers.catch_up_step():
-        pass
-    watchers.remove(watch)
-    if repr(received) != repr(events):
-        raise InvariantViolation("a stream differs from a live watch", f"{received}, {events}")
+    since = events[0].index if events else 0
+    for path in (b"/", SHOWN[since % len(SHOWN)]):
+        received: list[Event | None] = []
+        watch = watchers.add(path, True, True, since, received.append)
+        while watchers.catch_up_step():
+            pass
+        watchers.remove(watch)
+        live = [e for e in events if watch.wants(e.node.path, _removes_directory(e))]
+        if repr(received) != repr(live):
+            raise InvariantViolation("a stream differs from a live watch", f"{received}, {live}")
+
+
+def _removes_directory(event: Event) -> bool:
+    return event.node.is_dir and event.action in REMOVALS
 
 
 def check_polls(watchers: V2Watchers, events: Sequence[Event]) -> None:

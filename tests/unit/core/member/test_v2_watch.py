@@ -314,3 +314,31 @@ def test_removing_a_directory_examines_only_the_watched_paths_below_it(watched) 
     watched.ask("DELETE", "/d", Recursive=True)
     assert seen == [[], [("delete", "/d")], [("delete", "/d")], []]
     assert not examined
+
+
+@pytest.mark.parametrize("path", ["/quiet", "/quiet/file"])
+def test_a_watch_of_a_quiet_path_resumes_in_one_step(watched, path: str) -> None:
+    watched.put("/quiet/file")
+    since = watched.index + 1
+    puts = [RequestOp(request_put=PutRequest(key=b"/busy/%d" % number)) for number in range(100)]
+    for _ in range(5):
+        watched.request(TXN, TxnRequest(success=puts))
+    before = watched.watch(path, recursive=True, since=since)
+    assert watched.catch_up() == 1
+    watched.put("/quiet/file")
+    after = watched.watch(path, recursive=True, since=since)
+    assert watched.catch_up() == 1
+    assert before == after == [("set", "/quiet/file")]
+
+
+@pytest.mark.parametrize("path", ["/d/old", "/d/new", "/d/never"])
+def test_a_resumed_watch_gets_the_removal_of_a_parent_directory(watched, path: str) -> None:
+    watched.put("/d/old")
+    since, live = watched.index + 1, watched.watch(path)
+    watched.put("/other")
+    watched.ask("DELETE", "/d", Recursive=True)
+    watched.put("/d/old")
+    watched.put("/d/new")
+    resumed = watched.watch(path, since=since)
+    watched.catch_up()
+    assert resumed == live and resumed[0] == ("delete", "/d")

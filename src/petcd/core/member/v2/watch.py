@@ -35,7 +35,7 @@ from typing import Final
 
 from sortedcontainers import SortedDict
 
-from petcd.base.steps import ITEM_BYTES, STEP_ITEMS, STEP_REQUESTS, StepBudget
+from petcd.base.steps import ITEM_BYTES, STEP_ITEMS, STEP_KEYS, STEP_REQUESTS, StepBudget, finish
 from petcd.core.auth.identity import NOBODY
 from petcd.core.member.v2 import nodes, paths
 from petcd.core.member.v2.access import keys_below
@@ -47,6 +47,8 @@ from petcd.core.mvcc.revision import DELETE, Change, LargeRevision
 from petcd.wire.fast.hot import decode_kv
 
 _CHANGE_ITEMS: Final = STEP_ITEMS // STEP_REQUESTS + 1
+# A search in the index may take this many key lookups, and one more per revision that it can skip.
+_SEARCH_WORK_MIN: Final = 16
 
 _revision_of: Final = attrgetter("revision")
 
@@ -307,7 +309,7 @@ class V2Watchers:
         """
         end, budget = self._notified + 1, StepBudget()
         while watch.next_revision < end:
-            history = self._store.history(watch.next_revision, end, False)
+            history = self._store.history(self._first_relevant(watch, end), end, False)
             for revision, group in groupby(history, _revision_of):
                 if revision > watch.next_revision:
                     watch.next_revision, watch.told = revision, 0
@@ -320,6 +322,19 @@ class V2Watchers:
             else:
                 # Never move `next_revision` back: the watch may be for a future revision.
                 watch.next_revision = max(watch.next_revision, end)
+
+    def _first_relevant(self, watch: V2Watch, end: int) -> int:
+        """Return a revision, at most `end`, before which a lagging watcher has no further event.
+
+        The removal of a parent directory is an event even for a path without keys. The index shows
+        every event only if the path's range had a key, which such a removal would have deleted.
+        """
+        store, first, stop = self._store, watch.next_revision, keys_below(watch.path)[1]
+        if not any(store.row_of(key, first - 1) for key in store.keys_from(watch.path, stop, 1)):
+            return first
+        work = min(_SEARCH_WORK_MIN + end - first, STEP_KEYS)
+        found = finish(store.search_steps(watch.path, stop, first, work))
+        return first if found is None else min([end, *[record[0] for record in found]])
 
     def _offer_steps(
         self, watch: V2Watch, revision: int, group: Iterator[Change], budget: StepBudget
