@@ -216,7 +216,9 @@ REQUESTS: dict[str, Run] = {
     "Range page, recent revision": page_at_recent_revision,
     "Range page, old revision": get(**PAGE, revision=OLD_REVISION),
     **{
-        f"Range sorted by {name.lower()}": get(**PAGE, sort_target=getattr(SortTarget, name))
+        f"Range sorted by {name.lower()}": get(
+            **PAGE, sort_target=getattr(SortTarget, name), sort_order=SortOrder.ASCEND
+        )
         for name in ("CREATE", "MOD", "VERSION", "VALUE")
     },
     "Range min_mod_revision": partial(changed_since, "min_mod_revision"),

@@ -30,7 +30,14 @@ DECLARED = (
         "Reads every retained revision, also for the usage of one prefix.",
     ),
     Declared(
-        "Range that is not sorted by key, or has a maximum revision",
+        "Compaction",
+        ("Compact oldest revision", "Compact latest revision"),
+        ("keys", "history", "tombstones"),
+        "Visits every key that has history. Hashes each row once after a start, and then takes "
+        "one step per 64 rows.",
+    ),
+    Declared(
+        "Range that is not sorted by key, or filters by an old or maximum revision",
         tuple(name for name in CASES if name.startswith(("Range sorted by", "Range max_"))),
         ("keys",),
         "May examine every key in the range, because the index is ordered by key.",

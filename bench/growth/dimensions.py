@@ -148,8 +148,15 @@ CONNECTED = {
     "connections": add_connections,
 }
 LARGE = {
-    "keys": 20_000, "history": 20_000, "tombstones": 20_000, "leases": 10_000, "users": 2_000,
-    "permissions": 300, "waiters": 1_000, "watchers": 10_000, "v2-watchers": 2_000,
+    "keys": 20_000,
+    "history": 20_000,
+    "tombstones": 20_000,
+    "leases": 10_000,
+    "users": 2_000,
+    "permissions": 300,
+    "waiters": 1_000,
+    "watchers": 10_000,
+    "v2-watchers": 2_000,
     "connections": 2_000,
 }
 SMALL = {name: size // 100 for name, size in LARGE.items()}

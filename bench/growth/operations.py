@@ -6,10 +6,11 @@ Each operation is a generator that prepares the member, yields, and then does th
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack
+from functools import partial
 from typing import NamedTuple
 
 from bench.growth.cases import NEWEST, OLDEST
-from bench.growth.client import Client, Stream, Traffic, for_each, prefix, put_op, range_op
+from bench.growth.client import CALLERS, Client, Stream, Traffic, for_each, prefix, put_op, range_op
 from bench.growth.cpu import cpu_when_idle_s
 from bench.growth.dimensions import APP, TTL_S, connect
 from bench.growth.matrix import SETTLE_S
@@ -31,13 +32,14 @@ async def resume(client: Client, changes: int) -> AsyncIterator[None]:
     await client.put_all([b"/busy/%d" % (number % 100) for number in range(changes)])
     await client.put_all(keys)
     yield
-    await for_each(range(len(keys)), watch)
+    await for_each(range(len(keys)), watch, callers=50)
 
 
-async def compact(client: Client, keys: int) -> AsyncIterator[None]:
+async def compact(client: Client, keys: int, *, untimed: int, timed: int) -> AsyncIterator[None]:
     await client.put_all([*scattered_keys(keys), b"/other"])
-    yield
-    for _ in range(5):
+    for number in range(untimed + timed):
+        if number == untimed:
+            yield
         await client.call("KV/Compact", revision=await client.put(b"/other"), physical=True)
 
 
@@ -45,7 +47,8 @@ async def lock(client: Client, waiters: int) -> AsyncIterator[None]:
     """Send the requests of `concurrency.Mutex` in etcd's Go client."""
 
     async def lock_once() -> None:
-        lease = (await client.call("Lease/LeaseGrant", TTL=TTL_S)).ID
+        async with new_session:
+            lease = (await client.call("Lease/LeaseGrant", TTL=TTL_S)).ID
         key, owner = b"/lock/%x" % lease, range_op(**queue, **OLDEST)
         joined = await client.call(
             "KV/Txn",
@@ -61,6 +64,7 @@ async def lock(client: Client, waiters: int) -> AsyncIterator[None]:
         await client.call("KV/DeleteRange", key=key)
 
     queue, stream = prefix(b"/lock/"), Stream(client)
+    new_session = asyncio.Semaphore(CALLERS)  # If all join at once, their writes can time out.
     yield
     await asyncio.gather(*(lock_once() for _ in range(waiters)))
 
@@ -94,7 +98,12 @@ class Operation(NamedTuple):
 
 OPERATIONS = {
     "1,000 watchers of quiet prefixes resume": Operation(resume, 10_000, "changes elsewhere"),
-    "Five compactions that remove one revision each": Operation(compact, 30_000, "keys"),
+    "The first compaction after the keys were written": Operation(
+        partial(compact, untimed=0, timed=1), 30_000, "keys"
+    ),
+    "Five more compactions that remove one revision each": Operation(
+        partial(compact, untimed=1, timed=5), 30_000, "keys"
+    ),
     "Every waiter gets one lock once": Operation(lock, 150, "waiters"),
     "20 ranges whose `min_mod_revision` matches no key": Operation(filter_ranges, 50_000, "keys"),
 }
