@@ -113,6 +113,7 @@ class Compactor:
         space.compact_revision = revision
         space.advance_retained()
         space.index.turnover.forget(revision)
+        space.history_length.forget(revision)
 
     def step(self) -> bool:
         """Run the compaction for about 2 ms. Return False if no work is left.

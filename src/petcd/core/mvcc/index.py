@@ -153,6 +153,10 @@ class KeyIndex:
         """Return the index entry of a key that is live."""
         return unpack_entry(self.live[key], key)
 
+    def create_revision(self, key: bytes) -> int:
+        """Return the create revision of a key that is live."""
+        return self.entry(key)[0]
+
     def live_main(self, key: bytes) -> int:
         """Return the main revision of the key's current value, or 0 if the key does not exist."""
         packed = self.live.get(key)

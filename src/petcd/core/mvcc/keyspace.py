@@ -32,6 +32,7 @@ from petcd.base.buckets import Buckets
 from petcd.base.steps import STEP_ROWS
 from petcd.core.mvcc.entry import Entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.hidden_rows import HiddenRows
+from petcd.core.mvcc.history_length import HistoryLength
 from petcd.core.mvcc.index import KeyIndex
 from petcd.core.mvcc.key_map import KeyMap
 from petcd.core.mvcc.lease_book import LeaseBook
@@ -87,6 +88,7 @@ class KeySpace:
         "compact_revision",
         "counts",
         "hidden",
+        "history_length",
         "index",
         "lease_of",
         "leases",
@@ -103,6 +105,7 @@ class KeySpace:
         self.leases = leases
         self.index = KeyIndex()
         self.hidden = HiddenRows()
+        self.history_length = HistoryLength()
         self.revision = 1  # the revision of an empty store
         # -1 until the first compaction. Clients see this value in HashKV responses.
         self.compact_revision = -1
@@ -237,6 +240,7 @@ class KeySpace:
             )
             self.changes.append(large)
         self.revision += 1
+        self.history_length.add(self.revision, self.sub - 1)
         self.sub = 0
         self._deleted.clear()
         self._deleted_sorted = None

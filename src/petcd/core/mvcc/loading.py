@@ -85,6 +85,8 @@ def _load_rows(space: KeySpace, rows: list[tuple[bytes, bytes]]) -> None:
         main, sub = unpack_row(row)
         while main >= bound:
             varint_bytes, bound = varint_bytes + 1, bound << 7
+        if sub:
+            space.history_length.add(main, 1)
         lease = 0
         key = created_key(kv, varint_bytes)
         if key:

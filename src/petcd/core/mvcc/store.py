@@ -372,6 +372,10 @@ class Store:
         """
         return read_history(self._space, start_revision, start_sub, end_revision, with_prev)
 
+    def rows_since(self, first: int) -> int:
+        """Estimate the number of changes from the revision ``first`` on."""
+        return self._space.history_length.rows(first, self._space.revision)
+
     def search_steps(
         self, key: bytes, end: bytes | None, first: int, work: int
     ) -> Generator[None, None, list[Record] | None]:

@@ -128,10 +128,7 @@ def _first_by_age(
 
     Only keys in [start, end) that pass the filters count. The result is in key order.
     """
-
-    def revision_of(key: bytes) -> int:
-        return index.entry(key)[0]
-
+    revision_of = index.create_revision
     if not run.by_age:
         run.by_age = untracked(sorted(run.in_order(), key=revision_of))
         budget.charge(len(run.by_age))

@@ -97,6 +97,8 @@ class WatchedStore(Protocol):
         self, start_revision: int, end_revision: int, with_prev: bool = True
     ) -> Iterator[Change]: ...
 
+    def rows_since(self, first: int) -> int: ...
+
     def search_steps(
         self, key: bytes, end: bytes | None, first: int, work: int
     ) -> Generator[None, None, list[Record] | None]: ...
@@ -444,7 +446,7 @@ class WatchHub:
         """Queue a search, unless one read of the history is cheaper than the waiting searches."""
         name = (position, watcher.key, watcher.end)
         if name not in self._searches:
-            if self._notified - position < SEARCH_ROWS * len(self._searches):
+            if self._store.rows_since(position) < SEARCH_ROWS * len(self._searches):
                 self._place_one(watcher, position)
                 return
             self._searches[name] = WatcherGroup(position)
@@ -455,13 +457,13 @@ class WatchHub:
     def _start_searches(self) -> None:
         """Start as many searches as fit in a step.
 
-        Cohorts share their reads of the history, which has at least one row per revision. The
-        waiting searches therefore share a budget of one key lookup per missed revision.
+        Cohorts share their reads of the history. The waiting searches therefore share a budget of
+        one key lookup per missed row.
         """
         left = STEP_ITEMS
         while self._searches and left > 0 and self._searching < SEARCHES_MAX:
             (position, key, end), group = self._searches.popitem(last=False)
-            work = SEARCH_WORK_MIN + (self._notified - position) // (1 + len(self._searches))
+            work = SEARCH_WORK_MIN + self._store.rows_since(position) // (1 + len(self._searches))
             left -= work
             self._held.remove(position)
             self._run_retaining(position, self._search(group, key, end, work))

@@ -63,6 +63,9 @@ class ListStore:
                 prev = c.prev_revision if with_prev else None
                 yield Change(c.revision, c.sub, c.kind, c.key, c.kv, prev)
 
+    def rows_since(self, first):
+        return self.revision + 1 - first
+
     def search_steps(self, key, end, first, work):
         """Has no index, so every range is read from the history."""
         yield from ()

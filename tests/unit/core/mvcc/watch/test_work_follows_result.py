@@ -170,3 +170,15 @@ def test_compaction_waits_for_a_watcher_that_is_parked_behind_the_members_backlo
     store.compact(store.revision)
     world.catch_up()
     assert sum(len(response.events) for response in client.take()) == 10
+
+
+def test_quiet_watchers_do_not_read_a_few_large_revisions(new_store, make_world, monkeypatch):
+    store = new_store()
+    for _ in range(10):
+        store.txn_of_puts([(key(number), b"v", 0) for number in range(100)])
+    monkeypatch.setattr(type(store), "history", lambda *_: pytest.fail("read the history"))
+    for world in (make_world(store), make_world(store.restarted())):
+        for number in range(50):
+            world.client().create(b"quiet%d" % number, start_revision=2)
+        world.catch_up()
+        assert world.hub.slow_watcher_count == 0
