@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
+from petcd.core.cluster.membership import CLUSTER
 from petcd.core.member.apply import COMPACTION
+from petcd.core.member.directory_ids import DIRECTORIES_KEY
 from petcd.storage.errors import BackendCorrupt, CopyFailed, StorageFailed
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest
@@ -141,3 +143,19 @@ def test_compactions_and_defragmentations_leave_a_line_in_the_log(
         "starting defragment",
         "finished defragmenting directory",
     ]
+
+
+def test_the_hash_omits_the_directory_ids_which_differ_after_a_rolling_upgrade(alone: Any) -> None:
+    engine = alone["a"].engine
+
+    def hash_with(key: bytes, value: bytes) -> int:
+        engine.opened.backend.put(CLUSTER, key, value)
+        engine.opened.backend.commit()
+        done: list[Any] = []
+        engine.storage.maintenance.hash_all(list.append, done)
+        alone.run_until(lambda: done)
+        return done[0][0]
+
+    first = hash_with(DIRECTORIES_KEY, bytes(8))
+    assert hash_with(DIRECTORIES_KEY, bytes(24)) == first
+    assert hash_with(b"other", b"value") != first
