@@ -14,6 +14,7 @@ from petcd.core.lease.lessor import EXAMINED_MAX
 from petcd.core.member.unapplied_leases import ENTRIES_MAX, UnappliedLeases
 from petcd.server.cycle import pending_requests
 from petcd.server.cycle.linear_reads import LinearReads
+from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES
 from petcd.wire import cluster, kv, lease
 from petcd.wire.codec import Message
@@ -125,6 +126,22 @@ class Overload(Bursts):
             response = self._call(slot, methods.LEASE_TIME_TO_LIVE, query)
             listed = sorted(lease.LeaseTimeToLiveResponse.decode(response).keys)
             _require(listed == keys, "a wrong list of a lease's keys", len(listed))
+        self._revoke_slowly(self.random.choice((leader, follower)))
+
+    def _revoke_slowly(self, slot: Slot) -> None:
+        """A write waits for a large entry, although applying it outlasts the request timeout."""
+        engine, run, began_s = slot.engine, slot.run, self.schedule.now_s
+        assert engine is not None and run is not None
+        engine.member.applier.step_work = 4
+        engine.cycles.hooks.append(
+            lambda: run.process.pause(0.04) if engine.member.is_entry_unfinished else None
+        )
+        self._send(slot, methods.LEASE_REVOKE, lease.LeaseRevokeRequest(ID=1), lambda _: None)
+        self._pause(0.5)
+        is_applied = self._call(slot, methods.PUT, kv.PutRequest(key=b"a"))
+        took_s = self.schedule.now_s - began_s
+        _require(is_applied, "a write times out after a large entry", took_s)
+        assert took_s > slot.config.request_timeout_s + 1.0, took_s
 
     def apply_backlog(self, leader: Slot, follower: Slot) -> None:
         """A leader renews no lease whose revocation is at the end of a long apply queue."""
@@ -185,5 +202,6 @@ BUGS = {
     "expiries ignore the log": _disabled(UnappliedLeases, "may_be_revoked", "its deadline", 6),
     "deletes need free memory": _disabled(pending_requests, "is_essential", "wrong writes", 1),
     "renewals overtake a backlog": _disabled(UnappliedLeases, "may_be_committed", "was renewed", 5),
+    "large entries use up timeouts": _disabled(PendingRequests, "pause", "large entry", 4),
     "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 7),
 }
