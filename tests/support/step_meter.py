@@ -8,11 +8,17 @@ The member's stopwatch advances with the executed lines, so the scheduler's budg
 the counts, do not depend on the speed or the load of the machine.
 """
 
+import ctypes
+import subprocess
 import sys
+import sysconfig
+import tempfile
 import time
-from collections.abc import Callable
+from pathlib import Path
 from types import FrameType
-from typing import Any, NamedTuple
+from typing import NamedTuple
+
+from external_tools import require_tool
 
 from petcd.base.scheduler import Scheduler
 
@@ -37,58 +43,47 @@ class StepMeter:
         self.longest = self.largest = Step()
         self.steps = 0
         self._lines_max = lines_max
-        self.stopwatch_s: Callable[[], float] = lambda: self._lines() * LINE_S
-        self._lines: Callable[[], int] = lambda: 0
+        self._tracer = load_tracer()
+        lines = self._lines = ctypes.c_long.in_dll(self._tracer, "lines")
+        self.stopwatch_s = lambda: lines.value * LINE_S
+        self._started = self._blocks = self._objects = 0
+        self._others_s = 0.0
+        self._where = ""
+        self._first_calls: list[str] = []
 
     def reset(self) -> None:
         self.longest = self.largest = Step()
 
     def install(self) -> None:
-        loop_frame = sys._getframe(1)
-        lines = limit = started = blocks = objects = 0
-        where, others_s = "", 0.0
-        begun: list[str] = []  # the first calls of the callback
-
-        def inner(frame: FrameType, event: str, argument: object) -> Any:
-            nonlocal lines, where
-            lines += 1
-            if lines == limit:
-                where = calls_of(frame)
-            return inner
-
-        def count_objects() -> None:
-            nonlocal blocks, objects, others_s
-            blocks_now, others_now_s = sys.getallocatedblocks(), time_of_others_s()
-            # The block count is process-wide, so it is ignored if another thread has run.
-            if others_now_s - others_s < OTHERS_S_MAX:
-                objects = max(objects, abs(blocks_now - blocks))
-            blocks, others_s = blocks_now, others_now_s
-
-        def outermost(frame: FrameType, event: str, argument: object) -> Any:
-            inner(frame, event, argument)
-            if event == "return":
-                count_objects()
-                self._note(Step(lines - started, objects, where or " > ".join(begun)))
-            return outermost
-
-        def enter(frame: FrameType, event: str, argument: object) -> Any:
-            nonlocal limit, started, objects, where
-            if frame.f_back is not loop_frame:
-                if frame.f_code is BEGIN_STEP:
-                    count_objects()
-                if len(begun) < CALLS_SHOWN:
-                    begun.append(frame.f_code.co_qualname)
-                return inner
-            begun.clear()
-            count_objects()
-            started, limit, objects, where = lines, lines + self._lines_max, 0, ""
-            return outermost
-
-        self._lines = lambda: lines
-        sys.settrace(enter)
+        hook, code = ctypes.py_object(self._on_event), ctypes.py_object(BEGIN_STEP)
+        self._tracer.install(hook, code, self._lines_max, CALLS_SHOWN)
 
     def remove(self) -> None:
         sys.settrace(None)
+
+    def _on_event(self, event: str, frame: FrameType) -> None:
+        """Handle one of the events that step_meter.c lists."""
+        if event == "call":
+            self._first_calls.append(frame.f_code.co_qualname)
+        elif event == "limit":
+            self._where = calls_of(frame)
+        elif event == "step":
+            self._count_objects()
+        elif event == "begin":
+            self._first_calls.clear()
+            self._count_objects()
+            self._started, self._objects, self._where = self._lines.value, 0, ""
+        else:
+            self._count_objects()
+            where = self._where or " > ".join(self._first_calls)
+            self._note(Step(self._lines.value - self._started, self._objects, where))
+
+    def _count_objects(self) -> None:
+        blocks, others_s = sys.getallocatedblocks(), time_of_others_s()
+        # The block count is process-wide, so it is ignored if another thread has run.
+        if others_s - self._others_s < OTHERS_S_MAX:
+            self._objects = max(self._objects, abs(blocks - self._blocks))
+        self._blocks, self._others_s = blocks, others_s
 
     def _note(self, step: Step) -> None:
         self.steps += 1
@@ -96,6 +91,17 @@ class StepMeter:
             self.longest = step
         if step.objects > self.largest.objects:
             self.largest = step
+
+
+def load_tracer() -> ctypes.PyDLL:
+    """Compile and load step_meter.c."""
+    options = ["-O2", "-shared", "-fPIC", "-I", sysconfig.get_path("include")]
+    if sys.platform == "darwin":
+        options += ["-undefined", "dynamic_lookup"]
+    with tempfile.TemporaryDirectory() as directory:
+        source, library = Path(__file__).with_suffix(".c"), f"{directory}/step_meter.so"
+        subprocess.run([require_tool("cc"), *options, source, "-o", library], check=True)
+        return ctypes.PyDLL(library)
 
 
 def time_of_others_s() -> float:
