@@ -71,6 +71,11 @@ def _verified_rows(
     return found, found[-1][0] + b"\0" if is_full else None
 
 
+def _copy_of(rows: SortedDict) -> Iterator[Row]:
+    """Return the current rows in any order. Two lists are far quicker to build than a dict."""
+    return zip(list(dict.keys(rows)), list(dict.values(rows)), strict=True)
+
+
 class MemoryView:
     """A ``backend.View`` that holds a copy of the committed rows.
 
@@ -81,8 +86,8 @@ class MemoryView:
 
     def __init__(self, store: MemoryStore, verifier: Verifier) -> None:
         self._verifier = verifier
-        self._copies: dict[bytes, tuple[dict[bytes, bytes], dict[bytes, bytes]]] = {
-            name: (dict(dict.items(rows)), dict(dict.items(store.manifests[name])))
+        self._copies = {
+            name: (_copy_of(rows), _copy_of(store.manifests[name]))
             for name, rows in store.buckets.items()
         }
         self._sorted: dict[bytes, list[SortedDict]] = {}
