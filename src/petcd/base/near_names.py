@@ -64,6 +64,8 @@ def _lacks_one_word(words: Words, known: Words) -> bool:
 
     Two words must be the start of `known`, because `backup-file` does not mean `backup-key-file`.
     """
+    if len(words) != len(known) - 1:
+        return False
     given, whole = tuple(map(_stem, words)), tuple(map(_stem, known))
     omitted = range(1 if len(given) > 2 else 2, len(whole))
     return any(given == whole[:at] + whole[at + 1 :] for at in omitted)
@@ -78,6 +80,7 @@ def _core(words: Words) -> Words:
     return tuple(word for word in map(_stem, words) if not _is_optional(word))
 
 
+@lru_cache(_CACHED_MAX)
 def _is_optional(word: str) -> bool:
     return word in _OPTIONAL or _typos((word,), ("initial",)) < _NOT_NEAR
 
@@ -94,8 +97,10 @@ def _typos(words: Words, known: Words) -> int:
 
 def distance(one: str, other: str, *, swaps: bool = False) -> int:
     """Return the Levenshtein distance. With `swaps`, a swap of adjacent letters is one edit."""
-    while one and other and one[0] == other[0]:  # A common prefix needs no edit.
+    while one and other and one[0] == other[0]:  # A common prefix or suffix needs no edit.
         one, other = one[1:], other[1:]
+    while one and other and one[-1] == other[-1]:
+        one, other = one[:-1], other[:-1]
     before = above = list(range(len(other) + 1))
     for row, ch in enumerate(one, 1):
         line = [row]

@@ -14,9 +14,10 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from itertools import accumulate
 from math import inf
+
+from petcd.base.frozen import Frozen
 
 _EXACT_FLOAT_MAX = 1e15
 
@@ -50,8 +51,7 @@ class Histogram:
         self.sum += amount
 
 
-@dataclass(frozen=True, slots=True)
-class Family:
+class Family(Frozen):
     """A metric family. `kind` is counter, gauge or histogram; a sample is (label values, value).
 
     Names, help texts and labels match etcd's exactly, because dashboards and alert rules rely on

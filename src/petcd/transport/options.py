@@ -5,13 +5,11 @@ Times are in seconds and sizes in bytes. The fixed limits are in `limits`.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from petcd.base.frozen import Frozen
 from petcd.transport.limits import UNLIMITED_STREAMS
 
 
-@dataclass(frozen=True, slots=True)
-class TransportLimits:
+class TransportLimits(Frozen):
     """The configurable limits of a listener. Where etcd has the setting, the default is etcd's."""
 
     max_concurrent_streams: int = UNLIMITED_STREAMS

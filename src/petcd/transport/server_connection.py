@@ -19,8 +19,8 @@ import socket
 import sys
 import time
 from collections.abc import Callable
-from email.utils import formatdate
 from typing import NamedTuple, cast
+from wsgiref.handlers import format_date_time
 
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import CLIENT, STEP_S, Scheduler
@@ -431,7 +431,7 @@ class ConnectionGroup:
         second = int(time.time())
         if second != self._date_at:
             self._date_at = second
-            self._date = formatdate(second, usegmt=True).encode("ascii")
+            self._date = format_date_time(second).encode("ascii")
         return self._date
 
     # -- time ------------------------------------------------------------------------------------

@@ -8,10 +8,10 @@ Sources: etcd's rpc.proto, v3lock.proto and v3election.proto. The access levels 
 3.5.33, except that a transaction without keys also requires a login.
 """
 
-from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
+from petcd.base.frozen import Frozen
 from petcd.wire import auth as a
 from petcd.wire import cluster, console, doctor, election, health, kv, lease, lock, usage, watch
 from petcd.wire import maintenance as m
@@ -87,8 +87,7 @@ VOTER, ANY, IF_SERIALIZABLE = ServedBy
 NORMAL, URGENT, BLOCKS = Timing
 
 
-@dataclass(frozen=True, slots=True)
-class Rpc:
+class Rpc(Frozen):
     """One row of the table. `routes` are the HTTP paths that accept the request as JSON."""
 
     path: bytes

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, NamedTuple
+from functools import cached_property
+from typing import Final
 
 from petcd.api.json_gateway.shapes import Shape, shape_of
 from petcd.transport.router import Method, Router
-from petcd.wire.rpcs import json_routes
+from petcd.wire.rpcs import Rpc, json_routes
 
 PREFIX: Final = "/v3/"
 # The prefix that etcd 3.3 used instead of /v3/.
@@ -19,15 +20,30 @@ def never() -> bool:
     return False
 
 
-class Route(NamedTuple):
+class Route:
     """Describes one gateway URL path: the gRPC method that serves it, and the JSON form of that
-    method's request and response."""
+    method's request and response. The shapes are built on first use, to shorten the start.
 
-    method: Method
-    request: Shape
-    response: Shape
-    has_short_errors: Callable[[], bool] = never
-    """Returns whether errors currently have the format of etcd 3.6 and later."""
+    `has_short_errors` returns whether errors currently have the format of etcd 3.6 and later.
+    """
+
+    def __init__(
+        self, method: Method, rpc: Rpc, is_plain: bool, has_short_errors: Callable[[], bool]
+    ) -> None:
+        self.method = method
+        self.has_short_errors = has_short_errors
+        self._rpc = rpc
+        self._is_plain = is_plain
+
+    @cached_property
+    def request(self) -> Shape:
+        """The shape of the method's request."""
+        return shape_of(self._rpc.request, self._is_plain)
+
+    @cached_property
+    def response(self) -> Shape:
+        """The shape of the method's response."""
+        return shape_of(self._rpc.response, self._is_plain)
 
 
 def routes_to(
@@ -42,6 +58,5 @@ def routes_to(
     for path, rpc in json_routes(prefix).items():
         method = router.find(rpc.path)
         if method is not None:
-            shapes = shape_of(rpc.request, is_plain), shape_of(rpc.response, is_plain)
-            routes[path] = Route(method, *shapes, has_short_errors)
+            routes[path] = Route(method, rpc, is_plain, has_short_errors)
     return routes

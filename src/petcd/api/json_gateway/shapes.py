@@ -126,16 +126,27 @@ _shapes: dict[tuple[type[Message], bool], Shape] = {}
 
 def shape_of(message: type[Message], is_plain: bool = False) -> Shape:
     """Return the cached shape of a message class, building it on first use."""
-    known = _shapes.get((message, is_plain))
+    if (message, is_plain) not in _shapes:
+        # Embedded members on other threads share the cache, so it holds only complete shapes.
+        built: dict[tuple[type[Message], bool], Shape] = {}
+        _build(message, is_plain, built)
+        _shapes.update(built)
+    return _shapes[message, is_plain]
+
+
+def _build(
+    message: type[Message], is_plain: bool, built: dict[tuple[type[Message], bool], Shape]
+) -> Shape:
+    known = _shapes.get((message, is_plain)) or built.get((message, is_plain))
     if known is not None:
         return known
-    # Cache the shape before building its fields, because messages can be recursive.
-    shape = _shapes[message, is_plain] = Shape(message, is_plain)
+    # Record the shape before building its fields, because messages can be recursive.
+    shape = built[message, is_plain] = Shape(message, is_plain)
     targets: dict[int, Any] = {tag: entry[3] for tag, entry in message.tables().by_tag.items()}
     for field in message.FIELDS:
         tag = field.number << 3 | field.wire_type
         target = targets[tag]
-        row = Row(field, None if target is None else shape_of(target, is_plain), is_plain)
+        row = Row(field, None if target is None else _build(target, is_plain, built), is_plain)
         shape.by_name[row.name] = shape.by_name[row.camel] = shape.by_tag[tag] = row
         if is_plain and row.zero():
             shape.zeros[row.number] = row.label + row.zero()

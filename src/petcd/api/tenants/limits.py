@@ -7,7 +7,6 @@ others are delayed, which slows such a client down.
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -16,6 +15,7 @@ from petcd.api.service_host import Applied, Host, Propose
 from petcd.api.tenants.admission import Admission
 from petcd.api.tenants.usage import BYTES, KEYS, Usage
 from petcd.base.errors import Overloaded
+from petcd.base.frozen import Frozen
 from petcd.core.member.apply import PUT, TXN, V2, Outcome
 from petcd.core.member.errors import Stopped, TimedOut
 from petcd.wire.fast.hot import parse_put, parse_signed
@@ -30,8 +30,7 @@ DELAYED_MAX: Final = 20_000
 RATE: Final = "rate"
 
 
-@dataclass(frozen=True, slots=True)
-class TenantSettings:
+class TenantSettings(Frozen):
     """The configured limits: requests per second by user, and bytes and keys by prefix."""
 
     rates: Mapping[str, int]

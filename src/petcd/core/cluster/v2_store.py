@@ -19,10 +19,10 @@ Source: etcd 3.5's api/v2store (the JSON) and api/membership (the paths).
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from typing import Any
 
 from petcd.base.buckets import Buckets, Rows
+from petcd.base.frozen import Frozen
 from petcd.core.cluster.ids import format_id, parse_id
 from petcd.core.cluster.membership import (
     CLUSTER,
@@ -40,8 +40,7 @@ _NEVER = "0001-01-01T00:00:00Z"
 _EVENTS = 1000
 
 
-@dataclass(frozen=True, slots=True)
-class MemberRecords:
+class MemberRecords(Frozen):
     """The membership data in a v2 store snapshot: the members, the IDs of removed members, and the
     cluster version ("" if not set)."""
 

@@ -15,9 +15,9 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass
 
 from petcd.base.buckets import Buckets, Lookup
+from petcd.base.frozen import Frozen
 from petcd.version import ETCD_VERSION
 
 Minor = tuple[int, int]
@@ -63,8 +63,7 @@ def save_storage_version(backend: Buckets, cluster_version: str) -> None:
         backend.delete(_META, STORAGE_VERSION_KEY)
 
 
-@dataclass(frozen=True, slots=True)
-class Downgrade:
+class Downgrade(Frozen):
     """Whether a downgrade is in progress, and its target version, such as "3.6.0"."""
 
     enabled: bool = False

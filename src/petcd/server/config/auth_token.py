@@ -1,8 +1,8 @@
 """Parses --auth-token: `simple`, or `jwt` with options such as `sign-method=RS256`."""
 
-from dataclasses import dataclass
 from typing import Final
 
+from petcd.base.frozen import Frozen
 from petcd.server.config.flag_texts import ConfigError, Settings
 from petcd.server.config.flag_values import read_duration_s
 
@@ -15,8 +15,7 @@ SIGN_METHODS: Final = (
 OPTIONS: Final = ("sign-method", "priv-key", "pub-key", "ttl")
 
 
-@dataclass(frozen=True, slots=True)
-class JwtConfig:
+class JwtConfig(Frozen):
     """The settings for signing and verifying JWTs.
 
     Either `private_key_file` or `public_key_file` may be empty, but not both.
@@ -28,8 +27,7 @@ class JwtConfig:
     ttl_s: float
 
 
-@dataclass(frozen=True, slots=True)
-class AuthConfig:
+class AuthConfig(Frozen):
     """The password and token settings.
 
     `jwt` is None for simple tokens, whose TTL is `token_ttl_s`. `issues_tokens` is False if

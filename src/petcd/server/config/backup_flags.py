@@ -4,9 +4,9 @@ The `flag_table` module includes these flags and explains the fields of each dec
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
+from petcd.base.frozen import Frozen
 from petcd.base.guards import STRICT
 from petcd.server.config.flag import Flag, Kind, petcd_only
 from petcd.storage.backup.hook import parse_command
@@ -82,8 +82,7 @@ BACKUP = petcd_only(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class BackupConfig:
+class BackupConfig(Frozen):
     """The continuous backup settings. `hook` is a command with its arguments, or empty."""
 
     directory: str

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from functools import cache
 
 from petcd.base.go_text.quoting import quote
 from petcd.base.go_text.redaction import redact_argument, redact_name
@@ -81,7 +82,8 @@ def _unknown_variable(settings: Settings, name: str, environment: Mapping[str, s
     return [warning] if name.startswith("ETCD_") and environment.get(name, "").strip() else []
 
 
-def _flags_by_variable() -> dict[str, Flag]:
+@cache
+def _flags_by_variable() -> Mapping[str, Flag]:
     found = {flag.variable: flag for flag in FLAGS.values()}
     for name in EXPERIMENTAL:
         found["ETCD_EXPERIMENTAL_" + name.upper().replace("-", "_")] = FLAGS[name]

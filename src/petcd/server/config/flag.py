@@ -1,8 +1,9 @@
 """The description of one flag of the `etcd` command. `flag_table` declares all the flags."""
 
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import Enum
 
+from petcd.base.frozen import Frozen
 from petcd.base.guards import Guard
 
 
@@ -27,8 +28,7 @@ class Support(Enum):
     REFUSED = "refused"
 
 
-@dataclass(frozen=True, slots=True)
-class Flag:
+class Flag(Frozen):
     """One flag. `default` is the default value as a user would type it."""
 
     name: str

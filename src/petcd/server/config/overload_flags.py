@@ -13,7 +13,7 @@ from petcd.server.config.flag import Flag, Kind, petcd_only
 LIMIT_FLAGS = ("user-rate-limits", "prefix-bytes-limits", "prefix-keys-limits")
 # What a name contains if it is several pairs or names, or if a shell or a template has left its
 # syntax in the name. A key prefix such as `/year=2026/` or `my app/` has none of these forms.
-_MISREAD = re.compile(
+_MISREAD = (
     r"[=:]\s*\d+\s*[\s|&:\\\uff0c\uff1b\u3001]|=\d\w*\s|;|\s/|^[-#]\s"
     r"""|^["'\u201c\u2018\[{<]|\$[{(A-Z]|=$|.\*$|/\*/"""
 )
@@ -72,7 +72,7 @@ def misread_name(flag: str, name: str) -> str:
     if flag != "user-rate-limits" and name == "*":
         return "'*' is no wildcard in a prefix; list each prefix"
     is_invisible = not {"Cc", "Cf"}.isdisjoint(map(unicodedata.category, name))
-    if not (is_invisible or _MISREAD.search(name)):
+    if not (is_invisible or re.search(_MISREAD, name)):
         return ""
     return (
         f"{name!r} was read as one name; separate the NAME=N pairs with commas, and write each "

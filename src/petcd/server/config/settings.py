@@ -5,10 +5,11 @@ Every problem raises a `ConfigError` with a one-line message and an exit code.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any
 from urllib.parse import urlsplit
 
+from petcd.base.frozen import Frozen
 from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tokens
 from petcd.server.config.backup_flags import BackupConfig, backup_config
 from petcd.server.config.checks import LISTENING, check, reject_unsupported
@@ -25,8 +26,7 @@ from petcd.server.config.tls_checks import makes_certificates, notes_on_tls
 from petcd.transport.tls.contexts import TlsSettings
 
 
-@dataclass(frozen=True, slots=True)
-class ProxyConfig:
+class ProxyConfig(Frozen):
     """The v2 proxy settings.
 
     `mode` is "off", "on" or "readonly". `tls` holds the TLS settings for the proxy's connections to
@@ -42,8 +42,7 @@ class ProxyConfig:
     tls: TlsSettings
 
 
-@dataclass(frozen=True, slots=True)
-class PagesConfig:
+class PagesConfig(Frozen):
     """Which web pages may call the HTTP (non-gRPC) endpoints under /v3/ from a browser.
 
     The endpoints accept requests from pages whose origin is in `origins`. They also accept requests
@@ -55,8 +54,7 @@ class PagesConfig:
     hosts: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveryConfig:
+class DiscoveryConfig(Frozen):
     """The cluster discovery settings.
 
     Discovery uses a v2 URL, v3 endpoints with a token, or a DNS domain. The fields for all three
@@ -87,8 +85,7 @@ class DiscoveryConfig:
         return bool(self.url or self.endpoints or self.srv_domain)
 
 
-@dataclass(frozen=True, slots=True)
-class JoinConfig:
+class JoinConfig(Frozen):
     """The client URLs of the cluster to join (empty without --join), and the credentials."""
 
     urls: tuple[str, ...]
@@ -100,8 +97,7 @@ class JoinConfig:
     """Whether the servers' certificates are verified."""
 
 
-@dataclass(frozen=True, slots=True)
-class TracingConfig:
+class TracingConfig(Frozen):
     """The tracing settings: the collector, the names that identify this member, and sampling."""
 
     address: str
@@ -110,8 +106,7 @@ class TracingConfig:
     samples_per_million: int
 
 
-@dataclass(frozen=True, slots=True)
-class ServerConfig:
+class ServerConfig(Frozen):
     """The validated configuration of a server.
 
     The name of each duration field ends in its unit, such as `_s` for seconds.

@@ -7,8 +7,9 @@ a seed fully determines the behaviour of a simulated member.
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
+
+from petcd.base.frozen import Frozen
 
 ResultT = TypeVar("ResultT")
 
@@ -112,8 +113,7 @@ class WalWorker(Protocol):
         """
 
 
-@dataclass(frozen=True, slots=True)
-class Environment:
+class Environment(Frozen):
     """The loop, workers, clocks and random source of one member.
 
     Attributes:

@@ -21,9 +21,9 @@ Source: the member startup of etcd 3.5, 3.6 and 3.7.
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 
 from petcd.base.buckets import Row
+from petcd.base.frozen import Frozen
 from petcd.core.cluster import ChangeRejected, Membership
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.cluster.versions import NEWEST, load_storage_version, major_minor
@@ -63,8 +63,7 @@ class TakeOverError(DataUnusable):
     """petcd cannot convert this etcd data directory. The one-line message says what to do."""
 
 
-@dataclass(frozen=True, slots=True)
-class EtcdMember:
+class EtcdMember(Frozen):
     """A stopped etcd member.
 
     Attributes:

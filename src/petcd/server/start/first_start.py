@@ -18,8 +18,8 @@ As in etcd, hostnames in peer URLs are resolved before the URLs are compared.
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
+from petcd.base.frozen import Frozen
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.versions import NEWEST, major_minor
 from petcd.core.member.meta import load_conf_state, load_wal_start
@@ -56,8 +56,7 @@ from petcd.wire.internal import Metadata
 BOOTSTRAP_TIMEOUT_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class FirstStart:
+class FirstStart(Frozen):
     """The identity of a new member and the cluster that it starts in.
 
     Attributes:

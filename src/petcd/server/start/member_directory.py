@@ -18,8 +18,8 @@ import os
 import secrets
 from collections.abc import Iterable, Sequence
 from contextlib import closing
-from dataclasses import dataclass
 
+from petcd.base.frozen import Frozen
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.meta import save_applied, save_conf_state, save_wal_start
 from petcd.core.raft.types import ConfState, Entry, HardState
@@ -34,8 +34,7 @@ from petcd.storage.wal.log import Wal
 from petcd.wire.internal import Metadata
 
 
-@dataclass(frozen=True, slots=True)
-class Position:
+class Position(Frozen):
     """A position in the Raft log: the last applied entry and the Raft configuration after it."""
 
     index: int
@@ -43,8 +42,7 @@ class Position:
     conf_state: ConfState
 
 
-@dataclass(frozen=True, slots=True)
-class Tail:
+class Tail(Frozen):
     """The Raft log entries that follow the last applied entry, in order, and the commit index."""
 
     entries: Sequence[Entry] = ()

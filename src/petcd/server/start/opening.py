@@ -9,9 +9,9 @@ index is built. Raft starts last and redelivers the entries that the backend has
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
+from petcd.base.frozen import Frozen
 from petcd.core.auth import AuthStore
 from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.lease import Lessor, ttl_s_min
@@ -78,8 +78,7 @@ class WriteAheadLog(Protocol):
     def close(self) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Opened:
+class Opened(Frozen):
     """A member that is ready to run, with its storage.
 
     Attributes:

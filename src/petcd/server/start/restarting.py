@@ -7,10 +7,11 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TypeVar
 
 from petcd.api.doctor.data_faults import Fault
+from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
@@ -34,8 +35,7 @@ from petcd.transport.http1.client import HttpClient
 ResultT = TypeVar("ResultT")
 
 
-@dataclass(frozen=True, slots=True)
-class Restart:
+class Restart(Frozen):
     """One attempt to run with the existing data.
 
     Attributes:

@@ -25,10 +25,10 @@ import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any
 
 from petcd.base.buckets import Row
+from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
 from petcd.server.start.etcd_directory import (
     ETCD_ORIGINAL,
@@ -56,8 +56,7 @@ _COPY_BYTES = 1 << 20
 Progress = Callable[[int], None]
 
 
-@dataclass(frozen=True, slots=True)
-class Plan:
+class Plan(Frozen):
     """What a take-over will do, or has done.
 
     `segments` are the paths of the WAL segments to copy. `bytes_needed` and `bytes_free` are the

@@ -13,10 +13,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from google_crc32c import value as crc_of
 
+from petcd.base.frozen import Frozen
 from petcd.storage.errors import StorageError
 from petcd.storage.wal.record import SnapshotRecord
 from petcd.wire.codec import DecodeError
@@ -33,8 +33,7 @@ class NoSnapshot(StorageError):
         self.directory = directory
 
 
-@dataclass(frozen=True, slots=True)
-class RaftSnapshot:
+class RaftSnapshot(Frozen):
     """The index, term and data of a Raft snapshot.
 
     The default values (index 0 and no data) stand for "no snapshot": the log is read from its

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import ssl
-from dataclasses import dataclass
+
+from petcd.base.frozen import Frozen
 
 VERSIONS = {"TLS1.2": ssl.TLSVersion.TLSv1_2, "TLS1.3": ssl.TLSVersion.TLSv1_3}
 PROTOCOLS = ["h2", "http/1.1"]
@@ -14,8 +15,7 @@ class TlsError(Exception):
     """A TLS file or setting is unusable. The message is one line and names the file or value."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TlsSettings:
+class TlsSettings(Frozen, kw_only=True):
     """Settings for the client port, the peer port or a client. An empty value means "not set"."""
 
     cert_file: str = ""

@@ -17,9 +17,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
+from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
 from petcd.core.member.timeline import Timeline
 from petcd.server.peers.rafthttp.errors import (
@@ -48,8 +48,7 @@ class Headers(Protocol):
     def header(self, name: bytes) -> bytes | None: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Identity:
+class Identity(Frozen):
     """The IDs, peer URLs and version that this member sends to its peers.
 
     `version` is a function, because the reported version follows the cluster version.

@@ -22,9 +22,9 @@ import asyncio
 import json
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import TypeVar
 
+from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
 from petcd.core.cluster.membership import MemberInfo
 from petcd.core.member.timeline import Timeline
@@ -57,16 +57,14 @@ class ClusterUnknown(PeerError):
         super().__init__(text if tls_error is None else f"{text}: {tls_error}")
 
 
-@dataclass(frozen=True, slots=True)
-class RemoteCluster:
+class RemoteCluster(Frozen):
     """A running cluster, as one of its members describes it."""
 
     cluster_id: int
     members: tuple[MemberInfo, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class Versions:
+class Versions(Frozen):
     """A member's server version and cluster version. The cluster version is `not_decided` until the
     leader has set it."""
 
@@ -74,8 +72,7 @@ class Versions:
     cluster: str
 
 
-@dataclass(frozen=True, slots=True)
-class PeerHash:
+class PeerHash(Frozen):
     """Another member's response to a HashKV request.
 
     `hash` was computed at the requested revision, whereas `revision` is that member's current
