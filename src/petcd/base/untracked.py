@@ -12,6 +12,7 @@ exempts every connection and request that exists at that moment, and their cycle
 Source: `PyObject_GC_UnTrack` in the reference manual of Python's C API.
 """
 
+import gc
 from collections.abc import Callable, Collection
 from typing import Final, TypeVar
 
@@ -38,5 +39,6 @@ def untracked(container: _C) -> _C:
     A copy or a slice of the container is tracked again. So is a dict before Python 3.14, as soon
     as a new tuple or another container is stored in the dict.
     """
-    _untrack(container)
+    if gc.is_tracked(container):
+        _untrack(container)
     return container

@@ -40,7 +40,7 @@ _NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 # Maps the top byte of a frame (a record's 8-byte length prefix) to the number of padding bytes
 # after the record.
 _PADDING_OF: Final = {0: 0, **{0x80 | padding: padding for padding in range(1, 8)}}
-_BLOCK_BYTES: Final = 1 << 20
+_BLOCK_BYTES: Final = 1 << 16
 _ZEROS: Final = bytes(_BLOCK_BYTES)
 _frame_at: Final = struct.Struct("<Q").unpack_from
 
@@ -116,8 +116,8 @@ def content_end(data: bytes | bytearray) -> int:
     scanning bytes.
     """
     end = len(data)
-    while end and data[max(0, end - _BLOCK_BYTES) : end] == _ZEROS[: min(end, _BLOCK_BYTES)]:
-        end = max(0, end - _BLOCK_BYTES)
+    while data.endswith(_ZEROS, 0, end):
+        end -= _BLOCK_BYTES
     start = max(0, end - _BLOCK_BYTES)
     return start + len(data[start:end].rstrip(b"\0"))
 
