@@ -170,10 +170,15 @@ class Run:
 
 @contextlib.asynccontextmanager
 async def under_load(
-    members: list[Server], seed: int, per_second: int = PER_SECOND, go: GoClient | None = None
+    members: list[Server],
+    seed: int,
+    per_second: int = PER_SECOND,
+    go: GoClient | None = None,
+    *,
+    uses_proxies: bool = True,
 ) -> AsyncIterator[Run]:
     """Start a cluster of these members and its load, and yield the run."""
-    cluster = ProxiedCluster(members, free_ports(len(members)), seed)
+    cluster = ProxiedCluster(members, free_ports(len(members)), seed, uses_proxies=uses_proxies)
     run = Run(cluster, seed, per_second)
     try:
         await cluster.start()

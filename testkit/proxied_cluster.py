@@ -23,9 +23,19 @@ JOINING_S = (4.5, 7.0)
 
 
 class ProxiedCluster(Cluster):
-    """The members, and their proxies at `ports`; `runs` counts the starts of each."""
+    """The members, and their proxies at `ports`; `runs` counts the starts of each.
 
-    def __init__(self, members: list[Server], ports: Sequence[int], seed: int = 0) -> None:
+    Without `uses_proxies`, peers connect directly, and network faults have no effect.
+    """
+
+    def __init__(
+        self,
+        members: list[Server],
+        ports: Sequence[int],
+        seed: int = 0,
+        *,
+        uses_proxies: bool = True,
+    ) -> None:
         super().__init__(members)
         self.random = random.Random(seed)
         self.network = Network(self.random)
@@ -33,7 +43,8 @@ class ProxiedCluster(Cluster):
         self.runs = {member.name: 0 for member in self.members}
         for member, port in zip(self.members, ports, strict=True):
             Proxy(self.network, member.name, port, member.peer_port)
-            member.peer_url = f"{member.peer_url.rpartition(':')[0]}:{port}"
+            if uses_proxies:
+                member.peer_url = f"{member.peer_url.rpartition(':')[0]}:{port}"
         self.introduce()
 
     async def start(self) -> None:

@@ -42,7 +42,8 @@ class Faults:
         if now_s - self._looked_s > LOOK_S:
             self._looked_s = now_s
             try:
-                self._found = json.loads(self._path.read_bytes())
+                exists = os.access(self._path, os.F_OK)  # much cheaper than a failed read
+                self._found = json.loads(self._path.read_bytes()) if exists else {}
             except (FileNotFoundError, ValueError):
                 self._found = {}
         return self._found.get(name)
@@ -50,7 +51,8 @@ class Faults:
     def apply(self) -> None:
         """What a call for the disk meets. Raises OSError."""
         self._looked_s = 0.0  # a sync is dear enough to look each time
-        time.sleep(self.get("sync_s") or 0.0)
+        if delay_s := self.get("sync_s"):
+            time.sleep(delay_s)
         while (what := self.get("sync")) == "hang":
             time.sleep(LOOK_S)
         if what == "fail":

@@ -150,7 +150,7 @@ def cluster_of(kind: str, folder: Path, *flags: str) -> list[SecureMember]:
 @contextlib.asynccontextmanager
 async def migrating(members: list[SecureMember], series: str) -> AsyncIterator[Migration]:
     """Runs the members under load with authentication, and checks the history on exit."""
-    async with under_load(members, SEED, PER_SECOND) as run:
+    async with under_load(members, SEED, PER_SECOND, uses_proxies=False) as run:
         try:
             migration = Migration(run, series)
             await migration.wait_for_version()

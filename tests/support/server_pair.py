@@ -31,13 +31,13 @@ class Pair:
 
 def follow(pair: Pair, history: History, operations: int, how_to_repeat: str) -> None:
     """Sends a history to both servers, and compares each pair of responses."""
-    recent: deque[str] = deque(maxlen=HISTORY_SHOWN)
+    recent: deque[tuple[int, Step]] = deque(maxlen=HISTORY_SHOWN)
     for number in range(operations):
         step = history.step()
-        recent.append(f"{number}: {step}")
+        recent.append((number, step))
         petcd, etcd = pair.both(step)
         if petcd != etcd:
-            told = "\n".join(recent)
+            told = "\n".join(f"{at}: {each}" for at, each in recent)
             pytest.fail(
                 f"after {number} equal answers, {how_to_repeat}\n{told}\n"
                 f"petcd: {petcd}\netcd:  {etcd}",
