@@ -13,17 +13,21 @@ PLACEHOLDER = "\0"
 
 
 @functools.cache
-def source_strings() -> str:
+def sources() -> list[str]:
+    return [path.read_text() for path in SOURCE.rglob("*.py")]
+
+
+@functools.cache
+def strings_of(source: str) -> str:
     """Return all string literals except docstrings, one per line, with f-string fields masked."""
     strings = []
-    for path in SOURCE.rglob("*.py"):
-        nodes = list(ast.walk(ast.parse(path.read_text())))
-        docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
-        for node in nodes:
-            if isinstance(node, ast.JoinedStr):
-                strings.append("".join(map(text_of, node.values)))
-            elif isinstance(node, ast.Constant) and node not in docstrings:
-                strings.append(text_of(node))
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    for node in nodes:
+        if isinstance(node, ast.JoinedStr):
+            strings.append("".join(map(text_of, node.values)))
+        elif isinstance(node, ast.Constant) and node not in docstrings:
+            strings.append(text_of(node))
     return "\n".join(strings)
 
 
@@ -36,7 +40,9 @@ def text_of(node: ast.expr) -> str:
 def is_in_source(message: str) -> bool:
     """Return whether one string contains the message, in which `...` matches any text."""
     parts = [re.escape(part.strip()) for part in message.split("...") if part.strip()]
-    return re.search(".*".join(parts), source_strings()) is not None
+    words = re.findall(r"\w+", message)
+    candidates = (source for source in sources() if all(word in source for word in words))
+    return any(re.search(".*".join(parts), strings_of(source)) for source in candidates)
 
 
 def quoted_messages(markdown: str) -> list[str]:
