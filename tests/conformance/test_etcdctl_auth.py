@@ -1,6 +1,5 @@
 """`auth`, `user` and `role`: the real etcdctl and ours, at the real etcd and at petcd."""
 
-
 import pytest
 from etcdctl_auth_script import AUTH_SCRIPT
 from etcdctl_runs import Run, RunHere, Seen, StartServer, assert_same, etcdctl_of_server
