@@ -49,7 +49,8 @@ class Checks:
         """Runs the tests of the patched packages, the simulator, and then the other tests."""
         root = self._workspace.root
         mutant = patches.read_patch(patch, root)
-        self._workspace.check_is_valid(mutant)
+        # The simulator's process checks the imports itself.
+        self._workspace.check_is_valid(mutant, imports=not self._options.simulator_only)
         if self._options.simulator_only:
             return self._simulate(mutant)
         found = dict.fromkeys(each for path in mutant.sources for each in nearest_directories(path))

@@ -29,6 +29,11 @@ class Mutant(NamedTuple):
     caught_by: tuple[str, ...] = ()
     is_patch: bool = False
 
+    def modules(self) -> list[str]:
+        """Returns the names of the changed modules."""
+        paths = [Path(path).with_suffix("") for path in self.sources if path.endswith(".py")]
+        return [".".join(path.parts[1:]).removesuffix(".__init__") for path in paths]
+
     def diff(self, root: Path) -> str:
         """Returns the mutant as a patch against the checkout `root`."""
         lines: list[str] = []

@@ -53,7 +53,7 @@ class Simulator:
         while left and len(catches) < count and budget_s > 0:
             hinted = [run for run in left if name_of(run) in mutant.caught_by]
             failures = []
-            results = self._execute(hinted or left, 1 if hinted else self._jobs)
+            results = self._execute(hinted or left, 1 if hinted else self._jobs, mutant.modules())
             with self._workspace.mutated(mutant), contextlib.closing(results):
                 for result in results:
                     left.remove(result.run)
@@ -81,10 +81,13 @@ class Simulator:
         (result,) = self._execute([run], 1)
         return not result.violation
 
-    def _execute(self, runs: Sequence[Run], jobs: int) -> Generator[Result, None, None]:
+    def _execute(
+        self, runs: Sequence[Run], jobs: int, modules: Sequence[str] = ()
+    ) -> Generator[Result, None, None]:
         positions = [str(self._runs.index(run)) for run in runs]
         output, finished = "", 0
-        with self._workspace.start("-m", sim_process.__name__, str(jobs), *positions) as process:
+        arguments = [" ".join(modules), str(jobs), *positions]
+        with self._workspace.start("-m", sim_process.__name__, *arguments) as process:
             for line in process.stdout or ():
                 if line.startswith(sim_process.MARKER):
                     position, violation, cpu_s = json.loads(line.removeprefix(sim_process.MARKER))

@@ -81,13 +81,13 @@ class Workspace:
         if not output.startswith(str(self.root)):
             raise MutationError(f"Python does not import petcd from {self.root}: {output}")
 
-    def check_is_valid(self, mutant: Mutant) -> None:
-        """Raises `MutationError` for a syntax error, an undefined name or a failing import."""
+    def check_is_valid(self, mutant: Mutant, *, imports: bool) -> None:
+        """Raises `MutationError` for invalid syntax or names, or if `imports` and one fails."""
         paths = [path for path in mutant.sources if path.endswith(".py")]
-        modules = [".".join(Path(path).with_suffix("").parts[1:]) for path in paths]
         lint = ["-m", "ruff", "check", "-qn", "--select=F821", "--output-format=concise", *paths]
+        commands = [lint, ["-c", f"import {', '.join(mutant.modules())}"]] if imports else [lint]
         with self.mutated(mutant):
-            for command in (lint, ["-c", f"import {', '.join(modules)}"]) if paths else ():
+            for command in commands if paths else ():
                 code, output = self.run(*command)
                 if code:
                     raise MutationError(f"the patched code is invalid:\n{last_lines(output)}")
