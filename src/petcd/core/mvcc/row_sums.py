@@ -10,7 +10,7 @@ applied an entry differently, because every row is read from the backend before 
 Invariant: the blocks cover the bucket from its start, without gaps. They cover only completed
 revisions, whose rows never change. The caller reports each deleted row to `RowSums.forget`.
 
-Source: the algebra is that of zlib's ``crc32_combine``.
+Source: zlib combines two CRCs with the same algebra.
 """
 
 from __future__ import annotations
