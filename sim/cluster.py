@@ -277,7 +277,8 @@ class Run:
             service(runtime).register(self.router)
         gate = Gate(runtime, self.config.election_ms / 1000, engine.context.log.warn)
         self.router = intercepted(self.router, [gate.intercept])
-        engine.cycles.hooks += [watches.refresh, gate.refresh]
+        engine.cycles.state_hooks.append(watches.refresh)
+        engine.cycles.hooks.append(gate.refresh)
         users, number = member.applier.users, self.slot.number
         record.observe(number, self.process.now_s(), users)
         users.changed = lambda: record.changed(

@@ -25,7 +25,7 @@ class PermissionChanges:
     def refresh(self) -> None:
         """Start a check of the open streams if a user may have lost a permission.
 
-        Call this after every Raft cycle (one batch of messages, proposals and reads).
+        Call this after applying entries.
         """
         users = self._users
         if users.revocations == self._revocations or self._is_checking:

@@ -65,7 +65,8 @@ REPORT_TIMEOUT_S = 2.0
 class ClientServices:
     """gRPC (`router`), and the HTTP handlers `v2`, `json` and `console` (None if disabled).
 
-    The server must call the functions in `after_cycle` at the end of each Raft cycle.
+    The server must call `after_cycle` at the end of each Raft cycle, and the functions in
+    `after_change` when the applied state has changed.
     """
 
     def __init__(
@@ -107,7 +108,8 @@ class ClientServices:
             ask=self._ask_top,
         )
         self.router = self._v3(watches, observations)
-        self.after_cycle = [watches.refresh, observations.refresh, gate.refresh]
+        self.after_cycle = gate.refresh
+        self.after_change = [watches.refresh, observations.refresh]
         self.v2: Handler | None = None
         self.meter_v2: HttpHandler | None = None
         if config.enable_v2:
@@ -115,7 +117,7 @@ class ClientServices:
             v2 = self._v2_endpoints(guests)
             self.v2 = v2.handle
             self.meter_v2 = None if sampler is None else V2Meter(sampler).begin
-            self.after_cycle += [v2.refresh, guests.log_change]
+            self.after_change += [v2.refresh, guests.log_change]
         self._tick()
         self.audit_http = audit_http(audit)
         self._gateway = gateway = self._json_gateway() if config.enable_grpc_gateway else None

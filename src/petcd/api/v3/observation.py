@@ -37,7 +37,7 @@ class Observations:
     def refresh(self) -> None:
         """Recheck the streams' permissions if users or roles changed.
 
-        Call this after every Raft cycle (one batch of messages, proposals and reads).
+        Call this after applying entries.
         """
         self.permissions.refresh()
 

@@ -91,7 +91,7 @@ class WatchService:
     def refresh(self) -> None:
         """Recheck the watches' permissions if users or roles changed.
 
-        Call this after every Raft cycle (one batch of messages, proposals and reads).
+        Call this after applying entries.
         """
         self._permissions.refresh()
 

@@ -33,6 +33,7 @@ A pending timeline has no ID to compare. A *peer claim* therefore adds a space a
 """
 
 import hashlib
+from functools import lru_cache
 from typing import Final
 
 from petcd.base.buckets import Buckets
@@ -53,6 +54,7 @@ _NO_ID: Final = bytes(8)
 _LEVEL_MIN: Final = 4
 
 
+@lru_cache(64)  # Each peer stream repeats the comparison for every message.
 def are_conflicting(one: str, other: str) -> bool:
     """Whether two claims or peer claims prove that their members have different histories."""
     one, _, ones = one.partition(" ")

@@ -239,6 +239,11 @@ class _Reader:
         count = self._count
         if count >= 0 and request.count_only:
             return self._result(False, count)
+        is_ranked = request.sort_target in _RANK_FIELDS and request.sort_order != SortOrder.NONE
+        if is_ranked and 0 <= count <= FEW_KEYS and not self._hidden and self._is_newest():
+            entries = self._sorted_entries()
+            yield from self._emit(entries[: request.limit] if request.limit > 0 else entries)
+            return self._result(0 < request.limit < len(entries), count)
         if count < 0 or request.sort_target != SortTarget.KEY or self._filtered:
             return (yield from self._by_walk())
         wanted = min(request.limit, count) if request.limit > 0 else count
@@ -249,6 +254,15 @@ class _Reader:
         else:
             return (yield from self._by_walk())
         return self._result(wanted < count, count)
+
+    def _sorted_entries(self) -> list[Entry]:
+        """Filter and sort a few current keys, such as the waiters for a lock, in one step."""
+        request = self._request
+        keys = self._space.index.ordered.first(request.key, b"", self._count)
+        entries = [entry for entry in self._entries(keys) if self._passes(entry)]
+        rank = itemgetter(_RANK_FIELDS[request.sort_target])
+        entries.sort(key=rank, reverse=request.sort_order == SortOrder.DESCEND)
+        return entries
 
     def _has_many_keys(self) -> bool:
         """Whether a walk needs more than one step, and so more than a scan of the turnover."""

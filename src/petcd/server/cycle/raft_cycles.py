@@ -38,6 +38,8 @@ class RaftCycles:
     """Runs the Raft cycles and ticks of one member. All methods run on the loop thread.
 
     Attributes:
+        state_hooks: Follow the applied state and the leader. Called before `hooks` if one of these
+            has changed, and after each tick.
         hooks: Called in order at the end of each cycle. An entry may be half applied at that time.
     """
 
@@ -56,6 +58,8 @@ class RaftCycles:
         applying: Applying,
         die: Callable[[BaseException], None],
     ) -> None:
+        self.state_hooks: list[Callable[[], None]] = []
+        self._seen_index = self._seen_leader_id = -1  # the state that `state_hooks` have seen
         self.hooks: list[Callable[[], None]] = []
         self._loop = loop
         self._trigger = trigger
@@ -89,6 +93,7 @@ class RaftCycles:
             self._reads.fail_if_disk_hangs(self._wal_writer.busy_s, self._loop.time())
         except Exception as error:  # fatal, like an exception in a cycle
             self.fail(error)
+        self._seen_index = -1
         self._trigger.request()
 
     def run(self) -> None:
@@ -116,6 +121,10 @@ class RaftCycles:
         if self.applying.step():
             self._effects.perform()  # a membership change can make Raft send messages
         reads.advance(self._loop.time())
+        if member.applied_index != self._seen_index or member.leader_id != self._seen_leader_id:
+            self._seen_index, self._seen_leader_id = member.applied_index, member.leader_id
+            for hook in self.state_hooks:
+                hook()
         for hook in self.hooks:
             hook()
         self._mailbox.send_held()

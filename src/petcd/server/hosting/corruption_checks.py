@@ -39,7 +39,7 @@ def start_checks(
         is_repaired=engine.opened.is_repaired,
     )
     alarm.check()
-    engine.cycles.hooks.append(alarm.check)
+    engine.cycles.state_hooks.append(alarm.check)
     cleanup.callback(alarm.stop)
     compactions = CompactionCheck(engine.runtime, peers, log, config.request_timeout_s)
     for compare, interval_s in (

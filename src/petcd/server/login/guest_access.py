@@ -27,7 +27,7 @@ class GuestAccess:
         return not self._migration.keeps_etcd_defaults if self._setting is None else self._setting
 
     def log_change(self) -> None:
-        """Log what the role means, whenever it gains permissions. Call after every Raft cycle."""
+        """Log what the role means, whenever it gains permissions. Call after applying entries."""
         users = self._users
         state = users.enabled, users.revision
         if state == self._known:

@@ -172,6 +172,7 @@ def test_framed_key_values_form_a_valid_range_response(letters):
 @pytest.fixture
 def slices_of_two(monkeypatch):
     monkeypatch.setattr(ranges, "STEP_KEYS", 2)
+    monkeypatch.setattr(ranges, "FEW_KEYS", 2)
     monkeypatch.setattr(walk, "STEP_KEYS", 2)
     monkeypatch.setattr(value_order, "STEP_ROWS", 2)
 

@@ -422,7 +422,7 @@ def fields_of(change: Any) -> tuple[Any, ...]:
 def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     """Slices of one or two, so that the small key space takes several."""
     monkeypatch.setattr(ranges, "STEP_KEYS", 2)
-    monkeypatch.setattr(ranges, "FEW_KEYS", 0)
+    monkeypatch.setattr(ranges, "FEW_KEYS", 2)
     monkeypatch.setattr(walk, "STEP_KEYS", 2)
     monkeypatch.setattr(walk, "FEW_KEYS", 1)
     monkeypatch.setattr(sorted_keys, "RUN_KEYS", 2)
