@@ -277,7 +277,7 @@ class KvService:
         if who is None:
             data = internal_put(request_id, body)
         else:
-            data = internal_request(request_id, PUT, body, *who)
+            data = internal_request(request_id, PUT, body, who.user, who.revision)
         if len(data) > host.max_request_bytes:
             call.fail(*status_of(RequestTooLarge(len(data), host.max_request_bytes)))
             return

@@ -47,12 +47,12 @@ class AccessRules:
 
     def check_range(self, who: Identity, key: bytes, end: bytes = b"") -> None:
         """Check a read of a range. `end` has the meaning of a request's `range_end`."""
-        if not self._users.permissions(*who).may_read(key, end):
+        if not self._users.permissions(who.user, who.revision).may_read(key, end):
             raise PermissionDenied
 
     def check_put(self, who: Identity, key: bytes, lease_id: int, prev_kv: bool) -> None:
         """Check a write of one key."""
-        permissions = self._users.permissions(*who)
+        permissions = self._users.permissions(who.user, who.revision)
         if not permissions.may_write(key):
             raise PermissionDenied
         if lease_id:
@@ -62,7 +62,8 @@ class AccessRules:
 
     def check_delete(self, who: Identity, request: DeleteRangeRequest) -> None:
         """Check the deletion of a range."""
-        permissions, key, end = self._users.permissions(*who), request.key, request.range_end
+        permissions = self._users.permissions(who.user, who.revision)
+        key, end = request.key, request.range_end
         if not permissions.may_write(key, end) or (
             request.prev_kv and not permissions.may_read(key, end)
         ):
@@ -116,7 +117,7 @@ class AccessRules:
         """
         start = None if self._users.is_root(who.user) else b""
         while start is not None and (keys := self._keys_of_lease(lease_id, start, 1)):
-            start = self._users.permissions(*who).first_denied(keys[0], read)
+            start = self._users.permissions(who.user, who.revision).first_denied(keys[0], read)
             if start == keys[0]:
                 raise PermissionDenied
 

@@ -85,7 +85,7 @@ HOTTEST: dict[str, tuple[str, ...]] = {
     "core/member": ("apply", "member"),
     "core/mvcc": (
         "revision", "entry", "index", "key_map", "keyspace", "loading", "range", "store", "txn",
-        "txn_plan", "walk",
+        "txn_plan", "walk", "sorted_keys",
     ),
     "core/raft": ("sizes",),
     "storage": ("pending_writes", "checksums"),
