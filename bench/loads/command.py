@@ -40,7 +40,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         help=f"the earlier petcd (default: {LAST_RELEASE}; none if quick or not compiled)",
     )
     parser.add_argument("--plain", action="store_true", help="do not compile petcd with mypyc")
-    parser.add_argument("--with-plain", action="store_true", help="also measure plain Python")
+    parser.add_argument("--with-plain", action="store_true", help="add plain Python on loopback")
     parser.add_argument("--readme", action="store_true", help="update the tables in the docs")
     chosen = parser.parse_args(arguments)
     for name in chosen.names:
@@ -57,9 +57,14 @@ def options(arguments: list[str]) -> argparse.Namespace:
             parser.error(f"there is no etcd in {chosen.etcd}")
         os.environ["PETCD_REAL_ETCD"] = str(chosen.etcd.resolve())
     release = chosen.release or (LAST_RELEASE if compiled() and not chosen.quick else "none")
-    chosen.builds = [PLAIN] if chosen.with_plain else []
-    chosen.builds += [each for each in reversed(COMMITS) if release in (each, "all")]
+    chosen.releases = [each for each in reversed(COMMITS) if release in (each, "all")]
     return chosen
+
+
+def other_builds(setup: str, chosen: argparse.Namespace) -> list[str]:
+    """Return the builds of petcd that a setup compares with the current build."""
+    has_plain = chosen.with_plain and not SETUPS[setup].round_trip_s
+    return [PLAIN, *chosen.releases] if has_plain else list(chosen.releases)
 
 
 async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str], None]) -> Rows:
@@ -71,7 +76,7 @@ async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str],
     async with AsyncExitStack() as stack:
         targets = [
             await stack.enter_async_context(running_target(kind, delays, program, keys))
-            for kind in ("petcd", "etcd", *chosen.builds)
+            for kind in ("petcd", "etcd", *other_builds(setup, chosen))
         ]
         default = [name for name, load in LOADS.items() if delays.round_trip_s or not load.pause_s]
         for name in chosen.names or default:
@@ -90,16 +95,16 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
     results: dict[str, Rows] = {}
     try:
         other = str(chosen.etcd) if chosen.etcd else f"etcd {real_version()}"
-        others = [other, *(f"petcd {build}" for build in chosen.builds)]
         for setup in [chosen.setup] if chosen.setup else SETUPS:
+            others = [other, *(f"petcd {build}" for build in other_builds(setup, chosen))]
             say(f"\n{SETUPS[setup].title}\n\n{heading(setup, others)}")
             results[setup] = await run_setup(setup, chosen, say)
     except (GoUnavailable, ServerFailed) as error:
         say(f"failed: {error}")
         return 1
     if chosen.readme:
-        columns = 2 + chosen.with_plain  # the manual has no figures of earlier releases
-        results = {s: {n: r[:columns] for n, r in rows.items()} for s, rows in results.items()}
+        end = -len(chosen.releases) or None  # the manual has no figures of earlier releases
+        results = {s: {n: r[:end] for n, r in rows.items()} for s, rows in results.items()}
         flags = f"--repeat {chosen.repeat}" + " --with-plain" * chosen.with_plain
-        write_pages(ROOT, others[: columns - 1], results, flags)
+        write_pages(ROOT, [other, f"petcd {PLAIN}"], results, flags)
     return 0

@@ -64,7 +64,8 @@ def write_pages(root: Path, others: list[str], results: dict[str, Rows], flags: 
     conditions = ", ".join(about[field] for field in ("processor", "build", "when"))
     parts = [f"Measured with `./dev bench loads {flags} --readme` ({conditions})."]
     for setup, rows in results.items():
-        lines = [heading(setup, others), *(row(setup, *each) for each in rows.items())]
+        titles = others[: max(map(len, rows.values())) - 1]
+        lines = [heading(setup, titles), *(row(setup, *each) for each in rows.items())]
         parts += [f"### {SETUPS[setup].title}", "\n".join(lines)]
     write_between_marks(root / "docs/reference/performance.md", "\n\n".join(parts), "loads")
     write_between_marks(root / "README.md", summary(results), "loads")

@@ -36,8 +36,9 @@ def test_a_dead_member_is_skipped_and_another_responds(world, tmp_path):
             world.serving("a", "b") as members,
             world.proxying(tmp_path, [members[0].url]) as proxy,
         ):
+            assert members[1].url in proxy.upstreams.available()
             await members[1].stop()
-            for _ in range(8):
+            while members[1].url in proxy.upstreams.available():  # the order is random
                 async with world.http_client(proxy) as client:
                     assert (await client.ask("PUT / HTTP/1.1", b"x"))[2] == b"a"
             assert proxy.upstreams.available() == [members[0].url]
