@@ -54,7 +54,6 @@ _NO_ID: Final = bytes(8)
 _LEVEL_MIN: Final = 4
 
 
-@lru_cache(64)  # Each peer stream repeats the comparison for every message.
 def are_conflicting(one: str, other: str) -> bool:
     """Whether two claims or peer claims prove that their members have different histories."""
     one, _, ones = one.partition(" ")
@@ -75,6 +74,8 @@ class Timeline:
         self._backend = backend
         self._membership = membership
         self._claim, self._claim_changes = "", -1
+        # Each peer stream repeats the comparison for every message.
+        self._are_conflicting = lru_cache(64)(are_conflicting)
 
     @property
     def id(self) -> int:
@@ -127,7 +128,7 @@ class Timeline:
     def rejects(self, sender_id: int, claim: str) -> bool:
         """Whether this member must ignore the peer `sender_id`, which has made `claim`."""
         own, membership = self.peer_claim(), self._membership
-        if claim == own or not are_conflicting(own, claim):
+        if claim == own or not self._are_conflicting(own, claim):
             return False
         if membership.is_removed(sender_id):
             # A member that --force-new-cluster removed must learn of its removal. A member of an
