@@ -42,6 +42,15 @@ def hand_over(manager: Manager) -> None:
     manager.do("put c 3 --endpoints {m1}")
 
 
+def update(manager: Manager, arguments: str) -> None:
+    """Update a member through a follower, once the leader m2 has applied the previous change.
+
+    A follower can apply a change first. Raft then drops the next change, and no server retries it.
+    """
+    manager.quietly("get a --endpoints {m2}")
+    manager.do(f"member update {arguments}")
+
+
 def change_members(manager: Manager) -> None:
     """Add a fourth member as a learner, then promote, update and remove it."""
     manager.do("member add")
@@ -72,11 +81,11 @@ def change_members(manager: Manager) -> None:
     manager.do("put a 3 --endpoints {m4}")
     manager.do("endpoint health --cluster")
     manager.until("member update {m4-id} --peer-urls={m4-peer}", "updated")
-    manager.do("member update {m4-id} --peer-urls={m4-peer},http://127.0.0.1:1")
-    manager.do("member update {m4-id} --peer-urls={m1-peer}")
-    manager.do("member update 1234 --peer-urls=http://127.0.0.1:1")
+    update(manager, "{m4-id} --peer-urls={m4-peer},http://127.0.0.1:1")
+    update(manager, "{m4-id} --peer-urls={m1-peer}")
+    update(manager, "1234 --peer-urls=http://127.0.0.1:1")
     manager.do("member list -w json")
-    manager.do("member update {m4-id} --peer-urls={m4-peer}")
+    update(manager, "{m4-id} --peer-urls={m4-peer}")
     manager.do("member remove {m4-id}")
     manager.do("member remove {m4-id}")
     manager.do("member remove 1234")

@@ -133,6 +133,10 @@ def follow(name: str, directory: Path, replace: Mapping[str, str] | None = None)
             script = directory / "bin" / program
             script.write_text(f'#!/bin/bash{shell.replaced(defaults)}exec {BIN / program} "$@"\n')
             script.chmod(0o755)
+        for module in ("pytest", "uvicorn"):  # The wheel's environment lacks their commands.
+            script = directory / "bin" / module
+            script.write_text(f'#!/bin/sh\nexec {sys.executable} -m {module} "$@"\n')
+            script.chmod(0o755)
         page = Page(text, shell, directory)
         yield page
         page.run_until(None)
