@@ -10,6 +10,7 @@ import tomllib
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from open_files import lists_open_files, open_files
@@ -439,3 +440,24 @@ def test_environment_variables_cannot_change_the_data_format(path: str) -> None:
     env = dict(os.environ, LMDB_DEFAULT_LIB_VERSION="1")
     subprocess.run([sys.executable, "-c", program, path], env=env, check=True, timeout=30)
     check_pages(path)
+
+
+@lists_open_files
+def test_the_inodes_of_a_replaced_database_stay_in_use_until_lmdb_has_closed_it(
+    backend: LmdbBackend, path: str
+) -> None:
+    """If another thread's new file reused an inode, py-lmdb would report it as already open."""
+
+    def deleted_files() -> set[str]:
+        return {name for name in open_files().values() if path in name and "(deleted)" in name}
+
+    def close() -> None:
+        environment.close()
+        in_use.update(deleted_files())
+
+    environment, in_use = backend._env, set()
+    write_database(path + ".next", ())
+    backend._env = SimpleNamespace(close=close)
+    backend.replace(path + ".next")()
+    assert in_use == {f"{path} (deleted)", f"{path}-lock (deleted)"}
+    assert not deleted_files()
