@@ -44,11 +44,13 @@ class KeyRanges:
 
     def covers(self, key: bytes, end: bytes) -> bool:
         """Whether every key of the range is in the set; an empty range is not covered."""
-        start, stop = range_of(key, end)
-        if stop is not None and stop <= start:
+        at = bisect_right(self._starts, key) - 1
+        if at < 0:
             return False
-        at = bisect_right(self._starts, start) - 1
-        return at >= 0 and _later(self._ends[at], stop) == self._ends[at]
+        stop = self._ends[at]
+        if not end:
+            return stop is None or key < stop
+        return stop is None if end == OPEN_END else key < end and _reaches(stop, end)
 
     def end_of(self, key: bytes) -> bytes | None:
         """Return the first key from `key` on that is not in the set, or None if there is none."""

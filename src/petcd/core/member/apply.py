@@ -216,7 +216,9 @@ class Applier:
         try:
             if self.users.enabled:
                 request_id, field_number, body, user, revision = parse_signed(data)
-                self._who = Identity(user, revision)
+                who = self._who
+                if who is None or who.user != user or who.revision != revision:
+                    self._who = Identity(user, revision)  # a slow call from compiled code
             else:
                 request_id, field_number, body = parse_internal(data)
                 self._who = None

@@ -13,7 +13,7 @@ ALARMS = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}
 
 
 class ClusterEvents:
-    """Logs the cluster events that one member sees. Call `check` after every Raft cycle."""
+    """Logs the cluster events that one member sees. `check` is a state hook of `RaftCycles`."""
 
     def __init__(self, member: Member, log: LogLines) -> None:
         self._member = member

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import subprocess
 import sys
@@ -461,3 +462,21 @@ def test_the_inodes_of_a_replaced_database_stay_in_use_until_lmdb_has_closed_it(
     backend.replace(path + ".next")()
     assert in_use == {f"{path} (deleted)", f"{path}-lock (deleted)"}
     assert not deleted_files()
+
+
+@lists_open_files
+def test_a_switch_without_free_descriptors_reports_no_corruption_and_leaks_no_file(
+    backend: LmdbBackend, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def open_file(name: str, *arguments: int) -> int:
+        if name == path and not os.path.exists(path + ".next"):
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+        return real_open(name, *arguments)
+
+    write_database(path + ".next", ())
+    real_open = os.open
+    monkeypatch.setattr(os, "open", open_file)
+    with pytest.raises(DataDirUnusable, match="Too many open files"):
+        backend.replace(path + ".next")
+    backend.close()
+    assert not [name for name in open_files().values() if path in name]
