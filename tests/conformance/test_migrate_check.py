@@ -17,6 +17,8 @@ from external_tools import etcd_kind
 
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
+from petcd.client import errors, methods
+from petcd.client.aio.connection import Connection
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import Server
 
@@ -97,9 +99,28 @@ def test_a_healthy_cluster_gets_its_steps_and_a_stopped_member_blocks(series: st
 
         follower = next(m for m in members[1:] if re.search(rf":{m.port}( \S+){{4}} follower", out))
         follower.kill()
-        code, out = check(first, "--user=root:secret", "--dial-timeout=1s")
+        code, out = check(first, "--user=root:secret")
         assert code == 1 and f"BLOCKER health member {follower.name} does not respond" in out
         assert "$ " not in out
+
+
+def test_a_member_gets_time_to_apply_the_login(monkeypatch) -> None:
+    unary, rejections = Connection.unary, 2
+
+    async def lagging(connection, path, *arguments):
+        nonlocal rejections
+        if path == methods.STATUS and rejections:
+            rejections -= 1
+            raise errors.Unauthenticated(errors.INVALID_AUTH_TOKEN)
+        return await unary(connection, path, *arguments)
+
+    with running([etcd_kind("3.7")]) as (member,):
+        enable_auth(member)
+        monkeypatch.setattr(Connection, "unary", lagging)
+        assert check(member, "--user=root:secret")[0] == 0 and not rejections
+        rejections = 10**6
+        code, out = check(member, "--user=root:secret")
+        assert code == 1 and errors.INVALID_AUTH_TOKEN in out
 
 
 def test_an_outdated_etcd_blocks_only_with_authentication() -> None:

@@ -37,7 +37,8 @@ INVALID_AUTH_TOKEN = "etcdserver: invalid auth token"
 AUTH_OLD_REVISION = "etcdserver: revision of auth store is old"
 ROOT_ROLE_NOT_GRANTED = "etcdserver: root user does not have root role"
 USER_EMPTY = "etcdserver: user name is empty"
-STALE_TOKEN = (INVALID_AUTH_TOKEN, AUTH_OLD_REVISION, USER_EMPTY)
+_STALE_TOKEN_3_5 = ("auth: invalid auth token", "auth: user name is empty")  # maintenance calls
+STALE_TOKEN = (INVALID_AUTH_TOKEN, AUTH_OLD_REVISION, USER_EMPTY, *_STALE_TOKEN_3_5)
 """The messages of the errors that a new login can resolve."""
 RESPONSE_LOST_PREFIX = "petcd: the write was applied, but its response was lost"
 NOT_SUPPORTED_FOR_LEARNER = "etcdserver: rpc not supported for learner"

@@ -36,6 +36,7 @@ from petcd.wire.maintenance import HashKVRequest, HashKVResponse, StatusRequest,
 _Response = TypeVar("_Response", bound=Message)
 _DENIALS = (*e.STALE_TOKEN, e.PERMISSION_DENIED)
 _TRANSIENT = (e.Unavailable, e.DeadlineExceeded, e.Cancelled)
+_TOKEN_RETRY_S = 0.05
 
 
 class Timeouts(NamedTuple):
@@ -117,6 +118,7 @@ class ClientSource:
         self._timeouts = timeouts
         self._metadata = metadata
         self._login = login
+        self._token_new_until_s = float("-inf")
         self._logging_in = asyncio.Lock()
         self._contacts: dict[str, Contact] = {}  # by address
         self._visits: list[asyncio.Task[None]] = []
@@ -262,6 +264,7 @@ class ClientSource:
                     contact, methods.AUTHENTICATE, request, AuthenticateResponse, needs_leader=True
                 )
                 self._metadata = (*self._metadata, (b"token", response.token.encode()))
+                self._token_new_until_s = self._io.now() + self._timeouts.request_s
             except e.ClientError as error:
                 if error.message != e.AUTH_NOT_ENABLED:
                     raise
@@ -326,16 +329,25 @@ class ClientSource:
         needs_leader: bool = False,
         timeout_s: float | None = None,
     ) -> _Response:
-        """Send one request without retries. Raises ClientError."""
-        if contact is None or contact.connection is None or not contact.connection.usable:
-            raise e.Unavailable("the connection was closed")
+        """Send one request. Raises ClientError.
+
+        Only the rejection of a new token is retried, because an etcd member rejects a token until
+        it has applied the login.
+        """
         metadata = (*self._metadata, *(methods.REQUIRE_LEADER if needs_leader else ()))
         timeout_s = timeout_s or self._timeouts.request_s
-        body = await contact.connection.unary(path, request.encode(), timeout_s, metadata)
-        try:
-            return response.decode(body)
-        except DecodeError as error:
-            raise e.Internal(f"malformed response: {error}") from None
+        while contact is not None and contact.connection is not None and contact.connection.usable:
+            try:
+                body = await contact.connection.unary(path, request.encode(), timeout_s, metadata)
+                return response.decode(body)
+            except DecodeError as error:
+                raise e.Internal(f"malformed response: {error}") from None
+            except e.ClientError as error:
+                is_new = self._io.now() < self._token_new_until_s
+                if not is_new or e.INVALID_AUTH_TOKEN.partition(": ")[2] not in error.message:
+                    raise
+            await asyncio.sleep(_TOKEN_RETRY_S)
+        raise e.Unavailable("the connection was closed")
 
     def _follower(self) -> Contact | None:
         """Return the voter with the highest term among the voters that know a leader."""

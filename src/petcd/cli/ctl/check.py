@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+from contextlib import suppress
 
 from petcd.api.doctor.pages import Metrics, fetch
 from petcd.base.go_text.quoting import quote
@@ -119,6 +120,12 @@ class Check:
         )
         credentials = session.channel.credentials
         token = credentials.token if credentials is not None else b""
+        if token:
+            # An etcd member rejects `token` until it has applied the login. A second login at
+            # a member returns only after that. The load driver handles members that are down.
+            for text in session.endpoint_texts:
+                with suppress(ClientError):
+                    session.open_channel([text]).close()
         endpoints = [session.parsed(text) for text in session.endpoint_texts]
         driver = LoadDriver(
             endpoints=endpoints,

@@ -14,9 +14,12 @@ from typing import Any
 
 from petcd.client import methods
 from petcd.client.aio.calls import Calls
+from petcd.client.aio.channel import Channel
+from petcd.client.aio.credentials import Credentials
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.errors import (
     AUTH_NOT_ENABLED,
+    STALE_TOKEN,
     ClientError,
     FailedPrecondition,
     Internal,
@@ -365,21 +368,42 @@ class Maintenance(_Group):
         calls = self._calls.dedicated(endpoint)
         timeout_s = calls.timeout_s if timeout is None else to_seconds(timeout)
         until = None if timeout_s == inf else calls.channel.io.now() + timeout_s
-        where = endpoint or ", ".join(each.text for each in calls.channel.endpoints)
+        channel = calls.channel
         try:
-            with SnapshotFile(path) as file:
-                stream = await calls.channel.stream(methods.SNAPSHOT, until=until)
-                where = stream.connection.endpoint.text if stream.connection.endpoint else where
-                stream.send(SnapshotRequest().encode(), last=True)
-                while (message := await stream.receive()) is not None:
-                    file.write(SnapshotResponse.decode(message).blob)
-                return file.finish()
-        except SnapshotCorrupt as error:
-            raise Internal(str(error)).during("snapshot", where) from None
+            # Do not force a login: logins need a quorum, and etcd learners reject logins.
+            return await _save_snapshot(channel, path, until)
         except ClientError as error:
-            raise error.during("snapshot", where) from None
+            shared = channel.credentials
+            if shared is None or error.message not in STALE_TOKEN:
+                raise
+            # An etcd member rejects a token until it has applied the login, so log in at this
+            # member. A concurrent login at another member would replace a shared token.
+            channel.credentials = Credentials(
+                user=shared.user, password=shared.password, io=channel.io
+            )
+            try:
+                await channel.log_in(until)
+            except ClientError as failure:
+                raise error from failure
+            return await _save_snapshot(channel, path, until)
         finally:
-            await calls.channel.close()
+            await channel.close()
+
+
+async def _save_snapshot(channel: Channel, path: File, until: float | None) -> int:
+    where = ", ".join(each.text for each in channel.endpoints)
+    try:
+        with SnapshotFile(path) as file:
+            stream = await channel.stream(methods.SNAPSHOT, until=until)
+            where = stream.connection.endpoint.text if stream.connection.endpoint else where
+            stream.send(SnapshotRequest().encode(), last=True)
+            while (message := await stream.receive()) is not None:
+                file.write(SnapshotResponse.decode(message).blob)
+            return file.finish()
+    except SnapshotCorrupt as error:
+        raise Internal(str(error)).during("snapshot", where) from None
+    except ClientError as error:
+        raise error.during("snapshot", where) from None
 
 
 class Users(_Group):
