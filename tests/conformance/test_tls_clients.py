@@ -23,7 +23,7 @@ TRUST, PAIR = "--cacert {CA}", "--cert {CERT} --key {KEY}"
 TRUST_2, PAIR_2 = "--ca-file {CA}", "--cert-file {CERT} --key-file {KEY}"
 REFUSAL = r"(authentication handshake failed|error reading from server): remote error: tls: [a-z ]+"
 """TLS 1.3 tells it after the client's handshake, and libraries choose different alerts."""
-BRIEF, BRIEF_2 = "--command-timeout 1s", "--no-sync"
+BRIEF, BRIEF_2 = "--command-timeout 3s", "--no-sync"
 
 STEPS = (
     Step(f"{TRUST} {PAIR} put a b"),

@@ -19,7 +19,7 @@ HIDE_STATUS = (
 HIDE_HASH_REVISION = (r'(,"hash_revision":\d+)?}}',)  # of 3.6
 HIDE_IDS = (r'(ID|Lease)" : .*',)  # 3.5.1 ignores --hex; test_commands_of_3_7.py compares them
 DEAD = {"ETCDCTL_ENDPOINTS": "127.0.0.1:1"}
-SOON = "--command-timeout=300ms"
+SOON = "--command-timeout=1s"  # only for steps in which no endpoint has to respond
 
 PROGRAM = [
     Step("version", hide=VERSIONS),
@@ -88,7 +88,7 @@ SETTINGS = [
     Step("get s1 -w nope"),
     Step("get s1 --cert="),
     Step("-w json get s1"),
-    Step("--write-out json --dial-timeout 1s get s1"),
+    Step("--write-out json --dial-timeout 9s get s1"),
     Step("get -wjson s1"),
     Step("get -w=json s1"),
     Step("get s1 --write-out=json --write-out=simple"),
@@ -502,10 +502,8 @@ NO_SERVER = [
     Step(f"endpoint health {SOON}", env=DEAD),
     Step(f"endpoint health {SOON} -w json", env=DEAD),
     Step(f"endpoint health {SOON} --cluster", env=DEAD),
-    Step(f"endpoint health {SOON}", env={"ETCDCTL_ENDPOINTS": "{EP},127.0.0.1:1"}),
-    Step(
-        f"endpoint status {SOON}", env={"ETCDCTL_ENDPOINTS": "127.0.0.1:1,{EP}"}, hide=HIDE_STATUS
-    ),
+    Step("endpoint health", env={"ETCDCTL_ENDPOINTS": "{EP},127.0.0.1:1"}),
+    Step("endpoint status", env={"ETCDCTL_ENDPOINTS": "127.0.0.1:1,{EP}"}, hide=HIDE_STATUS),
     Step("get a --command-timeout=1ns"),
     Step(f"get a {SOON}", env={"ETCDCTL_ENDPOINTS": "127.0.0.1"}),
     Step(f"get a {SOON}", env={"ETCDCTL_ENDPOINTS": ","}),

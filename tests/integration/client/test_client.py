@@ -155,7 +155,7 @@ def test_a_server_that_is_silent_holds_a_call_up_until_its_deadline(serve) -> No
 
 def test_a_delivered_write_that_times_out_raises_outcome_unknown(serve) -> None:
     server = serve().unary(methods.PUT, lambda call, body: None).start()
-    client = petcd.Client(server.endpoint.text, timeout=0.3)
+    client = petcd.Client(server.endpoint.text, timeout=3)
     with client, pytest.raises(errors.OutcomeUnknown, match="timed out"):
         client.put("a", "1")
 

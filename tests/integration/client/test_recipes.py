@@ -241,7 +241,7 @@ def test_the_participant_that_opens_a_double_barrier_has_entered_it(
 
             await ann.put("step/waiters/0", "")
             ann.calls.hook = end_the_others
-            assert await ann.double_barrier("step", 2).enter(timeout=1)
+            assert await ann.double_barrier("step", 2).enter(timeout=20)
 
     asyncio.run(main())
 

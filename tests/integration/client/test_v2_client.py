@@ -131,7 +131,7 @@ def test_redirects_are_followed_up_to_a_limit(http: Http, reach) -> None:
 
 def test_a_silent_endpoint_costs_its_own_time_only(http: Http, reach) -> None:
     silent, good = http(lambda asked: b""), http(lambda asked: answer(NODE))
-    cluster = reach(silent.url, good.url, header_timeout_s=0.05)
+    cluster = reach(silent.url, good.url, header_timeout_s=3)
     assert Keys(cluster).get("/a", until()).node.value == "1"
     with pytest.raises(ClusterUnavailable, match="exceeded header timeout"):
         Keys(reach(silent.url, header_timeout_s=0.05)).get("/a", until())

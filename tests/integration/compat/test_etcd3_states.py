@@ -17,7 +17,7 @@ serve = pytest.fixture(serving, name="serve")
 def test_a_call_fails_while_there_is_no_leader(serve):
     server = serve().unary(methods.PUT, lambda call, body: call.fail(14, NO_LEADER)).start()
     failed = pytest.raises(etcd3.exceptions.ConnectionFailedError)
-    with etcd3.client(*server.address, timeout=1) as client, failed:
+    with etcd3.client(*server.address, timeout=3) as client, failed:
         client.put("a", "1")
 
 

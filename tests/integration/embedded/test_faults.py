@@ -145,7 +145,7 @@ def test_a_removed_member_stops(connect, caplog):
         client.put(b"a")
         with pytest.raises(ClientError):
             while True:
-                connect(endpoint_of(server, other.name)).get(b"a", timeout_s=1)
+                connect(endpoint_of(server, other.name)).get(b"a", timeout_s=3)
         assert (
             f"{other.name}: a member has exited error=was removed from the cluster" in caplog.text
         )

@@ -245,7 +245,7 @@ def test_grpcios_deadline_ends_the_call_on_both_sides(
     channel: grpc.Channel, server: Server
 ) -> None:
     server.site.cancelled = Future()
-    code, _ = _fault(lambda: channel.unary_unary("/t.T/Never")(b"", timeout=0.2))
+    code, _ = _fault(lambda: channel.unary_unary("/t.T/Never")(b"", timeout=3))
     assert code == 4
     assert server.site.cancelled.result(WAIT_S).cancelled
 

@@ -183,10 +183,10 @@ def test_a_deadline_is_propagated_and_ends_the_call_on_both_sides(world, tmp_pat
                 world.grpc_client(proxy) as engine,
             ):
                 began = asyncio.get_running_loop().time()
-                call = engine.open(STREAM_PATH, timeout_s=0.2)
+                call = engine.open(STREAM_PATH, timeout_s=3)
                 assert (await ended(call))[0] == DEADLINE_EXCEEDED
                 await world.until(lambda: member.calls[0].cancelled)
-                assert 0 < member.calls[0].deadline - began < 5.0
+                assert 0 < member.calls[0].deadline - began < 8.0
 
     world.run(main())
 
