@@ -233,6 +233,8 @@ class Run:
         member.lessor._checkpoint_interval_s = CHECKPOINT_INTERVAL_S
         if slot.fragment_bytes:
             engine.watches.hub.fragment_bytes = slot.fragment_bytes
+        if slot.has_commit_backlog:
+            engine.storage.committer.backlog_bytes_max = 0
         if slot.has_small_appends:
             member.node.raft.max_msg_size = 0
 
@@ -466,6 +468,7 @@ class Slot:
         # Whether the member requests the other members' versions, or assumes that all run 3.5.
         self.asks_versions = False
         self.has_same_ids = self.draws_boundaries = self.has_small_appends = False
+        self.has_commit_backlog = False
         self.exit_delay_s = 0.0  # how long the member still serves after it has applied its removal
         self.epoch_s = EPOCH_S
         self.applies_from_s = 0.0  # until this time, committed entries stay in the apply queue

@@ -2,6 +2,7 @@
 
     backup          members that capture a continuous backup
     checkpoints     leaders that checkpoint the remaining TTLs of leases every second
+    commit-backlog  members that pause their proposal queue during most database commits
     conditions      the latency, client links and clock step of the test kit
     mixed-timeouts  members with different election timeouts, and so different minimum TTLs
     no-pre-vote     members that run with `--pre-vote=false`
@@ -37,6 +38,7 @@ from testkit.conditions import Conditions, draw_conditions
 CHANCES = {
     "backup": 0.1,
     "checkpoints": 0.3,
+    "commit-backlog": 0.1,
     "conditions": 0.5,
     "mixed-timeouts": 0.2,
     "no-pre-vote": 0.15,

@@ -16,6 +16,8 @@ from petcd.server.cycle import pending_requests
 from petcd.server.cycle.linear_reads import LinearReads
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES
+from petcd.server.durability.committer import BACKLOG_BYTES
+from petcd.storage.pending_writes import PendingWrites
 from petcd.wire import cluster, kv, lease
 from petcd.wire.codec import Message
 from sim.bursts import TTL_S, Bursts
@@ -37,6 +39,7 @@ class Overload(Bursts):
         scenarios = (
             *(self.hung_disk, self.memory_shortage, self.shutdown),
             *(self.many_leases, self.large_lease, self.apply_backlog, self.stalled_replication),
+            self.slow_commits,
         )
         scenario = scenarios[number % len(scenarios)]
         self.counts[scenario.__name__.replace("_", " ")] += 1
@@ -169,6 +172,19 @@ class Overload(Bursts):
         exists = all(member.lessor.exists(1) for member in self._members())
         _require(exists, "a lease expired before its deadline", 1)
 
+    def slow_commits(self, leader: Slot, follower: Slot) -> None:
+        """A member bounds its write buffer during slow database commits, and fails no write."""
+        slot = self.random.choice((leader, follower))
+        assert slot.run is not None and slot.engine is not None
+        slot.run.backend_worker._duration_s = lambda: 3.0
+        backend, put = slot.engine.opened.backend, kv.PutRequest(key=b"a", value=bytes(1 << 20))
+        for _ in range(24):
+            is_applied = self._call(slot, methods.PUT, put)
+            _require(is_applied, "a slow commit fails a write", slot.info.name)
+            buffer_bytes = backend.pending_bytes() // 2  # The running commit has the other half.
+            is_bounded = buffer_bytes < BACKLOG_BYTES + 2 * len(put.value)
+            _require(is_bounded, "the write buffer exceeds its limit", buffer_bytes)
+
     def _call(self, slot: Slot, path: bytes, request: Message) -> bytes:
         """Wait for all open requests and this one. Return its response, or b"" after an error."""
         responses: list[bytes] = []
@@ -203,5 +219,6 @@ BUGS = {
     "deletes need free memory": _disabled(pending_requests, "is_essential", "wrong writes", 1),
     "renewals overtake a backlog": _disabled(UnappliedLeases, "may_be_committed", "was renewed", 5),
     "large entries use up timeouts": _disabled(PendingRequests, "pause", "large entry", 4),
-    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 7),
+    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 8),
+    "applying outpaces commits": _disabled(PendingWrites, "backlog_bytes", "write buffer", 7),
 }

@@ -156,6 +156,7 @@ class SimulationState:
         slot.has_same_ids = self.features.has("same-ids")
         slot.draws_boundaries = self.features.has("rare-values")
         slot.has_small_appends = is_small and number % 3 > 0
+        slot.has_commit_backlog = self.features.has("commit-backlog")
         slot.exit_delay_s = random.choice((0.0, 1.0))
         slot.epoch_s = self.origin.epoch_s
         slot.fragment_bytes = FRAGMENT_BYTES if self.features.has("slow-watchers") else 0

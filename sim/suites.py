@@ -115,7 +115,7 @@ SUITES = {
     "overload": Suite(
         "sim.overload",
         "a member with a hung disk, too little memory or a long backlog degrades safely",
-        ci=seeds(7),
+        ci=seeds(8),
     ),
     "recipes": Suite(
         "sim.recipes.suite",

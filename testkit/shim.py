@@ -2,6 +2,7 @@
 ARGUMENTS`.
 
     {"sync": "hang"}    WAL syncs and backend commits block until the file changes
+    {"commit": "hang"}  only backend commits block
     {"sync": "fail"}    each sync and commit fails with EIO
     {"sync_s": 0.5}     each sync and commit is delayed by this many seconds
     {"clock_s": 3600}   the wall clock is offset by this many seconds; the monotonic clock is not
@@ -85,6 +86,8 @@ class Commit:
         return self._transaction.__enter__()
 
     def __exit__(self, *error: object) -> Any:
+        while self._faults.get("commit") == "hang":
+            time.sleep(LOOK_S)
         try:
             self._faults.apply()
         except OSError as failed:

@@ -415,13 +415,13 @@ class Cluster:
         leader = self.leader()
         return [name for name, node in self.nodes.items() if node.running and name != leader]
 
-    def put(self, name, key, value):
+    def put(self, name, key, value, caller=None):
         """Propose a put at a member; the list returned gets the outcome."""
         outcome = []
         runtime = self.nodes[name].engine.runtime
         request_id = runtime.next_request_id()
         data = internal_request(request_id, PUT, PutRequest(key=key, value=value).encode())
-        runtime.propose(request_id, data, lambda context, what: outcome.append(what), None)
+        runtime.propose(request_id, data, lambda context, what: outcome.append(what), None, caller)
         return outcome
 
     def read(self, name, key):

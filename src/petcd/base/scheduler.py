@@ -47,8 +47,9 @@ CREDIT_S: Final = 0.004
 """How far the virtual time of a share may be behind or ahead of its lane's. A new share starts with
 half of this credit."""
 _NEW_TYPICAL_S: Final = 0.0005
-"""The assumed cost of a new share's input. This cost exceeds the cost of a small request, so that
-a burst of new connections does not overtake the connections that are known to be cheap."""
+"""The assumed cost of a new share's input. A burst of new connections does not overtake the
+connections that are known to be cheaper. On a busy machine, even small requests can cost more, and
+then wait for the burst. A higher value instead makes every new connection wait for busy clients."""
 _INPUT_BYTE_S: Final = 0.0000002
 """The assumed cost per byte of input in Raft cycles, outside the share's own steps."""
 _EXPRESS_STEPS: Final = 3

@@ -53,11 +53,12 @@ NAMED: Final = frozenset((b"authUsers", b"authRoles"))
 class Batch:
     """The writes of one commit, by bucket. Created by ``begin_commit`` and opaque to callers."""
 
-    __slots__ = ("operations", "overlays", "written")
+    __slots__ = ("operations", "overlays", "progress_bytes", "written")
 
     def __init__(self, overlays: dict[bytes, Overlay], operations: int) -> None:
         self.overlays = overlays
         self.operations = operations
+        self.progress_bytes = 0  # the size of the rows that `write_commit` has processed so far
         self.written = False
 
 
@@ -94,6 +95,13 @@ class Backend(Buckets, Protocol):
 
     def pending_bytes(self) -> int:
         """Estimate the file space needed by pending writes, including a commit in progress."""
+        ...
+
+    def backlog_bytes(self) -> int:
+        """Return how far new puts are ahead of the running commit, or 0 if no commit runs.
+
+        That is their size, minus half the size of the rows that the commit has processed.
+        """
         ...
 
     def begin_commit(self) -> Batch | None:

@@ -186,6 +186,10 @@ class PendingWrites:
         """Estimate the file space needed by pending writes, including a commit in progress."""
         return self._active_bytes + (0 if self._batch is None else self._batch_bytes)
 
+    def backlog_bytes(self) -> int:
+        """Return how far new puts are ahead of the running commit, or 0 if no commit runs."""
+        return 0 if self._batch is None else self._active_bytes - self._batch.progress_bytes // 2
+
     def drop_pending(self) -> None:
         """Discard all uncommitted writes."""
         self._active = {name: Overlay() for name in BUCKETS}

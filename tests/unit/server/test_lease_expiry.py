@@ -307,7 +307,7 @@ def test_the_expiry_of_a_v2_key_does_not_overtake_a_queued_refresh(trio):
     set_v2_key(trio, leader.name, refresh=False)
     trio.run(TTL_S - 0.1)
     queue = leader.engine.requests.proposals.pending.queue
-    queue._admits = lambda lane: False  # as for a connection with a backlog
+    queue._admits = lambda *_: False  # as for a connection with a backlog
     refreshed = set_v2_key(trio, leader.name, refresh=True, caller=SimpleNamespace(share=object()))
     del queue._admits
     trio.run(1.5)

@@ -38,7 +38,7 @@ from petcd.storage.backup.retention import snapshot_age_ms
 from petcd.storage.backup.rotation import SegmentRotation
 from petcd.storage.backup.timeline_names import member_stem, newest_name, next_name
 from petcd.storage.backup.writing import TimelineWriter
-from petcd.storage.lmdb.backend import rest
+from petcd.storage.lmdb.database_file import rest
 
 # The most memory for batches that wait for the directory. A stream that exceeds this limit ends.
 QUEUE_BYTES_MAX = 64 << 20

@@ -3,7 +3,8 @@
 A step applies small entries for up to `STEP_S`, or advances one large entry. Raft keeps persisting,
 acknowledging and sending heartbeats between two steps, however long the apply queue is.
 
-While watchers lag, some steps serve these watchers instead (see `watch_catch_up`).
+While watchers lag, some steps serve these watchers instead (see `watch_catch_up`). While database
+commits lag, applying continues, but the proposal queue is paused (see `committer`).
 
 Invariant: a request's outcome is delivered only after its entry is durable and completely applied.
 `petcd.core.member.member` has the apply queue.
@@ -16,6 +17,7 @@ from petcd.core.member import Member
 from petcd.core.member.member import AppliedRequest
 from petcd.core.mvcc.revision import Change
 from petcd.core.raft.types import Entry
+from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.slow_requests import SlowRequests
 from petcd.server.cycle.watch_catch_up import WatchCatchUp
@@ -48,6 +50,7 @@ class Applying:
         self,
         *,
         environment: Environment,
+        trigger: CycleTrigger,
         member: Member,
         pending: PendingRequests,
         watchers: Watchers,
@@ -58,6 +61,7 @@ class Applying:
         self.after_unbatched: list[Callable[[], None]] = []
         self._loop = environment.loop
         self._stopwatch_s = environment.stopwatch_s
+        self._trigger = trigger
         self._member = member
         self._pending = pending
         self._watchers = watchers
@@ -90,7 +94,18 @@ class Applying:
             for catch_up in self._catch_ups:
                 catch_up.earn_since(started_s)
         self._committer.maybe_commit()
+        if self._committer.is_behind and not self._pending.queue.is_paused:
+            self._follow_commit()
         return True
+
+    def _follow_commit(self) -> None:
+        """Keep the proposal queue paused until the commit's worker thread has caught up."""
+        if self._committer.is_behind:
+            self._pending.queue.pause()
+            self._loop.call_later(STEP_S, self._follow_commit)
+        else:
+            self._pending.queue.resume()
+            self._trigger.request()
 
     def _pause_for_watchers(self) -> bool:
         """Let lagging watchers use this step if they have the credit. Return whether they did."""

@@ -11,9 +11,11 @@ and Hahne, 1998). The window closes when the apply queue has not been empty for 
 is CoDel's test for a standing queue (RFC 8289). Once that queue is empty, the window doubles with
 each batch. A backlog therefore stays in the lane of the connection that causes it.
 
-Invariants: the proposals of one connection enter the log in order of arrival. A lane with waiting
-proposals has an active proposal, whose end admits the next ones. Proposals that belong to no
-connection, such as the member's own, never wait.
+While database commits lag, the queue is paused, and each connection may have only `PAUSED_BYTES`.
+
+Invariants: the proposals of one connection enter the log in order of arrival. Unless the queue is
+paused, a lane with waiting proposals has an active proposal, whose end admits the next ones.
+Proposals that belong to no connection, such as the member's own, never wait.
 """
 
 from __future__ import annotations
@@ -31,6 +33,9 @@ DONE: Final = 3
 
 # Enough for over 200 small writes in flight.
 GUARANTEED_BYTES: Final = 256 << 10
+# One proposal of up to 1 KiB, so that logins, health checks, unlocks and v2 TTL refreshes continue,
+# unless a larger proposal waits before them in their lane.
+PAUSED_BYTES: Final = 2 << 10
 # As much as the stream to a peer buffers.
 WINDOW_BYTES_MAX: Final = 16 << 20
 # A burst of writes that is applied within this time is not a backlog.
@@ -101,10 +106,12 @@ class ProposalQueue:
 
     Attributes:
         ready: The READY proposals in order. It may also hold proposals that are already DONE.
+        is_paused: Whether `PAUSED_BYTES` applies, because database commits have fallen behind.
     """
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self.ready: list[Proposal] = []
+        self.is_paused = False
         self._now_s = now_s
         self._window_bytes = WINDOW_BYTES_MAX
         self._active_bytes = 0
@@ -125,7 +132,7 @@ class ProposalQueue:
         lane.count += 1
         if lane.waiting is not None:
             lane.waiting.append(proposal)
-        elif self._admits(lane):
+        elif self._admits(proposal, lane):
             self._activate(proposal, lane)
         else:
             lane.waiting = deque((proposal,))
@@ -152,14 +159,16 @@ class ProposalQueue:
         while waiting:
             proposal = waiting[0]
             if proposal.stage == WAITING:
-                if not self._admits(lane):
+                if not self._admits(proposal, lane):
                     return
                 self._activate(proposal, lane)
             waiting.popleft()
         lane.waiting = None
         del self._blocked[lane]
 
-    def _admits(self, lane: Lane) -> bool:
+    def _admits(self, proposal: Proposal, lane: Lane) -> bool:
+        if self.is_paused:
+            return lane.active_bytes + proposal.size_bytes <= PAUSED_BYTES or lane.share is None
         free_bytes = self._window_bytes - self._active_bytes
         return lane.active_bytes < max(GUARANTEED_BYTES, free_bytes) or lane.share is None
 
@@ -212,5 +221,17 @@ class ProposalQueue:
         """Double the window if the apply queue is empty. Call this before each batch."""
         if self.can_widen:
             self._window_bytes = min(2 * self._window_bytes, WINDOW_BYTES_MAX)
-            for lane in list(self._blocked):
-                self._admit_waiting(lane)
+            self._admit_blocked()
+
+    def pause(self) -> None:
+        """Limit each connection to `PAUSED_BYTES` until `resume`."""
+        self.is_paused = True
+
+    def resume(self) -> None:
+        """End a pause, and admit the proposals that have waited."""
+        self.is_paused = False
+        self._admit_blocked()
+
+    def _admit_blocked(self) -> None:
+        for lane in list(self._blocked):
+            self._admit_waiting(lane)

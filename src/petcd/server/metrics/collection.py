@@ -8,7 +8,14 @@ from petcd.api.http import HttpEndpoints
 from petcd.base.prometheus import Family, counter, gauge, text_of
 from petcd.server.engine import Engine
 from petcd.server.metrics.call_samples import CallTimes, call_families
-from petcd.server.metrics.member_samples import HAS_LEADER, counters, durations, facts, gauges
+from petcd.server.metrics.member_samples import (
+    HAS_LEADER,
+    counters,
+    disk_gauges,
+    durations,
+    facts,
+    gauges,
+)
 from petcd.server.metrics.registry import Metrics
 from petcd.server.metrics.store_samples import (
     lease_times,
@@ -32,7 +39,7 @@ def render_without_member(families: list[Family]) -> bytes:
 def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:
     """Create the registry, which reads the member's counters and histograms at each scrape."""
     metrics = Metrics()
-    metrics.add(lambda: [*gauges(engine), *store_gauges(engine)])
+    metrics.add(lambda: [*gauges(engine), *disk_gauges(engine), *store_gauges(engine)])
     metrics.add(lambda: [*counters(engine), *store_counters(engine)])
     metrics.add(lambda: durations(engine))
     metrics.add(peers.samples)

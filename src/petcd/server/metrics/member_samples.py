@@ -12,12 +12,11 @@ HAS_LEADER = ("etcd_server_has_leader", "Whether or not a leader exists. 1 is ex
 
 
 def gauges(engine: Engine) -> list[Family]:
-    """Return the gauges for Raft, the event loop, the WAL and the database file.
+    """Return the gauges for Raft and the event loop.
 
     Some names end in `_total`, the usual suffix of counters, because etcd names these gauges so.
     """
     member, pending, timers = engine.member, engine.requests.proposals.pending, engine.timers
-    maintenance, wal = engine.storage.maintenance, engine.opened.wal
     return [
         gauge(*HAS_LEADER, int(member.leader_id != 0)),
         gauge(
@@ -46,6 +45,11 @@ def gauges(engine: Engine) -> list[Family]:
             len(pending.by_id),
         ),
         gauge(
+            "petcd_proposals_paused",
+            "1 while writes wait because database commits have fallen behind, and otherwise 0.",
+            int(pending.queue.is_paused),
+        ),
+        gauge(
             "etcd_server_snapshot_apply_in_progress_total",
             "1 if the server is applying the incoming snapshot. 0 if none.",
             int(engine.snapshots.receiver.is_busy),
@@ -55,6 +59,13 @@ def gauges(engine: Engine) -> list[Family]:
             "The longest delay of a heartbeat tick on the event loop since the member started.",
             timers.latest_s,
         ),
+    ]
+
+
+def disk_gauges(engine: Engine) -> list[Family]:
+    """Return the gauges for the WAL and the database file."""
+    maintenance, wal = engine.storage.maintenance, engine.opened.wal
+    return [
         gauge(
             "etcd_server_quota_backend_bytes",
             "Current backend storage quota size in bytes.",

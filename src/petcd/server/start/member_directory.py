@@ -28,7 +28,8 @@ from petcd.storage.datadir import new_member
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirUnusable
 from petcd.storage.files import make_directory
-from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import write_database
 from petcd.storage.snapshots.file import Bucket
 from petcd.storage.wal.log import Wal
 from petcd.wire.internal import Metadata

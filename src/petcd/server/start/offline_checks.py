@@ -25,7 +25,8 @@ from petcd.storage.backend import verify_buckets
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import stopped_member
 from petcd.storage.errors import BackendCorrupt
-from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import write_database
 from petcd.storage.snapshots.file import read_buckets
 from petcd.storage.snapshots.raft_file import newest_snapshot
 from petcd.storage.wal.reader import read_wal, valid_snapshots

@@ -24,7 +24,8 @@ from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.data_format import write_format
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import StorageError, WalError
-from petcd.storage.lmdb.backend import LmdbBackend, replace_database, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import replace_database, write_database
 from petcd.storage.snapshots.file import check_digest, read_checked_buckets
 from petcd.storage.snapshots.store import STAGED, STAGED_LOCK
 from petcd.storage.wal.log import Wal

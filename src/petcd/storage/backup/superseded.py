@@ -11,7 +11,7 @@ from hashlib import sha256
 from typing import Final
 
 from petcd.base.buckets import Row
-from petcd.storage.lmdb.backend import open_environment
+from petcd.storage.lmdb.database_file import open_environment
 from petcd.wire.fast.hot import decode_kv_key_meta
 
 # Longer keys are replaced by their digest, because LMDB limits the length of keys.

@@ -35,7 +35,8 @@ from petcd.storage.backup.planning import Plan, plan_from
 from petcd.storage.backup.reading import read_records
 from petcd.storage.backup.records import End, Hash, Record, Rows
 from petcd.storage.backup.replay import Progress, open_plan
-from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import write_database
 
 
 class Check(NamedTuple):

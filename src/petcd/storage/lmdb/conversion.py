@@ -19,7 +19,8 @@ from petcd.storage.backend import BUCKETS
 from petcd.storage.data_format import write_format
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import CopyFailed, StorageFailed
-from petcd.storage.lmdb.backend import CONVERTED, LmdbBackend, write_database
+from petcd.storage.lmdb.backend import CONVERTED, LmdbBackend
+from petcd.storage.lmdb.database_file import write_database
 
 
 def add_checksums(directory: DataDir, backend: LmdbBackend) -> None:

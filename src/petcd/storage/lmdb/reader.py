@@ -23,7 +23,8 @@ from petcd.storage.errors import (
     PidConflict,
     StorageError,
 )
-from petcd.storage.lmdb.backend import LOCK, LmdbView, Views, open_environment
+from petcd.storage.lmdb.backend import LmdbView, Views
+from petcd.storage.lmdb.database_file import LOCK, open_environment
 from petcd.storage.lmdb.tables import open_tables
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from tempfile import TemporaryDirectory
 
-from petcd.storage.lmdb.backend import LOCK
+from petcd.storage.lmdb.database_file import LOCK
 from petcd.storage.lmdb.pages import check_pages
 from petcd.storage.lmdb.reader import LmdbReader
 from petcd.storage.snapshots.file import META, Bucket, without_local_keys

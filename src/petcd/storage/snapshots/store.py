@@ -40,7 +40,8 @@ from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.disk_space import DiskSpace
 from petcd.storage.errors import CopyFailed
-from petcd.storage.lmdb.backend import LmdbBackend, replace_database, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import replace_database, write_database
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.file import LOCAL_KEYS, read_checked_buckets, write_snapshot
 from petcd.storage.snapshots.stream import SnapshotStream

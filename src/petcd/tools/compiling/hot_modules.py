@@ -34,7 +34,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "core/raft/tracking": ("inflights", "progress", "quorum", "tracker"),
     "storage": ("overlay", "pending_writes", "memory", "journal", "checksums"),
     "storage/bbolt": ("reader", "writer"),
-    "storage/lmdb": ("backend", "pages", "tables"),
+    "storage/lmdb": ("backend", "database_file", "pages", "tables"),
     "storage/wal": ("log", "reader", "record"),
     "transport": (
         "hpack", "huffman", "router", "http", "listener", "server_connection",

@@ -32,8 +32,9 @@ from petcd.server.start.repair_copy import RepairFailed, put_in_place, read_inta
 from petcd.server.start.repair_donors import find_donors
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, StorageFailed
-from petcd.storage.lmdb.backend import LOCK, LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.conversion import add_checksums
+from petcd.storage.lmdb.database_file import LOCK
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.snapshots.store import SnapshotFiles
 from petcd.storage.wal.log import Wal

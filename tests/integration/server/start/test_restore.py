@@ -23,7 +23,8 @@ from petcd.core.raft.types import Entry
 from petcd.server.config.settings import default_config
 from petcd.server.start.restore import restore
 from petcd.storage.bbolt.writer import write_bolt
-from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import write_database
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import read_wal
 from petcd.wire.internal import Metadata

@@ -16,7 +16,8 @@ from petcd.storage.backend import BUCKETS
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb import pages
-from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import write_database
 from petcd.storage.lmdb.pages import check_pages
 from tests.support.commands import run
 from tests.support.stored_data import unpack

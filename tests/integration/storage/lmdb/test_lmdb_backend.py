@@ -26,7 +26,8 @@ from petcd.storage.errors import (
     DataDirUnusable,
     StorageFailed,
 )
-from petcd.storage.lmdb.backend import LmdbBackend, open_environment, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import open_environment, write_database
 from petcd.storage.lmdb.pages import check_pages
 
 
@@ -392,6 +393,22 @@ def test_slices_of_long_values_are_bounded_by_their_bytes(
     seen = [len(rows) for rows in view.scan_chunks(b"key", b"", None)]
     view.close()
     assert pending == stored == seen == [3] * 13 + [1]
+
+
+def test_the_backlog_shrinks_with_each_group_of_deletes_or_puts(backend, monkeypatch):
+    for main in range(1, 501):
+        backend.delete(b"key", revision(main))
+        backend.put(b"key", revision(500 + main), bytes(40))
+    assert backend.backlog_bytes() == 0
+    batch = backend.begin_commit()
+    backend.put(b"key", revision(2000), bytes(99_960))
+    backlogs = [backend.backlog_bytes()]
+    with monkeypatch.context() as patches:
+        patches.setattr("time.sleep", lambda _: backlogs.append(backend.backlog_bytes()))
+        backend.write_commit(batch)
+    assert backlogs == [100_000, 95_000, 90_000, 80_000, 70_000]
+    backend.end_commit(batch)
+    assert backend.backlog_bytes() == 0
 
 
 def test_keys_beyond_the_limits_are_not_found(backend: LmdbBackend) -> None:

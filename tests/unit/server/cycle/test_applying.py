@@ -20,6 +20,7 @@ def applying_with(*, times_s=(10, 10), outcomes=1, catch_up=None):
     mocks.member.applied_index, mocks.member.is_entry_unfinished = 4, False
     mocks.member.apply_some.return_value = [(1, b"", None)] * outcomes
     mocks.pending.by_id = {1: Mock(arrived_s=times_s[0])}
+    mocks.committer.is_behind = False
     return applying, mocks
 
 

@@ -14,7 +14,8 @@ from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.errors import DataDirUnusable
-from petcd.storage.lmdb.backend import LmdbBackend, write_database
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import write_database
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.snapshots.file import (
     ETCD_BUCKETS,

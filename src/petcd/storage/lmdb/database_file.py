@@ -1,0 +1,228 @@
+"""Opens, creates and replaces LMDB files. `backend` explains the options.
+
+A new database file is written under a temporary name, synced and then renamed, so a file with the
+final name is always complete. Defragmentation writes its copy in the same way.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack
+from typing import Any, Final
+
+import lmdb
+
+from petcd.base.buckets import Row
+from petcd.storage.backend import NAMED
+from petcd.storage.checksums import Verifier
+from petcd.storage.errors import (
+    BackendCorrupt,
+    DataDirUnusable,
+    StorageFailed,
+)
+from petcd.storage.files import FILE_MODE, sync_directory
+from petcd.storage.lmdb import address_space, long_keys
+from petcd.storage.lmdb.tables import (
+    TREES_MAX,
+    Table,
+    create_trees,
+    open_tables,
+    write_commits,
+)
+from petcd.storage.overlay import ROW_BYTES
+
+# Maximum concurrent read transactions: the backend's own, plus one per view.
+READERS_MAX: Final = 126
+# The size of LMDB's lock file: one 64-byte cache line per reader, plus a header.
+_LOCK_BYTES: Final = 64 * (READERS_MAX + 8)
+SLEEP_S: Final = 0.0001
+# ``write_database`` commits its transaction each time it has written this many bytes.
+_TRANSACTION_BYTES: Final = 16 << 20
+
+# LMDB errors that indicate a corrupt or incompatible file.
+CORRUPTION_ERRORS: Final = (
+    lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError,
+    lmdb.BadDbiError, lmdb.BadTxnError, lmdb.CursorFullError, lmdb.IncompatibleError,
+    lmdb.KeyExistsError, lmdb.NotFoundError, lmdb.PageFullError,
+)  # fmt: skip
+# Some py-lmdb releases bundle two LMDB versions. They write the older version's data format unless
+# an environment variable selects the newer one. Always use the older format, because it is the only
+# one that all py-lmdb releases and `lmdb_pages` can read.
+_DATA_FORMAT: Final[dict[str, Any]] = (
+    {"lib_version": 0} if hasattr(lmdb.Environment, "lib_version") else {}
+)
+NEW: Final = ".new"
+LOCK: Final = "-lock"
+"""The suffix that LMDB appends to the database path to name its lock file."""
+
+
+def rest() -> None:
+    """Sleep briefly in a worker thread so that the event loop can take the GIL."""
+    time.sleep(SLEEP_S)
+
+
+def rows_bytes(rows: list[Row]) -> int:
+    return sum([ROW_BYTES + len(value) for _, value in rows])
+
+
+def open_environment(path: str, sync: bool = True, read_only: bool = False) -> Any:
+    """Open the LMDB environment at `path`.
+
+    `sync` controls whether commits are synced. Raises BackendCorrupt for a corrupt file and
+    DataDirUnusable for other failures.
+    """
+    if not read_only:
+        _make_lock_file(path + LOCK)
+    for map_bytes in address_space.map_sizes(os.path.getsize(path) if os.path.exists(path) else 0):
+        try:
+            return lmdb.open(
+                path,
+                map_size=map_bytes,
+                subdir=False,
+                max_dbs=TREES_MAX,
+                max_readers=READERS_MAX,
+                mode=FILE_MODE,
+                readahead=True,
+                sync=sync,
+                metasync=sync,
+                writemap=False,
+                lock=True,
+                readonly=read_only,
+                **_DATA_FORMAT,
+            )
+        except lmdb.MemoryError:
+            continue
+        except CORRUPTION_ERRORS as error:
+            raise BackendCorrupt(path, str(error)) from error
+        except lmdb.Error as error:  # For example, no permission or no free file descriptors.
+            raise DataDirUnusable(path, str(error)) from error
+    raise DataDirUnusable(path, address_space.TOO_LITTLE)
+
+
+def hold_inodes(path: str) -> ExitStack:
+    """Open a database and its lock file before they are replaced. Raises StorageFailed.
+
+    py-lmdb 3 rejects a file whose inode number belongs to an open environment. It unregisters the
+    numbers only after it has closed the files, and other threads run in between. A new file could
+    then reuse a number, so deleted files must stay open until `Environment.close` has returned.
+    """
+    with ExitStack() as files:
+        for name in (path, path + LOCK):
+            try:
+                files.callback(os.close, os.open(name, os.O_RDONLY | os.O_CLOEXEC))
+            except FileNotFoundError:
+                continue
+            except OSError as error:
+                raise StorageFailed(name, error.strerror or str(error)) from error
+        return files.pop_all()
+
+
+def _make_lock_file(path: str) -> None:
+    """Create the lock file with all its blocks allocated. Raises DataDirUnusable.
+
+    LMDB writes to the file through a map, so a sparse file on a full disk would cause SIGBUS.
+    """
+    try:
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
+            file.write(bytes(_LOCK_BYTES))
+    except FileExistsError:
+        return
+    except OSError as error:
+        remove(path)
+        raise DataDirUnusable(path, error.strerror or str(error)) from error
+
+
+def extend_to_last_page(path: str, env: Any) -> None:
+    """Extend the file with zeros up to the last page that its meta page records. Raises OSError.
+
+    Trailing pages can be missing because they were never written or because the file was truncated.
+    Reading past the end of a mapped file kills the process with SIGBUS, whereas reading a page of
+    zeros only causes an LMDB error.
+    """
+    size = (env.info()["last_pgno"] + 1) * env.stat()["psize"]
+    if os.stat(path).st_size < size:
+        os.truncate(path, size)
+
+
+def write_database(
+    path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]]], *, checksums: bool = True
+) -> None:
+    """Atomically and durably create a database at `path`, replacing any existing file.
+
+    `buckets` yields each bucket's rows in chunks, sorted by key. Omitted buckets are empty. The
+    function sleeps between chunks, so that it does not starve the event loop of the GIL when it
+    runs in a worker thread.
+
+    Raises StorageFailed, DataDirUnusable if the file cannot be created, and any error from
+    iterating `buckets`.
+    """
+    temporary = path + NEW
+    try:
+        for leftover in (temporary, temporary + LOCK):
+            remove(leftover)
+        env = open_environment(temporary, sync=False)
+        try:
+            with env.begin(write=True) as txn:
+                if checksums:
+                    create_trees(env, txn)
+                tables = open_tables(env, txn, Verifier(path), create=True)
+            for name, chunks in buckets:
+                rows = long_keys.shortened_chunks(chunks) if name in NAMED else chunks
+                _write_rows(env, tables[name], rows)
+            if checksums:
+                with env.begin(write=True) as txn:
+                    write_commits(txn, 1)  # The counter of every earlier, incomplete commit is 0.
+            env.sync(True)
+        finally:
+            env.close()
+            remove(temporary + LOCK)
+        os.replace(temporary, path)
+        sync_directory(os.path.dirname(path))
+    except (lmdb.Error, OSError) as error:
+        raise StorageFailed(path, str(error)) from error
+    finally:
+        # Free the space of a partly written file, which may have filled the disk.
+        remove(temporary)
+
+
+def _write_rows(env: Any, table: Table, chunks: Iterator[list[Row]]) -> None:
+    """Append rows in bounded transactions, because LMDB keeps uncommitted pages in memory."""
+    more = True
+    while more:
+        more = False
+        with env.begin(write=True) as txn:
+            left = _TRANSACTION_BYTES
+            for rows in chunks:
+                table.put(txn, rows)
+                rest()
+                left -= rows_bytes(rows)
+                if left <= 0:
+                    more = True
+                    break
+
+
+def replace_database(new: str, path: str) -> None:
+    """Rename the closed database `new` over `path`. Raises StorageFailed.
+
+    While any process (such as a backup) holds the lock file, LMDB keeps using the transaction
+    number stored in that file. That number belongs to the old database, so the new database would
+    appear empty or at an earlier commit. The lock file is therefore removed before the rename, and
+    again afterwards in case a reader has just recreated it.
+    """
+    try:
+        for lock in (new + LOCK, path + LOCK):
+            remove(lock)
+        os.replace(new, path)
+        remove(path + LOCK)
+        sync_directory(os.path.dirname(path))
+    except OSError as error:
+        raise StorageFailed(path, error.strerror or str(error)) from error
+
+
+def remove(path: str) -> None:
+    try:
+        os.unlink(path)
+    except FileNotFoundError:
+        pass
