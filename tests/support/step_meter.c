@@ -1,4 +1,4 @@
-/* The line counter of step_meter.py. A trace function in Python takes longer than the traced code.
+/* The counters of step_meter.py. A trace function in Python takes longer than the traced code.
  *
  * The tracer calls hook(event, frame) only for these events:
  *   "begin", "end"  the event loop calls a callback, and the callback returns
@@ -11,6 +11,38 @@
 long lines; /* includes returns and exceptions */
 static long lines_max, calls_max, limit, calls, depth;
 static PyObject *step_code;
+
+/* Allocated minus freed blocks. Unlike sys.getallocatedblocks(), this count omits other threads. */
+long blocks;
+static unsigned long metered_thread;
+static const PyMemAllocatorDomain domains[2] = {PYMEM_DOMAIN_MEM, PYMEM_DOMAIN_OBJ};
+static PyMemAllocatorEx originals[2];
+
+static PyMemAllocatorEx *count(void *original, int change) {
+    if (PyThread_get_thread_ident() == metered_thread)
+        blocks += change;
+    return original;
+}
+
+static void *counted_malloc(void *context, size_t size) {
+    PyMemAllocatorEx *original = count(context, 1);
+    return original->malloc(original->ctx, size);
+}
+
+static void *counted_calloc(void *context, size_t items, size_t size) {
+    PyMemAllocatorEx *original = count(context, 1);
+    return original->calloc(original->ctx, items, size);
+}
+
+static void *counted_realloc(void *context, void *block, size_t size) {
+    PyMemAllocatorEx *original = count(context, block ? 0 : 1);
+    return original->realloc(original->ctx, block, size);
+}
+
+static void counted_free(void *context, void *block) {
+    PyMemAllocatorEx *original = count(context, block ? -1 : 0);
+    original->free(original->ctx, block);
+}
 
 static int notify(PyObject *hook, const char *event, PyFrameObject *frame) {
     PyObject *result = PyObject_CallFunction(hook, "sO", event, frame);
@@ -43,5 +75,18 @@ void install(PyObject *hook, PyObject *code, int most_lines, int most_calls) {
     lines_max = most_lines;
     calls_max = most_calls;
     depth = 0;
+    metered_thread = PyThread_get_thread_ident();
+    for (int i = 0; i < 2; i++) {
+        PyMemAllocatorEx counted = {
+            &originals[i], counted_malloc, counted_calloc, counted_realloc, counted_free};
+        PyMem_GetAllocator(domains[i], &originals[i]);
+        PyMem_SetAllocator(domains[i], &counted);
+    }
     PyEval_SetTrace(trace, hook);
+}
+
+void uninstall(void) {
+    PyEval_SetTrace(NULL, NULL);
+    for (int i = 0; i < 2; i++)
+        PyMem_SetAllocator(domains[i], &originals[i]);
 }

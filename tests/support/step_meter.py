@@ -13,7 +13,6 @@ import subprocess
 import sys
 import sysconfig
 import tempfile
-import time
 from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
@@ -25,7 +24,6 @@ from petcd.base.scheduler import Scheduler
 BEGIN_STEP = Scheduler.begin_step.__code__
 LINE_S = 1e-7
 CALLS_SHOWN = 14
-OTHERS_S_MAX = 0.0002
 
 
 class Step(NamedTuple):
@@ -47,7 +45,7 @@ class StepMeter:
         lines = self._lines = ctypes.c_long.in_dll(self._tracer, "lines")
         self.stopwatch_s = lambda: lines.value * LINE_S
         self._started = self._blocks = self._objects = 0
-        self._others_s = 0.0
+        self._allocated = ctypes.c_long.in_dll(self._tracer, "blocks")
         self._where = ""
         self._first_calls: list[str] = []
 
@@ -59,7 +57,7 @@ class StepMeter:
         self._tracer.install(hook, code, self._lines_max, CALLS_SHOWN)
 
     def remove(self) -> None:
-        sys.settrace(None)
+        self._tracer.uninstall()
 
     def _on_event(self, event: str, frame: FrameType) -> None:
         """Handle one of the events that step_meter.c lists."""
@@ -79,11 +77,9 @@ class StepMeter:
             self._note(Step(self._lines.value - self._started, self._objects, where))
 
     def _count_objects(self) -> None:
-        blocks, others_s = sys.getallocatedblocks(), time_of_others_s()
-        # The block count is process-wide, so it is ignored if another thread has run.
-        if others_s - self._others_s < OTHERS_S_MAX:
-            self._objects = max(self._objects, abs(blocks - self._blocks))
-        self._blocks, self._others_s = blocks, others_s
+        blocks = self._allocated.value
+        self._objects = max(self._objects, abs(blocks - self._blocks))
+        self._blocks = blocks
 
     def _note(self, step: Step) -> None:
         self.steps += 1
@@ -102,11 +98,6 @@ def load_tracer() -> ctypes.PyDLL:
         source, library = Path(__file__).with_suffix(".c"), f"{directory}/step_meter.so"
         subprocess.run([require_tool("cc"), *options, source, "-o", library], check=True)
         return ctypes.PyDLL(library)
-
-
-def time_of_others_s() -> float:
-    """Return the CPU time of all other threads."""
-    return time.process_time() - time.thread_time()
 
 
 def calls_of(innermost: FrameType) -> str:

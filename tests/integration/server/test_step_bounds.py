@@ -12,8 +12,10 @@ import os
 import socket
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from random import Random
 from typing import Any
@@ -388,10 +390,22 @@ def test_decoding_in_one_step_is_noticed(member: Metered, monkeypatch: pytest.Mo
     assert [" lines in " in fault for fault in member.faults] == [True, True]
 
 
-def test_building_many_objects_in_c_is_noticed(member: Metered) -> None:
+@pytest.mark.parametrize("on_loop", [True, False])
+def test_objects_count_only_for_the_thread_that_builds_or_frees_them(
+    member: Metered, on_loop: bool
+) -> None:
     trees: list[object] = []
-    text = "[" + "[1]," * OBJECTS_MAX + "1]"
-    for _ in range(5):  # the meter skips a callback during which another thread runs
-        with member.measuring("JSON"):
-            member.on_loop(lambda: trees.append(json.loads(text)))
-    assert member.faults and all(" objects in " in fault for fault in member.faults)
+    text = "[" + "1000," * (OBJECTS_MAX + 500) + "1]"
+
+    def callback(work: Callable[[], None]) -> None:
+        if on_loop:
+            work()
+            worker.submit(sum, range(100_000)).result()
+        else:
+            worker.submit(work).result()
+
+    with ThreadPoolExecutor(1) as worker:
+        for work in [lambda: trees.append(json.loads(text)), trees.clear] * 20:
+            with member.measuring("JSON"):
+                member.on_loop(partial(callback, work))
+    assert [" objects in " in fault for fault in member.faults] == [True] * (40 if on_loop else 0)
