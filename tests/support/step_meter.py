@@ -2,7 +2,8 @@
 
 Python's work is counted in executed lines. Work in C is counted in the objects that a callback, or
 one scheduler step in a callback, leaves allocated or frees. That count reveals a tree that is built
-or dropped at once. Copying bytes is not counted: a step may copy one key or value.
+or dropped at once. Copying bytes is not counted: a step may copy one key or value. Neither are
+a callback's arguments, such as a committed batch, which the event loop frees after the callback.
 
 The member's stopwatch advances with the executed lines, so the scheduler's budgets, and with them
 the counts, do not depend on the speed or the load of the machine.

@@ -41,6 +41,7 @@ from petcd.wire.maintenance import MoveLeaderRequest
 from petcd.wire.rpcs import RPCS, json_routes
 from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
+from testkit.polling import wait_until
 from tests.support.large_requests import Case, json_cases, nested_txn, protobuf_cases
 from tests.support.step_meter import StepMeter
 from tests.unit.transport.test_web_socket import sent
@@ -184,6 +185,8 @@ class Metered:
         self.running.call(b"/etcdserverpb.KV/Range", kv.RangeRequest(key=b"k"), kv.RangeResponse)
         self.running.on_loop(self._fill(), 120)
         self.running.call(b"/etcdserverpb.KV/Put", kv.PutRequest(key=b"k"), kv.PutResponse)
+        backend = self.server.engine.opened.backend
+        wait_until(lambda: backend.pending_bytes() == 0, "the first commit", timeout_s=60)
 
     def on_loop(self, callback: Callable[[], object]) -> None:
         done = threading.Event()
