@@ -26,6 +26,7 @@ from typing import cast
 from petcd.proxy.log import Log
 from petcd.proxy.remotes import Remote, Remotes
 from petcd.transport.dialing import Dialer
+from petcd.transport.event_loop import close_servers
 from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import WILDCARDS, bind_tcp
 
@@ -175,7 +176,7 @@ class Gateway:
     async def stop(self) -> None:
         """Stop listening and abort every connection."""
         if self._server is not None:
-            self._server.close()
+            await close_servers([self._server])
         tasks = [*self._tasks, *([] if self._monitor is None else [self._monitor])]
         for task in tasks:
             task.cancel()

@@ -1,4 +1,4 @@
-"""Creates the event loop of a petcd process: uvloop, with a precise clock.
+"""Creates the event loop of a petcd process, and hides differences between uvloop and asyncio.
 
 uvloop truncates its clock to whole milliseconds. That clock can overstate an elapsed time by almost
 a millisecond, so leases and tokens would expire early. The loop created here reads `time.monotonic`
@@ -21,3 +21,23 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
         time = staticmethod(time.monotonic)
 
     return PreciseLoop()
+
+
+async def close_servers(servers: list[asyncio.Server]) -> None:
+    """Stop listening, and return once every accepted socket has reached its protocol.
+
+    asyncio creates a transport one iteration after the accept. If the server has closed by then,
+    the socket stays open until a garbage collection, and the client waits. uvloop creates the
+    transport at once, but an embedded member runs on the application's loop.
+    """
+    loop = asyncio.get_running_loop()
+    try:
+        if isinstance(loop, asyncio.SelectorEventLoop):
+            for server in servers:
+                for listening in server.sockets:
+                    loop.remove_reader(listening.fileno())
+            await asyncio.sleep(0)  # creates the transports
+    finally:
+        for server in servers:
+            server.close()
+    await asyncio.sleep(0)  # calls `connection_made`

@@ -10,6 +10,8 @@ import asyncio
 from socket import AF_INET6, IPPROTO_IPV6, IPV6_V6ONLY, SOCK_DGRAM, socket
 from typing import Final, Protocol, cast
 
+from petcd.transport.event_loop import close_servers
+
 IDLE_S: Final = 10.0
 CONNECTIONS_MAX: Final = 200
 LENGTH_BYTES: Final = 2
@@ -59,10 +61,10 @@ class Listeners:
             self._datagrams.append(transport)
         self.address = host, self._server.sockets[0].getsockname()[1]
 
-    def stop(self) -> None:
+    async def stop(self) -> None:
         """Close all sockets and connections."""
         if self._server is not None:
-            self._server.close()
+            await close_servers([self._server])
         for transport in self._datagrams:
             transport.close()
         for connection in tuple(self._connections):

@@ -69,7 +69,7 @@ class NameServer:
         await self._listeners.start()
 
     async def stop(self) -> None:
-        self._listeners.stop()
+        await self._listeners.stop()
         self._client.close()
         for mirror in self._mirrors:
             await asyncio.to_thread(mirror.stop)

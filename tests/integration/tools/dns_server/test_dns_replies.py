@@ -181,7 +181,7 @@ def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             with pytest.raises(OSError) as caught:
                 runner.run(listeners.start())
-            listeners.stop()
+            runner.run(listeners.stop())
     assert caught.value.errno == errno.EADDRINUSE
 
 
