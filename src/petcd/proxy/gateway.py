@@ -26,7 +26,7 @@ from typing import cast
 from petcd.proxy.log import Log
 from petcd.proxy.remotes import Remote, Remotes
 from petcd.transport.dialing import Dialer
-from petcd.transport.event_loop import close_servers
+from petcd.transport.event_loop import finish_accepts, stop_accepting
 from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import WILDCARDS, bind_tcp
 
@@ -176,7 +176,8 @@ class Gateway:
     async def stop(self) -> None:
         """Stop listening and abort every connection."""
         if self._server is not None:
-            await close_servers([self._server])
+            stop_accepting([self._server])
+            await finish_accepts()
         tasks = [*self._tasks, *([] if self._monitor is None else [self._monitor])]
         for task in tasks:
             task.cancel()

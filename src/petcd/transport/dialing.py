@@ -72,20 +72,22 @@ async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closa
                 running.discard(attempt)
                 error = attempt.exception()
                 if error is None:
-                    return attempt.result()
+                    losers, running = running, {attempt}  # a cancellation must close the winner
+                    await _discard(losers)
+                    return running.pop().result()
                 failures.append(error)
         failures.sort(key=lambda failure: not isinstance(failure, ConnectionRefusedError))
         raise failures[0] if failures else OSError("no address")
     finally:
-        for attempt in running:
-            _discard(attempt)
-        await asyncio.gather(*running, return_exceptions=True)  # leave no task running
+        await _discard(running)
 
 
-def _discard(attempt: asyncio.Future[_Closable]) -> None:
-    """Cancel an attempt that lost the race, or close its result if it has already succeeded."""
-    if not attempt.cancel() and attempt.exception() is None:
-        attempt.result().close()
+async def _discard(attempts: set[asyncio.Future[_Closable]]) -> None:
+    """Cancel the attempts, and close the results of those that have already succeeded."""
+    for attempt in attempts:
+        if not attempt.cancel() and attempt.exception() is None:
+            attempt.result().close()
+    await asyncio.gather(*attempts, return_exceptions=True)  # leave no task running
 
 
 async def connect_socket(address: HostAddress, port: int) -> socket.socket:

@@ -23,21 +23,24 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     return PreciseLoop()
 
 
-async def close_servers(servers: list[asyncio.Server]) -> None:
-    """Stop listening, and return once every accepted socket has reached its protocol.
+def stop_accepting(servers: list[asyncio.Server]) -> None:
+    """Close the servers in such a way that every accepted socket still reaches its protocol.
 
     asyncio creates a transport one iteration after the accept. If the server has closed by then,
     the socket stays open until a garbage collection, and the client waits. uvloop creates the
     transport at once, but an embedded member runs on the application's loop.
     """
     loop = asyncio.get_running_loop()
-    try:
+    for server in servers:
         if isinstance(loop, asyncio.SelectorEventLoop):
-            for server in servers:
-                for listening in server.sockets:
-                    loop.remove_reader(listening.fileno())
-            await asyncio.sleep(0)  # creates the transports
-    finally:
-        for server in servers:
+            for listening in server.sockets:
+                loop.remove_reader(listening.fileno())
+            loop.call_soon(server.close)
+        else:
             server.close()
+
+
+async def finish_accepts() -> None:
+    """After `stop_accepting`, wait until the ports are free and each socket has its protocol."""
+    await asyncio.sleep(0)  # creates the transports
     await asyncio.sleep(0)  # calls `connection_made`

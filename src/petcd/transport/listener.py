@@ -20,7 +20,7 @@ from typing import Any, cast
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import CLIENT, Job, Scheduler
 from petcd.base.steps import STEP_ROWS
-from petcd.transport.event_loop import close_servers
+from petcd.transport.event_loop import finish_accepts, stop_accepting
 from petcd.transport.http import HttpHandler
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
@@ -142,7 +142,7 @@ class Listener(ConnectionGroup):
         Open-ended gRPC streams such as watches end immediately with UNAVAILABLE and `reason`. Calls
         that do not finish within `grace_s` also end with UNAVAILABLE and `reason`.
         """
-        await close_servers(self._servers)
+        stop_accepting(self._servers)  # no await here: the caller has already ended its streams
         if (self.connections or self.handshakes) and grace_s > 0:
             self.stop_reason = reason
             self._all_gone = self.loop.create_future()
@@ -181,6 +181,7 @@ class Listener(ConnectionGroup):
     async def close(self) -> None:
         """Stop listening and abort every connection."""
         self.is_closed = True
+        stop_accepting(self._servers)
         for timer in (self._sweeper, self._timer):
             if timer is not None:
                 timer.cancel()
@@ -189,9 +190,9 @@ class Listener(ConnectionGroup):
         for connection in list(self.connections):
             if connection.transport is not None:
                 connection.transport.abort()
-        await close_servers(self._servers)
         self._servers.clear()
         self.report_rejections()
+        await finish_accepts()
         await asyncio.sleep(0)  # lets the transports call `connection_lost`
 
     def _sweep(self) -> None:

@@ -83,3 +83,23 @@ def test_a_socket_accepted_just_before_the_stop_is_closed(contexts, secure, turn
         assert not listener.connections and not listener.handshakes
 
     pytest.importorskip("uvloop").run(run())
+
+
+def test_an_idle_connection_admits_no_request_once_the_stop_has_begun():
+    requests = []
+
+    def handle(request, respond):
+        requests.append(request)
+        respond.send(200, [], b"served")
+
+    async def run():
+        listener = Listener(Router(), handle)
+        reader, writer = await asyncio.open_connection(*await listener.start("127.0.0.1", 0))
+        writer.write(GET)
+        await reader.readuntil(b"served")
+        writer.write(GET)
+        await listener.stop(60)
+        writer.close()
+
+    asyncio.run(run())
+    assert len(requests) == 1

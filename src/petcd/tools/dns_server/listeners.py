@@ -10,7 +10,7 @@ import asyncio
 from socket import AF_INET6, IPPROTO_IPV6, IPV6_V6ONLY, SOCK_DGRAM, socket
 from typing import Final, Protocol, cast
 
-from petcd.transport.event_loop import close_servers
+from petcd.transport.event_loop import finish_accepts, stop_accepting
 
 IDLE_S: Final = 10.0
 CONNECTIONS_MAX: Final = 200
@@ -64,7 +64,8 @@ class Listeners:
     async def stop(self) -> None:
         """Close all sockets and connections."""
         if self._server is not None:
-            await close_servers([self._server])
+            stop_accepting([self._server])
+            await finish_accepts()
         for transport in self._datagrams:
             transport.close()
         for connection in tuple(self._connections):

@@ -194,7 +194,7 @@ class HttpClient:
         except TimeoutError:
             raise Unreachable(f"no response from {url} within {timeout_s:g} s") from None
         finally:
-            if connection is not None and not sink.done.done():
+            if connection is not None and connection.serves(sink):
                 connection.close()
             del sink  # A failure in `sink.done` refers to this frame, which would form a cycle.
         return Response(head, answer, perf_counter() - began)

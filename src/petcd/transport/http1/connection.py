@@ -82,6 +82,10 @@ class Connection(asyncio.Protocol):
         self._head_delivered = False
         self._transport.write(request)
 
+    def serves(self, sink: ResponseSink) -> bool:
+        """Whether `sink` still awaits its response. Afterwards, the connection may be reused."""
+        return self._sink is sink
+
     def write(self, data: bytes) -> None:
         """Send the next chunk of the request body."""
         if self._transport is not None:
