@@ -143,6 +143,8 @@ def faults(arguments: list[str]) -> int:
     env = {**with_checkout_on_path(), "PETCD_REAL_ETCD": str(ensure_real_etcd())}
     if builds.has_compiled_petcd():
         env["PETCD_COMPILED"] = str(COMPILED)
+    if arguments[:1] == ["disasters"]:
+        exec_command([str(PYTHON), "-m", "faults.disasters", *arguments[1:]], env)
     exec_command([str(PYTHON), "-m", "faults", *arguments], env)
 
 

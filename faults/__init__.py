@@ -19,6 +19,7 @@
 * `verdict` checks the recorded history for consistency, and `duplicates` for writes that were
   applied twice.
 * `local` runs an interactive cluster: `./dev cluster 3`.
+* `disasters` compares the outcomes of lost disks and forced recoveries with those of etcd.
 
 Except for `incidents`, which judges `petcd doctor`, this package does not import the server, so it
 can test any binary that takes etcd's flags. It is not part of the wheel.

@@ -23,7 +23,8 @@ CYCLES_PER_CLUSTER = 20
 def options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="./dev faults",
-        description="Inject faults into a cluster under load and check the clients' history.",
+        description="Inject faults into a cluster under load and check the clients' history. "
+        "`./dev faults disasters` runs the disaster matrix instead.",
         epilog="faults: " + ", ".join(BY_NAME),
     )
     parser.add_argument("--cycles", type=int, default=20, metavar="N", help="number of faults")

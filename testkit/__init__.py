@@ -6,6 +6,7 @@ Processes:
 * `ports` reserves ports, and `polling` waits for a condition.
 * `connection` and `requests` are a small gRPC client that is independent of petcd's client.
 * `etcd_releases` and `go_programs` build etcd and Go clients.
+* `releases` extracts earlier petcd releases from the Git history.
 
 Faults:
 

@@ -1,6 +1,5 @@
 """Generates incidents on real processes, and judges what `petcd doctor` says about them.
 
-namespaces   private networks and mounts, and forked processes
 site         three hosts, each with a disk, a configuration file and a supervisor
 kinds        the faults, and the findings that count as naming each fault
 follower     an operator who knows only what `petcd doctor -w json` prints

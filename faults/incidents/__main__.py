@@ -15,9 +15,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from faults.incidents.kinds import KINDS
-from faults.incidents.namespaces import fork, isolate, mount_memory
 from faults.incidents.site import NAMES, Setup, Site
 from faults.incidents.trial import Failure, Incident, cause, draw, judge_healthy, judge_incident
+from faults.namespaces import fork, isolate, mount_memory
 from testkit.servers import ROOT
 
 NAMED_SHARE_MIN = 0.95

@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from faults.incidents.namespaces import fork, ip
 from faults.incidents.site import MARKER, Host, Json, Site
+from faults.namespaces import fork, ip
 from petcd.cli import etcd
 
 Undo = Callable[[], object] | None

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from faults.incidents.namespaces import Network, Volume, fork
+from faults.namespaces import Network, Volume, fork
 from petcd.cli import etcd, etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
 from petcd.tools.cluster_files.authority import Authority

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from faults.incidents.follower import Follower
 from faults.incidents.kinds import KINDS, Fault
-from faults.incidents.namespaces import fork
 from faults.incidents.site import NAMES, Host, Json, Setup, Site
+from faults.namespaces import fork
 from testkit.polling import WaitTimeout, wait_until
 
 # Members notice a silent link after 5 seconds, and probe each other every 4 seconds.

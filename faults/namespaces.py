@@ -1,4 +1,4 @@
-"""Linux namespaces, which give each incident its own network and file systems without root."""
+"""Linux namespaces, which give each test cluster its own network and file systems without root."""
 
 import ctypes
 import os
@@ -73,6 +73,18 @@ def mount_memory(path: Path, megabytes: int) -> None:
     _call("mount", b"tmpfs", bytes(path), b"tmpfs", 0, b"size=%dm" % megabytes)
 
 
+def bind(source: Path, target: Path) -> None:
+    _call("mount", bytes(source), bytes(target), None, _MS_BIND, None)
+
+
+def unmount(path: Path) -> None:
+    _call("umount2", bytes(path), _MNT_DETACH)
+
+
+def die_with_parent() -> None:
+    _call("prctl", _PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
 class Volume:
     """A small file system at `path`. Its contents are in `device`, even while it is unmounted."""
 
@@ -84,10 +96,10 @@ class Volume:
 
     def mount(self) -> None:
         if not self.path.is_mount():
-            _call("mount", bytes(self.device), bytes(self.path), None, _MS_BIND, None)
+            bind(self.device, self.path)
 
     def unmount(self) -> None:
-        _call("umount2", bytes(self.path), _MNT_DETACH)
+        unmount(self.path)
 
 
 def fork(main: Callable[[], int]) -> int:
@@ -98,7 +110,7 @@ def fork(main: Callable[[], int]) -> int:
         return pid
     code = 1
     try:
-        _call("prctl", _PR_SET_PDEATHSIG, signal.SIGKILL)
+        die_with_parent()
         code = main()
     except Exception:
         traceback.print_exc()

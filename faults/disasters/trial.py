@@ -1,0 +1,247 @@
+"""Performs one sequence in private namespaces: `python -m faults.disasters.trial LOGS [BINARIES]`.
+
+The sequence is read from stdin, and the outcome is written to `LOGS/outcome.json`. BINARIES is the
+directory of an etcd. Without it, the members are forks of this process, and run the petcd on the
+import path. A fork saves the imports, which are most of a member's CPU time in a run.
+
+No other process can take a port of the private network while a member is down.
+"""
+
+import gc
+import os
+import sys
+from contextlib import suppress
+from importlib import import_module
+from pathlib import Path
+
+from faults.disasters.clients import SETTLE_S, Clients
+from faults.disasters.hosts import Host
+from faults.disasters.site import Site
+from faults.disasters.steps import Action, Sequence, Step, decode_sequence
+from faults.disasters.verdict import Outcome
+from faults.namespaces import die_with_parent, isolate, mount_memory
+
+BOOTSTRAP_TIMEOUT_S = 60.0
+# How long a member may take to notice that its directory was deleted or covered.
+NOTICE_S = 5.0
+# etcd rejects a membership change until the members have been connected for five seconds.
+MEMBERSHIP_TIMEOUT_S = 15.0
+# A --join member with an empty disk waits for a late volume before it replaces its old ID.
+JOIN_TIMEOUT_S = 90.0
+WRITE_ROUNDS = 40
+_TOKEN = "original"
+
+
+class SetupFailed(Exception):
+    """The cluster did not start before any disaster."""
+
+
+def _initial_cluster(hosts: list[Host]) -> str:
+    return "--initial-cluster=" + ",".join(f"{host.name}={host.peer_url}" for host in hosts)
+
+
+def _join(hosts: list[Host]) -> str:
+    return "--join=" + ",".join(host.url for host in hosts)
+
+
+class Trial:
+    """The operator and the disasters. A step that cannot succeed is logged and skipped."""
+
+    def __init__(self, site: Site, sequence: Sequence, *, joins: bool) -> None:
+        self.site, self.sequence, self.joins = site, sequence, joins
+        self.clients = Clients(site)
+        self._snapshot = site.root / "snapshot.db"
+        self._before_snapshot: set[str] = set()
+        initial = [site.hosts[number + 1] for number in range(sequence.size)]
+        for host in initial:
+            host.cluster_flags = (
+                [_join(initial), f"--bootstrap-expect={len(initial)}"]
+                if joins
+                else [_initial_cluster(initial), f"--initial-cluster-token={_TOKEN}"]
+            )
+
+    def run(self) -> Outcome:
+        site, clients = self.site, self.clients
+        for number, step in enumerate(self.sequence.steps):
+            clients.step = number
+            site.say(f"{number}. {step}")
+            for host in site.hosts.values():
+                host.note(f"{number}. {step}")
+                host.exits = 0
+            is_effective = self._perform(step)
+            if number == 0 and len(clients.settle(BOOTSTRAP_TIMEOUT_S)) < self.sequence.size:
+                raise SetupFailed("the initial members did not form a cluster")
+            if is_effective:
+                clients.settle()
+            clients.write_everywhere()
+        site.say("the end")
+        return clients.observe_end()
+
+    def _perform(self, step: Step) -> bool:
+        """Perform a step, and return whether the running members need time to react."""
+        hosts = [self.site.hosts[number] for number in step.hosts]
+        action, was_running = step.action, any(host.is_powered for host in hosts)
+        if action in (Action.WIPE, Action.DELETE, Action.ROLL_BACK):
+            with self.clients.erasing():
+                for host in hosts:
+                    (host.roll_back if action is Action.ROLL_BACK else host.wipe)()
+        elif action in (Action.RESTORE, Action.RESTORE_SAME_TOKEN):
+            self._restore(
+                hosts, f"step-{self.clients.step}" if action is Action.RESTORE else _TOKEN
+            )
+        elif action is Action.REBUILD:
+            self._rebuild(hosts)
+        elif action is Action.WRITE:
+            all(self.clients.write(hosts) for _ in range(WRITE_ROUNDS))
+        elif action is Action.ADD:
+            self._add(hosts[0], [self.site.hosts[number] for number in step.peers])
+        else:
+            for host in hosts:
+                self._perform_on(host, action)
+        if was_running and action in (Action.DELETE, Action.MOUNT):
+            self.site.wait(lambda: all(host.exits for host in hosts), NOTICE_S)
+            return True
+        return action in (Action.BOOT, Action.CUT, Action.LEAD, Action.DEFRAGMENT)
+
+    def _perform_on(self, host: Host, action: Action) -> None:
+        match action:
+            case Action.BOOT:
+                host.power_on()
+            case Action.CUT:
+                host.power_off()
+            case Action.LEAD:
+                self._move_leader(host)
+            case Action.IMAGE:
+                host.take_image()
+            case Action.UNMOUNT:
+                host.unmount_volume()
+            case Action.MOUNT:
+                host.mount_volume()
+            case Action.DEFRAGMENT:
+                self.site.call(host, "maintenance/defragment")
+            case Action.SET_FLAG | Action.CLEAR_FLAG:
+                host.is_forced = action is Action.SET_FLAG
+            case Action.RECOVER:
+                self._recover(host)
+            case Action.SNAPSHOT:
+                self._save_snapshot(host)
+            case _:
+                raise AssertionError(action)
+
+    def _move_leader(self, host: Host) -> None:
+        status = self.site.call(host, "maintenance/status")
+        if status and status.get("leader") != (target := status["header"]["member_id"]):
+            for each in self.site.powered():  # Only the leader accepts the request.
+                self.site.call(each, "maintenance/transfer-leadership", targetID=target)
+
+    def _restart(self, host: Host, *, is_forced: bool) -> bool:
+        host.power_off()
+        host.is_forced, host.exits = is_forced, 0
+        host.power_on()
+        return host in self.clients.settle()
+
+    def _recover(self, host: Host) -> None:
+        self.clients.given_up |= self.clients.acknowledged.keys() - host.stored_values()
+        was_forced = host.is_forced
+        if not self._restart(host, is_forced=True) and was_forced:
+            # A server cannot tell this restart from a power cut with a forgotten flag. If the
+            # server ignores the flag, the operator shows the intent by setting the flag again.
+            self.site.say("  the flag had no effect; restarting without it, and then with it")
+            self._restart(host, is_forced=False)
+            self._restart(host, is_forced=True)
+
+    def _add(self, host: Host, peers: list[Host]) -> None:
+        """Add a member as the manual says. The operator does nothing if the cluster is down."""
+        serving = [each for each in self.clients.settle() if each in peers]
+        if not serving:
+            self.site.say("  skipped, because the cluster is down")
+            return
+        if self.joins:
+            if not any(peer.url in flag for peer in serving for flag in host.cluster_flags):
+                host.cluster_flags = [_join([*peers, host])]
+        elif listed := self._register(host, serving[0]):
+            host.cluster_flags = [_initial_cluster(listed), "--initial-cluster-state=existing"]
+        else:
+            self.site.say("  skipped, because the cluster rejects the membership change")
+            return
+        with self.clients.erasing():
+            host.wipe()
+        host.is_forced = False
+        host.power_on()
+        self.clients.settle(JOIN_TIMEOUT_S if self.joins else 2 * SETTLE_S, only=host)
+        self.site.wait(lambda: not self._has_learner(serving[0]), MEMBERSHIP_TIMEOUT_S)
+
+    def _has_learner(self, host: Host) -> bool:
+        listing = self.site.call(host, "cluster/member/list") or {}
+        self.site.pause(0.25)
+        return any(member.get("isLearner") for member in listing.get("members", ()))
+
+    def _register(self, host: Host, contact: Host) -> list[Host]:
+        """Remove the host's old member, add a new member, and return the hosts of all members."""
+        site, deadline_s = self.site, self.site.now_s + MEMBERSHIP_TIMEOUT_S
+        while site.now_s < deadline_s:
+            for member in (site.call(contact, "cluster/member/list") or {}).get("members", ()):
+                if host.peer_url in member["peerURLs"]:
+                    site.call(contact, "cluster/member/remove", ID=member["ID"])
+            if added := site.call(contact, "cluster/member/add", peerURLs=[host.peer_url]):
+                urls = {url for member in added["members"] for url in member["peerURLs"]}
+                return [each for each in site.hosts.values() if each.peer_url in urls]
+            site.pause(0.5)
+        return []
+
+    def _save_snapshot(self, host: Host) -> None:
+        words = ("etcdctl", f"--endpoints={host.url}", "snapshot", "save", str(self._snapshot))
+        if host in self.clients.read() and self.site.run(*words):
+            self._before_snapshot = set(self.clients.acknowledged)
+        else:
+            self.site.say("  the snapshot failed")
+
+    def _rebuild(self, hosts: list[Host]) -> None:
+        self._save_snapshot(hosts[0])
+        for host in hosts:
+            host.power_off()
+        self._restore(hosts, _TOKEN)
+        self._snapshot.unlink(missing_ok=True)
+        for host in hosts:
+            host.power_on()
+        self.clients.settle(BOOTSTRAP_TIMEOUT_S)
+
+    def _restore(self, hosts: list[Host], token: str) -> None:
+        if not self._snapshot.exists():
+            self.site.say("  skipped, because there is no snapshot")
+            return
+        self.clients.given_up |= self.clients.acknowledged.keys() - self._before_snapshot
+        flags = [_initial_cluster(hosts), f"--initial-cluster-token={token}"]
+        with self.clients.erasing():
+            for host in hosts:
+                host.wipe()
+                host.is_forced = False
+                host.cluster_flags = host.cluster_flags if self.joins else flags
+                words = ("snapshot", "restore", str(self._snapshot), *host.identity_flags(), *flags)
+                if not self.site.run("etcdutl", *words):
+                    raise SetupFailed(f"the restore failed on {host.name}")
+
+
+def main(logs: Path, binaries: str) -> None:
+    sequence = decode_sequence(sys.stdin.read())
+    isolate()
+    die_with_parent()
+    (root := logs / "disks").mkdir()
+    mount_memory(root, 4096)
+    os.chdir(root)
+    if not binaries:
+        print("testing", import_module("petcd.cli.etcd_member").__file__)
+        gc.freeze()
+    site = Site(root, logs, binaries, max(max(step.hosts) for step in sequence.steps))
+    try:
+        outcome = Trial(site, sequence, joins=sequence.joins and not binaries).run()
+    finally:
+        for host in site.hosts.values():
+            with suppress(OSError):
+                host.power_off()
+    site.say(f"{outcome}; CPU time: {sum(os.times()[:4]):.1f} s")
+    (logs / "outcome.json").write_text(outcome.encode())
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), "".join(sys.argv[2:]))
