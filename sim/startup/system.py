@@ -21,6 +21,7 @@ from petcd.base.memory_budget import MemoryBudget
 from petcd.core.cluster import ids
 from petcd.server.engine import Engine
 from petcd.server.hosting.peer_port import PeerPort
+from petcd.server.start.directory_watch import CHECK_S, find_loss
 from petcd.server.start.repair import Repair, Repaired
 from petcd.storage.datadir import DataDir
 from petcd.storage.old_data import begin_setting_aside
@@ -59,6 +60,7 @@ def simulated_system(schedule: Schedule, random: Random) -> Iterator[None]:
         "petcd.storage.files.sync_data": partial(_sync, is_wal=True),
         "petcd.server.server.ThreadPoolExecutor": ThreadPool,
         "petcd.server.start.restarting.ThreadPoolExecutor": ThreadPool,
+        "petcd.server.start.data_on_disk.DirectoryWatch": _watch_in_loop,
         "petcd.server.server.MemoryMonitor": _fixed_memory,
         "petcd.server.process.listen_sockets._bind_port": _bind,
         "petcd.transport.name_lookups.look_up_in_thread": _look_up,
@@ -88,6 +90,19 @@ def _sync(fd: int, *, is_wal: bool) -> None:
 
 def _bind(host: str, port: int, *options: bool) -> BoundSocket:
     return BoundSocket(_process(), port)
+
+
+def _watch_in_loop(held: Callable[[], Any], lost: Callable[[Exception], None]) -> SimpleNamespace:
+    """Check the directories on a timer, so that a false alarm ends the process."""
+
+    def check() -> None:
+        if (error := find_loss(held)) is None:
+            _process().call_later(CHECK_S, check)
+        else:
+            lost(error)
+
+    _process().call_later(CHECK_S, check)
+    return SimpleNamespace(close=lambda: None)
 
 
 def _fixed_memory(bytes_max: int, log: object) -> SimpleNamespace:

@@ -70,6 +70,9 @@ class DataInMemory:
         )
         return config, opened, ()
 
+    def watch(self, die: Callable[[BaseException], None]) -> None:
+        """Do nothing: data in memory has no path."""
+
     def close(self) -> None:
         """Do nothing: there is no directory lock to release."""
 
@@ -140,6 +143,10 @@ class DelayedData:
         """Open the wrapped `Data`, and wrap its WAL in a `DelayedWal`."""
         config, opened, hosts = await self._data.open(tls, progress, state, listen)
         return config, replace(opened, wal=DelayedWal(opened.wal, self.delay)), hosts
+
+    def watch(self, die: Callable[[BaseException], None]) -> None:
+        """Watch the wrapped `Data`."""
+        self._data.watch(die)
 
     def close(self) -> None:
         """Close the wrapped `Data`."""

@@ -19,6 +19,7 @@ from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.observability.log import Logger
 from petcd.server.peers.network import Network, PeerCalls
 from petcd.server.process.loop_and_clocks import EndingLoop, Loop, WalWorker, Worker
+from petcd.storage.anchors import real_paths
 from petcd.transport.options import TransportLimits
 
 _LEVELS = {
@@ -45,7 +46,8 @@ class HostLog(Logger):
         fields.pop("caller", None)
         if _LOG.isEnabledFor(number):
             tail = "".join(f" {name}={value}" for name, value in fields.items())
-            _LOG.log(number, "%s: %s", self._member, redact_urls(message + tail), stacklevel=3)
+            text = redact_urls(real_paths(message + tail))
+            _LOG.log(number, "%s: %s", self._member, text, stacklevel=3)
 
     def forward(self, line: str) -> bool:
         """Log a line from the standard error of the member's child process.

@@ -20,6 +20,7 @@ from contextlib import suppress
 from typing import Final
 
 from petcd.base.output_file import OutputFile
+from petcd.storage.anchors import confirm
 from petcd.storage.errors import DataDirNewer, DataDirUnusable
 
 FORMAT: Final = 2
@@ -59,7 +60,7 @@ def write_format(member: str, number: int = FORMAT) -> bool:
         if current.read(_LINE_BYTES_MAX) == line:
             return False
     # `replace_file` keeps the owner, which fails if the member has only group access to its files.
-    with OutputFile(path) as output:
+    with OutputFile(confirm(path)) as output:
         output.file.write(line)
         output.publish()
     return True

@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import stat
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
@@ -37,7 +38,7 @@ from petcd.storage.errors import (
     NoMemberData,
     Unfinished,
 )
-from petcd.storage.files import make_directory, sync_directory
+from petcd.storage.files import OsFiles, make_directory, sync_directory
 
 UNFINISHED: Final = ".member.part"
 """The start of the name of a `member` directory that is still being written."""
@@ -57,20 +58,21 @@ class DataDir:
     If `wal_dir` is "", the WAL is inside the data directory. `strays` lists unrelated files that
     were in the data directory before a member first used it. These files are left in place.
 
-    A caller that already holds the directory's lock passes it as `lock`, and releases it itself.
+    A caller that already holds the directory's lock passes only `lock`, and releases it itself.
+    All paths of a `DataDir` are anchored (`anchors`).
 
     Raises DataDirLocked, WalLocked, DataDirForeign, DataDirNewer, Unfinished, DataDirUnusable.
     """
 
-    __slots__ = ("_owns_lock", "lock", "path", "strays", "wal_path")
+    __slots__ = ("_owns_lock", "lock", "strays")
 
-    def __init__(self, *, path: str, wal_dir: str = "", lock: DirectoryLock | None = None) -> None:
-        assert lock is None or lock.path == path, (lock.path, path)
-        self.path = path
+    def __init__(
+        self, *, path: str = "", wal_dir: str = "", lock: DirectoryLock | None = None
+    ) -> None:
         self.strays: list[str] = []
-        self.wal_path = wal_dir or os.path.join(path, "member", "wal")
         self._owns_lock = lock is None
         self.lock = lock or DirectoryLock(path, wal_dir)
+        path = self.path
         try:
             check_data(path)
             if os.path.isdir(self.member_path):
@@ -81,6 +83,7 @@ class DataDir:
                 self.lock.lock_member()
                 write_format(self.member_path)
             make_directory(self.snap_path)
+            self.lock.anchor("member/snap")
             make_directory(os.path.dirname(self.wal_path) or ".")
             self._sync_names()
             if os.path.isdir(self.wal_path):
@@ -93,19 +96,29 @@ class DataDir:
             raise
 
     @property
+    def path(self) -> str:
+        """The data directory itself."""
+        return self.lock.path
+
+    @property
+    def wal_path(self) -> str:
+        """The directory that contains the WAL segments. It may not exist before `lock_wal`."""
+        return self.lock.wal_dir or self.lock.path_of("member/wal")
+
+    @property
     def member_path(self) -> str:
         """The directory that contains the format file."""
-        return os.path.join(self.path, "member")
+        return self.lock.path_of("member")
 
     @property
     def db_path(self) -> str:
         """The path of the database file."""
-        return os.path.join(self.path, "member", "snap", "db")
+        return self.lock.path_of("member/snap/db")
 
     @property
     def snap_path(self) -> str:
         """The directory that contains the database and snapshot files."""
-        return os.path.join(self.path, "member", "snap")
+        return self.lock.path_of("member/snap")
 
     def close(self) -> None:
         """Release the lock, unless the caller passed it. Idempotent."""
@@ -113,15 +126,18 @@ class DataDir:
             self.lock.close()
 
     def lock_wal(self) -> None:
-        """Lock the WAL directory, which may have just been created. Raises WalLocked."""
-        self.lock.lock_wal(self.wal_path)
+        """Create the WAL directory if it is missing, and lock it. Raises WalLocked, OSError."""
+        make_directory(self.wal_path)
+        self.lock.lock_wal()
 
     def _sync_names(self) -> None:
         """Sync the directories, in case the process that created them was killed before syncing."""
-        for directory in (self.path, os.path.join(self.path, "member"), self.snap_path):
+        for directory in (self.path, self.member_path, self.snap_path):
             sync_directory(directory)
-        with suppress(PermissionError):  # The parent directory may belong to another user.
-            sync_directory(os.path.dirname(self.path.rstrip("/")))
+        for directory in (self.path, self.wal_path):
+            # The parent may belong to another user, and the WAL directory may not exist yet.
+            with suppress(PermissionError, FileNotFoundError):
+                sync_directory(os.path.join(directory, os.pardir))
 
 
 @contextmanager
@@ -133,11 +149,12 @@ def stopped_member(path: str, wal_dir: str = "") -> Iterator[DataDir]:
     if not os.path.isdir(path):
         raise NoMemberData(path)
     with DirectoryLock(path, wal_dir) as lock:
-        check_format(path)
-        if not os.path.exists(os.path.join(path, "member", "snap", "db")):
+        check_format(lock.path)
+        if not os.path.exists(lock.path_of("member/snap/db")):
             raise NoMemberData(path)
-        with closing(DataDir(path=path, wal_dir=wal_dir, lock=lock)) as directory:
+        with closing(DataDir(lock=lock)) as directory:
             yield directory
+        lock.check()
 
 
 @contextmanager
@@ -153,6 +170,7 @@ def new_member(lock: DirectoryLock) -> Iterator[str]:
     try:
         sync_directory(lock.path)
         yield work
+        lock.check()  # A command must not report success if its result is no longer at the path.
         os.rename(work, os.path.join(lock.path, "member"))
         remove_unfinished(lock)
         sync_directory(lock.path)
@@ -165,6 +183,22 @@ def remove_unfinished(lock: DirectoryLock, prefix: str = UNFINISHED) -> None:
     for name in os.listdir(lock.path):
         if name.startswith(prefix):
             shutil.rmtree(os.path.join(lock.path, name), ignore_errors=True)
+
+
+def remove_unused_member(data_dir: DataDir) -> None:
+    """Remove the `member` directory of a member that has never run. Raises OSError, DirectoryLost.
+
+    Each directory is emptied through its own anchor, so a directory that has taken the place of one
+    keeps its files, and makes the removal fail.
+    """
+    lock = data_dir.lock
+    directories = (lock.path_of("member/wal"), data_dir.snap_path, data_dir.member_path)
+    with lock.releasing_member() as member:
+        for directory in directories:
+            for name in OsFiles().names(directory):
+                path = os.path.join(directory, name)
+                (os.rmdir if stat.S_ISDIR(os.lstat(path).st_mode) else os.unlink)(path)
+        os.rmdir(member)
 
 
 def _check_unused(path: str) -> list[str]:

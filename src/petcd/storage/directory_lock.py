@@ -11,6 +11,9 @@ however the process exits, on:
 The lock on a directory excludes only processes on the same host if the file system is NFS, and some
 network file systems cannot lock directories at all. There, `member/lock` still protects existing
 data, and `datadir.new_member` publishes only what its own process has written.
+
+The lock also anchors these directories, `member` and `member/snap`. All paths that it hands out
+lead into the directories that it has locked, even if others appear in their place (`anchors`).
 """
 
 from __future__ import annotations
@@ -18,11 +21,13 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self
 
-from petcd.storage.errors import DataDirLocked, DataDirUnusable, WalLocked
+from petcd.storage.anchors import Anchor, Held, show_real_paths
+from petcd.storage.errors import DataDirLocked, DataDirUnusable, DirectoryLost, WalLocked
 from petcd.storage.files import FILE_MODE, make_directory
 
 
@@ -33,18 +38,21 @@ class DirectoryLock:
     Raises DataDirLocked, WalLocked, DataDirUnusable.
     """
 
-    __slots__ = ("_created", "_fds", "path", "wal_dir")
+    __slots__ = ("_anchors", "_created", "_member_fd", "_name", "_wal_name")
 
     def __init__(self, path: str, wal_dir: str = "") -> None:
-        self.path = path
-        self.wal_dir = wal_dir
-        self._fds: list[int] = []
-        self._created: list[str] = []
+        self._name = path.rstrip("/") or path
+        self._wal_name = wal_dir.rstrip("/") or wal_dir
+        self._anchors: dict[str, Anchor] = {}  # by the path that users know
+        self._member_fd = -1
+        self._created: list[tuple[Held, list[Path]]] = []
         try:
-            if not self._create_and_lock(path):
+            if not self._create_and_lock(self._name):
                 raise DataDirLocked(path, self._holder())
-            # A WAL directory inside the data directory is created together with the WAL.
-            if wal_dir and not _is_inside(wal_dir, path) and not self._create_and_lock(wal_dir):
+            if wal_dir and (inside := _relative(wal_dir, path)):
+                # A WAL directory inside the data directory is created together with the WAL.
+                self._wal_name = os.path.join(self._name, inside)
+            elif wal_dir and not self._create_and_lock(self._wal_name):
                 raise WalLocked(wal_dir)
         except BaseException as error:
             self.close()
@@ -55,88 +63,153 @@ class DirectoryLock:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if error is not None:
+            show_real_paths(error)
         self.close()
+
+    @property
+    def path(self) -> str:
+        """The anchored path of the data directory."""
+        return self._anchored(self._name)
+
+    @property
+    def wal_dir(self) -> str:
+        """The anchored path of the separate WAL directory, or "" if there is none."""
+        return self._wal_name and self._anchored(self._wal_name)
+
+    def path_of(self, relative: str) -> str:
+        """Return the anchored path of a file or directory in the data directory."""
+        return self._anchored(os.path.join(self._name, relative))
+
+    def held(self) -> list[Held]:
+        """Return the anchored directories, outermost first. Callable from any thread."""
+        return [anchor.held for anchor in self._anchors.copy().values()]
+
+    def check(self) -> None:
+        """Raise DirectoryLost unless every anchored directory is still in its place. Blocks."""
+        for held in self.held():
+            if why := held.why_lost():
+                raise DirectoryLost(held.path, why)
 
     def close(self) -> None:
         """Release all locks. Idempotent."""
         while self._created:
+            held, directories = self._created.pop()
+            # Only a name can be removed, so this needs a check. `rmdir` never deletes a file.
             with suppress(OSError):
-                os.rmdir(self._created.pop())
-        while self._fds:
-            os.close(self._fds.pop())
+                for directory in () if held.why_lost() else directories:
+                    os.rmdir(directory)
+        self._unlock_member()
+        while self._anchors:
+            self._anchors.popitem()[1].close()
 
-    def lock_wal(self, path: str) -> None:
-        """Also lock the existing WAL directory `path`. Idempotent. Raises WalLocked, OSError."""
-        if not self._lock_directory(path):
-            raise WalLocked(path)
+    def anchor(self, relative: str) -> None:
+        """Also anchor an existing directory in the data directory. Idempotent. Raises OSError."""
+        self._anchor(os.path.join(self._name, relative))
+
+    def lock_wal(self, name: str = "") -> str:
+        """Also lock the existing WAL directory, and return its anchored path. Idempotent.
+
+        `name` is needed only for a WAL directory that the constructor was not given.
+        Raises WalLocked, OSError.
+        """
+        name = name or self._wal_name or os.path.join(self._name, "member/wal")
+        if not self._lock_directory(name):
+            raise WalLocked(name)
+        return self._anchored(name)
 
     def lock_member(self) -> None:
         """Also lock the existing `member` directory. Idempotent. Raises DataDirLocked, OSError."""
-        fd = self._lock(self._member_lock, os.O_RDWR | os.O_CREAT)
-        if fd is None:
-            raise DataDirLocked(self.path, self._holder())
-        os.ftruncate(fd, 0)
-        os.pwrite(fd, b"%d\n" % os.getpid(), 0)
+        self.anchor("member")
+        if self._member_fd < 0:
+            path = self.path_of("member/lock")
+            self._member_fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
+            if not _lock(self._member_fd, path):
+                self._unlock_member()
+                raise DataDirLocked(self._name, self._holder())
+        os.ftruncate(self._member_fd, 0)
+        os.pwrite(self._member_fd, b"%d\n" % os.getpid(), 0)
 
-    def release_moved(self, member_path: str) -> None:
-        """Unlock the former `member` directory, which has been renamed to `member_path`."""
-        for name in ("lock", "wal"):
-            with suppress(FileNotFoundError):
-                moved = os.stat(os.path.join(member_path, name))
-                for fd in [fd for fd in self._fds if os.path.samestat(os.fstat(fd), moved)]:
-                    self._fds.remove(fd)
-                    os.close(fd)
+    @contextmanager
+    def releasing_member(self) -> Iterator[str]:
+        """Yield the path by which the block renames or removes `member`, and then unlock `member`.
 
-    @property
-    def _member_lock(self) -> str:
-        return os.path.join(self.path, "member", "lock")
+        Raises DirectoryLost.
+        """
+        self.check()
+        member = os.path.join(self._name, "member/")
+        names = [name for name in self._anchors if f"{name}/".startswith(member)]
+        released = [self._anchors.pop(name) for name in names]
+        try:
+            yield self.path_of("member")
+        finally:
+            self._unlock_member()
+            for anchor in released:
+                anchor.close()
+
+    def _unlock_member(self) -> None:
+        fd, self._member_fd = self._member_fd, -1
+        if fd >= 0:
+            os.close(fd)
 
     def _holder(self) -> int:
         """Return the PID in `member/lock`, or 0."""
-        with suppress(OSError, ValueError), open(self._member_lock, "rb") as file:
+        with suppress(OSError, ValueError), open(self.path_of("member/lock"), "rb") as file:
             return int(file.read(20))
         return 0
 
-    def _create_and_lock(self, path: str) -> bool:
-        missing = [each for each in (Path(path), *Path(path).parents) if not each.exists()]
-        make_directory(path)
-        is_locked = self._lock_directory(path)
-        if is_locked:
-            self._created += map(str, reversed(missing))
+    def _anchored(self, name: str) -> str:
+        """Return the path of `name` through the nearest anchor, or `name` if there is none."""
+        if (anchor := self._anchors.get(name)) is not None:
+            return anchor.path
+        parent, last = os.path.split(name)
+        return os.path.join(self._anchored(parent), last) if parent and last else name
+
+    def _anchor(self, name: str) -> Anchor:
+        if name not in self._anchors:
+            self._anchors[name] = Anchor(self._anchored(name), name)
+        return self._anchors[name]
+
+    def _create_and_lock(self, name: str) -> bool:
+        missing = [each for each in (Path(name), *Path(name).parents) if not each.exists()]
+        make_directory(name)
+        is_locked = self._lock_directory(name)
+        if is_locked and missing:
+            self._created.append((self._anchors[name].held, [each.absolute() for each in missing]))
         return is_locked
 
-    def _lock_directory(self, path: str) -> bool:
+    def _lock_directory(self, name: str) -> bool:
+        path, others = self._anchored(name), self.held()
+        anchor = self._anchor(name)
+        if any(os.path.samestat(anchor.held.status, other.status) for other in others):
+            return True
         try:
-            return self._lock(path, os.O_RDONLY | os.O_DIRECTORY) is not None
+            if _lock(anchor.fd, path):
+                return True
         except OSError as error:
             if error.filename is None and error.errno in _CANNOT_LOCK:
                 return True
             raise
-
-    def _lock(self, path: str, flags: int) -> int | None:
-        """Return a descriptor that holds the lock on `path`, or None if another one holds it."""
-        fd = os.open(path, flags | os.O_CLOEXEC, FILE_MODE)
-        try:
-            for held in self._fds:
-                if os.path.sameopenfile(held, fd):
-                    return held
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            # The previous holder may have removed or renamed `path` since it was opened here.
-            if os.path.samestat(os.fstat(fd), os.stat(path)):
-                self._fds.append(fd)
-                return fd
-        except (BlockingIOError, FileNotFoundError):
-            pass
-        finally:
-            if fd not in self._fds:
-                os.close(fd)
-        return None
+        self._anchors.pop(name).close()
+        return False
 
 
 # How file systems report that they cannot lock a directory.
 _CANNOT_LOCK = (errno.EBADF, errno.EINVAL, errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EISDIR)
 
 
-def _is_inside(path: str, directory: str) -> bool:
-    return Path(os.path.realpath(path)).is_relative_to(os.path.realpath(directory))
+def _lock(fd: int, path: str) -> bool:
+    """Lock `fd`, which was opened as `path`. Return False if another descriptor holds the lock."""
+    try:
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        # The previous holder may have removed or renamed `path` since it was opened here.
+        return os.path.samestat(os.fstat(fd), os.stat(path))
+    except (BlockingIOError, FileNotFoundError):
+        return False
+
+
+def _relative(path: str, directory: str) -> str:
+    """Return `path` relative to `directory`, or "" if `path` is not inside `directory`."""
+    inner, outer = Path(os.path.realpath(path)), os.path.realpath(directory)
+    return str(inner.relative_to(outer)) if inner.is_relative_to(outer) else ""

@@ -7,11 +7,15 @@ because the contents of the page cache are unknown after a failed sync. The othe
 
 from __future__ import annotations
 
+from petcd.storage.anchors import real_paths
 from petcd.version import PETCD_VERSION
 
 
 class StorageError(Exception):
     """Base class of the errors that this package raises."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(real_paths(text))
 
 
 class StorageFailed(StorageError):
@@ -109,7 +113,7 @@ class DataDirError(StorageError):
 
     def __init__(self, path: str, text: str) -> None:
         super().__init__(text)
-        self.path = path
+        self.path = real_paths(path)
 
 
 class DataDirLocked(DataDirError):
@@ -161,6 +165,18 @@ class DataDirUnusable(DataDirError):
         """Return the error for `error`, which occurred in the data directory `path`."""
         where = f"{error.filename}: " if error.filename else ""
         return cls(path, where + (error.strerror or str(error)))
+
+
+class DirectoryLost(DataDirError):
+    """`path` no longer leads to the directory or file that is in use. `why` says what happened."""
+
+    def __init__(self, path: str, why: str) -> None:
+        super().__init__(
+            path,
+            f"the data in use is no longer at its path: {path} was {why}; mount or move the "
+            "member's data back into place and start again, or replace the member if its data "
+            "was deleted",
+        )
 
 
 class NoMemberData(DataDirError):

@@ -25,6 +25,7 @@ import sys
 from typing import Final, Protocol
 
 from petcd.base.output_file import OutputFile
+from petcd.storage.anchors import confirm
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
@@ -91,11 +92,12 @@ class Files(Protocol):
 class OsFile:
     """A `File` on the real disk."""
 
-    __slots__ = ("_fd", "path")
+    __slots__ = ("_fd", "path", "status")
 
     def __init__(self, path: str, fd: int) -> None:
         self.path = path
         self._fd = fd
+        self.status = os.fstat(fd)
 
     def write(self, offset: int, data: bytes) -> None:
         """Write all of `data`, continuing after short writes caused by a full disk or a signal."""
@@ -138,11 +140,11 @@ class OsFiles:
     def create(self, path: str) -> OsFile:
         """Create or truncate a file, with mode 0600."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-        return OsFile(path, os.open(path, flags, FILE_MODE))
+        return OsFile(path, os.open(confirm(path), flags, FILE_MODE))
 
     def open(self, path: str) -> OsFile:
         """Open an existing file for reading and writing."""
-        return OsFile(path, os.open(path, os.O_RDWR | os.O_CLOEXEC))
+        return OsFile(path, os.open(confirm(path), os.O_RDWR | os.O_CLOEXEC))
 
     def read(self, path: str) -> bytes:
         """Return the contents of a file."""
@@ -171,11 +173,11 @@ class OsFiles:
 
     def rename(self, old: str, new: str) -> None:
         """Rename a file or directory with rename(2)."""
-        os.rename(old, new)
+        os.rename(old, confirm(new))
 
     def remove(self, path: str) -> None:
         """Remove a file, or a directory recursively."""
-        if os.path.isdir(path) and not os.path.islink(path):
+        if os.path.isdir(confirm(path)) and not os.path.islink(path):
             shutil.rmtree(path)
             return
         try:
@@ -205,11 +207,11 @@ class UnsyncedFiles(OsFiles):
     def create(self, path: str) -> OsFile:
         """Create or truncate a file that is never synced."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-        return UnsyncedFile(path, os.open(path, flags, FILE_MODE))
+        return UnsyncedFile(path, os.open(confirm(path), flags, FILE_MODE))
 
     def open(self, path: str) -> OsFile:
         """Open an existing file that is never synced."""
-        return UnsyncedFile(path, os.open(path, os.O_RDWR | os.O_CLOEXEC))
+        return UnsyncedFile(path, os.open(confirm(path), os.O_RDWR | os.O_CLOEXEC))
 
     def sync_dir(self, path: str) -> None:
         """Do nothing. The OS writes the directory back eventually."""
@@ -221,7 +223,7 @@ def replace_file(path: str, data: bytes) -> None:
     A new file gets mode 0600. A replaced file keeps its owner and mode, because other users or
     their services may need to read it.
     """
-    with OutputFile(path) as output:
+    with OutputFile(confirm(path)) as output:
         output.file.write(data)
         with contextlib.suppress(FileNotFoundError):
             before = os.stat(path)

@@ -12,6 +12,7 @@ import os
 import shutil
 from glob import escape, glob
 
+from petcd.storage.anchors import confirm, real_paths
 from petcd.storage.datadir import OLD_PREFIX, DataDir
 from petcd.storage.files import make_directory, sync_directory
 
@@ -24,17 +25,17 @@ def has_old_data(path: str) -> bool:
 
 
 def begin_setting_aside(data_dir: DataDir) -> None:
-    """Move the `member` directory. Raises OSError.
+    """Move the `member` directory. Raises OSError, DirectoryLost.
 
     The caller must then open the data directory again without releasing its lock, and
     call `finish_setting_aside`.
     """
     unfinished = os.path.join(data_dir.path, _UNFINISHED)
-    make_directory(unfinished)
-    os.rename(data_dir.member_path, os.path.join(unfinished, "member"))
+    with data_dir.lock.releasing_member() as member:
+        make_directory(unfinished)
+        os.rename(member, os.path.join(unfinished, "member"))
     sync_directory(unfinished)
     sync_directory(data_dir.path)
-    data_dir.lock.release_moved(os.path.join(unfinished, "member"))
 
 
 def finish_setting_aside(data_dir: DataDir) -> str:
@@ -48,7 +49,7 @@ def finish_setting_aside(data_dir: DataDir) -> str:
     final = next(path for path in paths if not os.path.lexists(path))
     os.rename(unfinished, final)
     sync_directory(data_dir.path)
-    return final
+    return real_paths(final)
 
 
 def _move_files(source: str, target: str) -> None:
@@ -60,5 +61,5 @@ def _move_files(source: str, target: str) -> None:
             with open(shutil.copy(path, target), "rb") as copy:
                 os.fsync(copy.fileno())
             sync_directory(target)
-            os.unlink(path)
+            os.unlink(confirm(path))
     sync_directory(source)

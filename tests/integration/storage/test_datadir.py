@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from petcd.storage.anchors import real_paths
 from petcd.storage.datadir import UNFINISHED, DataDir
 from petcd.storage.errors import (
     DataDirError,
@@ -30,8 +31,8 @@ def test_a_new_directory_is_private_and_has_etcds_layout(path: str) -> None:
     data = DataDir(path=path)
     assert os.stat(path).st_mode & 0o777 == 0o700
     assert sorted(os.listdir(os.path.join(path, "member"))) == ["format", "lock", "snap"]
-    assert data.db_path == os.path.join(path, "member", "snap", "db")
-    assert data.wal_path == os.path.join(path, "member", "wal")
+    assert real_paths(data.db_path) == os.path.join(path, "member", "snap", "db")
+    assert real_paths(data.wal_path) == os.path.join(path, "member", "wal")
     assert os.stat(data.snap_path).st_mode & 0o777 == 0o700
     data.close()
     data.close()
@@ -45,7 +46,7 @@ def test_parent_directories_are_created(path: str) -> None:
 def test_the_log_may_be_elsewhere(path: str, tmp_path: Path) -> None:
     elsewhere = str(tmp_path / "fast" / "wal")
     data = DataDir(path=path, wal_dir=elsewhere)
-    assert data.wal_path == elsewhere
+    assert real_paths(data.wal_path) == elsewhere
     assert os.path.isdir(os.path.dirname(elsewhere))
     data.close()
 

@@ -26,7 +26,7 @@ from petcd.server.process.certificates import peer_tls_for
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.storage.datadir import UNFINISHED, DataDir, new_member
 from petcd.storage.directory_lock import DirectoryLock
-from petcd.storage.errors import DataDirError, DataDirLocked, Unfinished
+from petcd.storage.errors import DataDirError, DataDirLocked, StorageError, Unfinished
 from petcd.storage.snapshots.file import save_buckets
 from petcd.tools import ToolError
 from petcd.tools.replaced_data import plan_moves
@@ -136,17 +136,23 @@ def is_locked(path):
     return False
 
 
+def lay_out(sources, origin, root):
+    """Create a data directory with the data `origin`, if any, and a separate WAL directory."""
+    data, wal = root / "data", root / "wal"
+    for directory in (data, wal):
+        directory.mkdir(parents=True)
+    if origin:
+        shutil.copytree(sources / origin, data, dirs_exist_ok=True)
+        os.rename(data / "member/wal", wal)
+    return data, wal
+
+
 @pytest.mark.parametrize("first", WRITERS)
 def test_no_rival_succeeds_or_changes_anything_while_a_writer_runs(
     sources, tmp_path, monkeypatch, first
 ):
     origin, write = WRITERS[first]
-    data, wal = tmp_path / "data", tmp_path / "wal"
-    for directory in (data, wal):
-        directory.mkdir()
-    if origin:
-        shutil.copytree(sources / origin, data, dirs_exist_ok=True)
-        os.rename(data / "member/wal", wal)
+    data, wal = lay_out(sources, origin, tmp_path)
     is_interrupted, steps, failures = threading.Lock(), [], []
 
     def try_rivals():
@@ -176,6 +182,63 @@ def test_no_rival_succeeds_or_changes_anything_while_a_writer_runs(
     assert len(steps) >= 3 and not failures
     assert not is_locked(data) and not is_locked(wal)
     assert utl("verify", "--data-dir", data, "--wal-dir", wal)
+
+
+def contents(*directories):
+    paths = [path for each in directories for path in (each, *each.rglob("*"))]
+    return {path: (path.stat().st_mtime_ns, path.is_file() and path.read_bytes()) for path in paths}
+
+
+@pytest.mark.parametrize("step", [1, 4, 7])
+@pytest.mark.parametrize("name", WRITERS)
+def test_a_writer_leaves_directories_unchanged_that_appear_at_its_paths(
+    sources, tmp_path, monkeypatch, name, step
+):
+    origin, write = WRITERS[name]
+    data, wal = lay_out(sources, origin, tmp_path)
+    volumes = lay_out(sources, origin or "stopped", tmp_path / "volumes")
+    fsync, syncs, before = os.fsync, [], {}
+
+    def replace_at_the_step(fd):
+        syncs.append(fd)
+        if len(syncs) == step:
+            for place, volume in zip((data, wal), volumes, strict=True):
+                place.rename(place.with_suffix(".covered"))
+                volume.rename(place)
+            before.update(contents(data, wal))
+        fsync(fd)
+
+    monkeypatch.setattr(os, "fsync", replace_at_the_step)
+    with DirectoryLock(str(volumes[0])):  # A first start would continue with the new directory.
+        write(sources, data, wal)
+    assert contents(data, wal) == before if before else step > 3
+
+
+@pytest.mark.parametrize("name", WRITERS)
+def test_messages_show_the_real_path(sources, tmp_path, monkeypatch, capfd, name):
+    origin, write = WRITERS[name]
+    results, plain_run = [], run
+    monkeypatch.setitem(globals(), "run", lambda *a: results.append(plain_run(*a)) or results[-1])
+    assert write(sources, *lay_out(sources, origin, tmp_path / "healthy"))
+    data, wal = lay_out(sources, origin, tmp_path / "failing")
+
+    def fail(old, new):
+        raise OSError(errno.EIO, "Input/output error", old, None, new)
+
+    for function in ("rename", "replace"):
+        monkeypatch.setattr(os, function, fail)
+    try:
+        write(sources, data, wal)
+    except (OSError, StorageError) as error:
+        results.append(str(error))
+    assert "/proc/" not in f"{results} {capfd.readouterr()}"
+
+
+def test_closing_removes_no_directory_that_has_replaced_the_created_one(tmp_path):
+    with DirectoryLock(str(tmp_path / "data")):
+        (tmp_path / "data").rename(tmp_path / "moved")
+        (tmp_path / "data").mkdir()
+    assert (tmp_path / "data").is_dir()
 
 
 def test_two_data_directories_cannot_share_a_wal_directory_that_is_still_empty(sources, tmp_path):

@@ -88,6 +88,7 @@ def _remount(members: Sequence[Surveyed]) -> list[Step]:
 
 _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
     "member_data_outdated": lambda m, _: [f"findmnt -T {_value(m, 'data-dir')}"],
+    "member_data_displaced": lambda m, _: [LOG, f"findmnt -T {_value(m, 'data-dir')}", START],
     "member_disk_full": lambda m, _: [f"df -h {_value(m, 'data-dir')}", START],
     "member_disk_failed": lambda m, _: [LOG, f"df -h {_value(m, 'data-dir')}", START],
     "member_not_started": lambda m, _: [START],
@@ -176,6 +177,7 @@ class Adviser:
             case (
                 "member_unreachable"
                 | "member_disk_failed"
+                | "member_data_displaced"
                 | "member_data_missing"
                 | "member_data_corrupt"
                 | "member_data_outdated"

@@ -23,6 +23,7 @@ _FAULT_CODES: dict[str, str] = {
     Fault.MISSING: "member_data_missing",
     Fault.CORRUPT: "member_data_corrupt",
     Fault.OUTDATED: "member_data_outdated",
+    Fault.DISPLACED: "member_data_displaced",
     Fault.DISK_FULL: "member_disk_full",
     Fault.DISK_FAILED: "member_disk_failed",
 }

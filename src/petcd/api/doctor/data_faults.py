@@ -13,11 +13,13 @@ class Fault(StrEnum):
     CORRUPT = "corrupt"
     OUTDATED = "outdated"
     OTHER_HISTORY = "other_history"
+    DISPLACED = "displaced"
     DISK_FULL = "disk_full"
     DISK_FAILED = "disk_failed"
 
 
 _PHRASES = {
+    Fault.DISPLACED: ("is no longer at its path",),
     Fault.DISK_FULL: ("No space left on device", "Disk quota exceeded"),
     Fault.OTHER_HISTORY: ("another history",),
     Fault.CORRUPT: ("is corrupt", "the corrupt database", "cannot read the database"),

@@ -15,7 +15,7 @@ BACKUP_AGE_MAX_S = 60.0
 SCRUB_DELAY_MAX_S = 86_400.0
 
 _DATA = (
-    *("other_history", "member_disk_full", "member_disk_failed"),
+    *("other_history", "member_disk_full", "member_disk_failed", "member_data_displaced"),
     *("member_data_missing", "member_data_corrupt", "member_data_outdated"),
 )
 _CUT_OFF = (*_DATA, "peer_tls_failed", "peer_url_unreachable")

@@ -49,6 +49,11 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Check that the current data volume is attached. Otherwise the member must join with a new "
         "ID, which a member with --join does by itself once the other members have a quorum.",
     ),
+    "member_data_displaced": (
+        "Member {member} has exited because its data was deleted, moved or covered by a mount.",
+        "The member's log names the path. Mount or move the member's data back into place, and "
+        "start the member. If the data was deleted, the member must join with a new ID.",
+    ),
     "member_disk_full": (
         "Member {member} has exited because its disk is full.",
         "Enlarge the volume, or free space outside the data and WAL directories. Then start the "

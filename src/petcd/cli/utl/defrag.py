@@ -12,6 +12,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
+from petcd.storage.anchors import real_paths
 from petcd.storage.datadir import DataDir, stopped_member
 from petcd.storage.errors import NoMemberData, StorageError
 from petcd.storage.lmdb.backend import LmdbBackend
@@ -41,12 +42,12 @@ def _defragment_and_log(session: Session, directory: DataDir) -> None:
     """Defragment the database, logging the same messages as etcd."""
     path = directory.db_path
     log, before, started_s = session.log(), os.path.getsize(path), time.monotonic()
-    sizes: dict[str, str | int] = {"path": path, "current-db-size-bytes": before}
+    sizes: dict[str, str | int] = {"path": real_paths(path), "current-db-size-bytes": before}
     log("info", CALLER, "defragmenting", {**sizes, "current-db-size": format_size(before)})
     _defragment(directory)
     after = os.path.getsize(path)
     sizes = {
-        "path": path,
+        "path": real_paths(path),
         "current-db-size-bytes-diff": after - before,
         "current-db-size-bytes": after,
         "current-db-size": format_size(after),

@@ -22,6 +22,7 @@ from petcd.server.start.take_over import (
     settle_take_over,
     take_over,
 )
+from petcd.storage.anchors import real_paths
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import StorageError
 from petcd.transport.tls.cipher_suites import warnings_about
@@ -135,6 +136,7 @@ def _progress(session: Session) -> Callable[[int], None]:
 
 
 def _print_plan(session: Session, done: Plan, data_dir: str, tls_lines: list[str]) -> None:
+    data_dir = real_paths(data_dir)
     about = describe_plan(done, data_dir)
     member, kept = os.path.join(data_dir, "member"), about["kept"]
     names = escaped(", ".join(about["members"]))

@@ -16,7 +16,7 @@ from typing import Generic, TypeVar
 
 from petcd.api.doctor.advice import REPAIRS_FILE
 from petcd.api.doctor.data_faults import Fault
-from petcd.storage.datadir import OLD_PREFIX
+from petcd.storage.datadir import OLD_PREFIX, DataDir
 from petcd.storage.files import replace_file
 from petcd.wire.doctor import DiskFacts, SelfRepair, Volume
 
@@ -129,12 +129,12 @@ def printable(text: str) -> str:
     return text.encode(errors="replace").decode()
 
 
-def record_repair(data_dir: str, fault: str) -> list[SelfRepair]:
+def record_repair(data_dir: DataDir, fault: str) -> list[SelfRepair]:
     """Add a self-repair to the file that outlasts restarts, and return all repairs. Blocks."""
-    repairs = [*_read_repairs(data_dir), SelfRepair(fault=str(fault), unix_s=int(time.time()))]
+    repairs = [*_read_repairs(data_dir.path), SelfRepair(fault=str(fault), unix_s=int(time.time()))]
     text = "".join(f"{each.unix_s} {each.fault}\n" for each in repairs[-RECORDS_MAX:])
     with suppress(OSError):
-        replace_file(os.path.join(data_dir, REPAIRS_FILE), text.encode())
+        replace_file(data_dir.lock.path_of(REPAIRS_FILE), text.encode())
     return repairs
 
 

@@ -27,6 +27,7 @@ from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_sockets import authenticates_peers
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.certificates import PeerTls
+from petcd.storage.datadir import DataDir
 from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings
 from petcd.version import PETCD_VERSION
 from petcd.wire.doctor import (
@@ -159,10 +160,10 @@ class OwnFacts:
             if sampler is not None:
                 sampler.close()
 
-    def note_repair(self) -> None:
+    def note_repair(self, data_dir: DataDir | None) -> None:
         """Record the self-repair of this start, if there was one. Blocks."""
-        if self._state.repaired and self._disks is not None:
-            repairs = record_repair(self._config.data_dir, self._state.repaired)
+        if self._state.repaired and self._disks is not None and data_dir is not None:
+            repairs = record_repair(data_dir, self._state.repaired)
             if (disks := self._disks.latest) is not None:
                 disks.repairs = repairs
 

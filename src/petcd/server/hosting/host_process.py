@@ -63,6 +63,12 @@ class Data(Protocol):
         Each step is recorded in `state`. `listen` serves the peer port during a repair.
         """
 
+    def watch(self, die: Callable[[BaseException], None]) -> None:
+        """From now until `close`, call `die` if the open data is no longer at its path.
+
+        Raises DirectoryLost if that is already known.
+        """
+
     def close(self) -> None:
         """Release the data, so that another member can open it."""
 

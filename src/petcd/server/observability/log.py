@@ -21,6 +21,7 @@ from petcd.base.go_text.redaction import redact_urls
 from petcd.server.config.log_flags import STREAMS, Rotation
 from petcd.server.observability.log_rotation import RotatedFile
 from petcd.server.observability.log_thread import LogThread
+from petcd.storage.anchors import real_paths
 
 LEVELS = {"debug": 0, "info": 1, "warn": 2, "error": 3, "panic": 4, "fatal": 5}
 SAMPLE_FIRST = 100
@@ -110,7 +111,10 @@ class Logger:
             path = f"{frame.f_code.co_filename}:{frame.f_lineno}"
         caller = "/".join(path.split("/")[-2:])
         stamp = timestamp(time.time())
-        named = {name.replace("_", "-"): value for name, value in fields.items()}
+        named = {
+            name.replace("_", "-"): real_paths(value) if isinstance(value, str) else value
+            for name, value in fields.items()
+        }
         if self._style == "console":
             tail = f"\t{json.dumps(named, default=str)}" if named else ""
             line = f"{stamp}\t{level}\t{caller}\t{message}{tail}\n"
@@ -148,7 +152,7 @@ def reason(error: BaseException) -> str:
     """
     if isinstance(error, MemoryError):
         return "out of memory"
-    return str(error) or type(error).__name__
+    return real_paths(str(error)) or type(error).__name__
 
 
 def _open(output: str, rotation: Rotation | None) -> TextIO | RotatedFile:

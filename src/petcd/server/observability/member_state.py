@@ -19,6 +19,7 @@ from petcd.core.cluster.joining import Applicant
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
+from petcd.storage.anchors import real_paths
 from petcd.wire.doctor import StateFacts
 
 
@@ -61,7 +62,12 @@ class MemberState:
 
     def enter(self, phase: Phase, reason: str = "") -> None:
         """Record the current step, and why that step has not finished."""
-        self._phase, self._reason = phase, reason
+        self._phase, self._reason = phase, real_paths(reason)
+
+    def forget_directory(self) -> None:
+        """Withdraw what the member has reported about a data directory without data."""
+        self.is_empty, self.repaired = False, ""
+        self.candidate, self.sees, self.initial = None, (), ()
 
     def raft_started(self, network: Connectivity) -> None:
         """Record that the member runs Raft over `network`."""

@@ -31,21 +31,32 @@ def self_signed(folder: str, hosts: Sequence[str], years: int) -> tuple[str, str
 
     If they are missing or expired, generates them for these host names and IP addresses.
     """
-    cert, key = (os.path.abspath(os.path.join(folder, name)) for name in ("cert.pem", "key.pem"))
+    cert, key = _files_in(os.path.abspath(folder))
     now = datetime.datetime.now(datetime.UTC)
     try:
-        if not (os.path.exists(cert) and os.path.exists(key)) or _has_expired(cert, now):
+        if not _is_usable(cert, key, now):
             certificate, secret = _make(hosts, now, now + years * YEAR)
-            with DirectoryLock(folder):  # Two writers could leave one's key and the other's cert.
-                OsFiles().remove(cert)
-                replace_file(key, secret)
-                replace_file(cert, certificate)
+            # Without the lock, two writers could leave one's key and the other's certificate.
+            with DirectoryLock(folder) as lock:
+                locked_cert, locked_key = _files_in(lock.path)
+                if not _is_usable(locked_cert, locked_key, now):
+                    OsFiles().remove(locked_cert)
+                    replace_file(locked_key, secret)
+                    replace_file(locked_cert, certificate)
     except DataDirError as error:
         raise TlsError(f"cannot create a certificate in {folder}: {error}") from None
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         raise TlsError(f"cannot create a certificate in {folder}: {reason}") from None
     return cert, key
+
+
+def _files_in(folder: str) -> tuple[str, str]:
+    return os.path.join(folder, "cert.pem"), os.path.join(folder, "key.pem")
+
+
+def _is_usable(cert: str, key: str, now: datetime.datetime) -> bool:
+    return os.path.exists(cert) and os.path.exists(key) and not _has_expired(cert, now)
 
 
 def _has_expired(path: str, now: datetime.datetime) -> bool:

@@ -88,7 +88,7 @@ def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report
         _block_member_start(places.data_dir),
         closing(LmdbReader(database)) as source,
     ):
-        if os.path.exists(os.path.join(places.backup_dir, "member")):
+        if os.path.exists(lock.path_of("member")):
             raise BackupFailed(
                 f"{places.backup_dir} already contains a member's data; "
                 "set --backup-dir to an empty directory"

@@ -52,8 +52,8 @@ def create_member(
     identity.directory_id = secrets.randbits(64)
     backend = _empty_backend(data_dir)
     add_checksums(data_dir, backend)
-    wal = Wal.create(data_dir.wal_path, identity.encode(), files=_files(config))
     data_dir.lock_wal()
+    wal = Wal.create(data_dir.wal_path, identity.encode(), files=_files(config))
     if start.initial_members:
         return opening.found(wal, backend, identity, start.initial_members)
     return opening.join(wal, backend, identity)

@@ -26,27 +26,28 @@ from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.member_reports import Waiting, fetch_reports, join_client, read_candidates
 from petcd.server.start.join_link import read_record
+from petcd.storage.datadir import DataDir
 from petcd.storage.files import replace_file
 from petcd.storage.old_data import has_old_data
 
 
-def was_in_cluster(config: ServerConfig) -> bool:
+def was_in_cluster(data_dir: DataDir) -> bool:
     """Whether a data directory without a WAL shows that a cluster has existed."""
-    nonce, initial = _read(config)
+    nonce, initial = _read(data_dir)
     has_lost_wal = bool(initial) and not nonce
-    return has_lost_wal or read_record(config) is not None or has_old_data(config.data_dir)
+    return has_lost_wal or read_record(data_dir) is not None or has_old_data(data_dir.path)
 
 
 async def agree_on_members(
-    config: ServerConfig, state: MemberState, log: LogLines
+    config: ServerConfig, data_dir: DataDir, state: MemberState, log: LogLines
 ) -> tuple[Candidate, ...]:
     """Wait for the initial members. Return none if this member must join an existing cluster.
 
     Raises ConfigError and OSError.
     """
     # 128 random bits. The nonce is stored for one bootstrap only (see `confirm_members`).
-    nonce, expected = _read(config)[0] or secrets.token_hex(16), config.bootstrap_expect
-    _write(config, nonce=nonce)
+    nonce, expected = _read(data_dir)[0] or secrets.token_hex(16), config.bootstrap_expect
+    _write(data_dir, nonce=nonce)
     urls = tuple(sorted(config.initial_advertise_peer_urls))
     own = Candidate(config.name, urls, nonce, bool(config.initial_root_password))
     state.candidate = own
@@ -64,16 +65,16 @@ async def agree_on_members(
             state.sees = nonces_seen(expected, responses)
             await waiting.pause(decision.reason)
     if decision.initial:
-        _write(config, nonce=nonce, initial=decision.initial)
+        _write(data_dir, nonce=nonce, initial=decision.initial)
         log.info("bootstrapping a cluster", members=[each.name for each in decision.initial])
     return decision.initial
 
 
-def confirm_members(config: ServerConfig) -> tuple[Candidate, ...]:
+def confirm_members(data_dir: DataDir) -> tuple[Candidate, ...]:
     """Discard the nonce of a member that has a WAL, and return the agreed members, if any."""
-    nonce, initial = _read(config)
+    nonce, initial = _read(data_dir)
     if nonce:
-        _write(config, initial=initial)
+        _write(data_dir, initial=initial)
     return initial
 
 
@@ -88,17 +89,17 @@ def with_members(config: ServerConfig, initial: tuple[Candidate, ...]) -> Server
     )
 
 
-def _read(config: ServerConfig) -> tuple[str, tuple[Candidate, ...]]:
+def _read(data_dir: DataDir) -> tuple[str, tuple[Candidate, ...]]:
     """Return the nonce and the initial members. An unreadable file only costs a new nonce."""
-    with suppress(OSError, ValueError, TypeError), open(_path(config), "rb") as file:
+    with suppress(OSError, ValueError, TypeError), open(_path(data_dir), "rb") as file:
         record = dict(json.load(file))
         return str(record.get("nonce", "")), read_candidates(record.get("initial", ()))
     return "", ()
 
 
-def _write(config: ServerConfig, **record: object) -> None:
-    replace_file(_path(config), json.dumps(record).encode() + b"\n")
+def _write(data_dir: DataDir, **record: object) -> None:
+    replace_file(_path(data_dir), json.dumps(record).encode() + b"\n")
 
 
-def _path(config: ServerConfig) -> str:
-    return os.path.join(config.data_dir, "member", "bootstrap")
+def _path(data_dir: DataDir) -> str:
+    return os.path.join(data_dir.member_path, "bootstrap")

@@ -7,7 +7,6 @@ whether the responses at the --join URLs rule out an existing cluster.
 
 import os
 import secrets
-import shutil
 from collections.abc import Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
@@ -29,7 +28,7 @@ from petcd.server.start.bootstrap_expect import was_in_cluster
 from petcd.server.start.first_start import first_start
 from petcd.server.start.initial_cluster import bootstrap_members
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
-from petcd.storage.datadir import DataDir, remove_unfinished
+from petcd.storage.datadir import DataDir, remove_unfinished, remove_unused_member
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.transport.http1.client import HttpClient
 
@@ -54,14 +53,14 @@ async def _bootstrap(
 ) -> None:
     if not os.path.isdir(os.path.join(lock.path, "member")):
         remove_unfinished(lock)
-    data_dir = DataDir(path=lock.path, wal_dir=lock.wal_dir, lock=lock)
+    data_dir = DataDir(lock=lock)
     if has_run(data_dir):
         log.info("not bootstrapping: the member already has data", data_dir=config.data_dir)
         return
     check_unused(data_dir)
-    await _check_no_cluster(config, peers)
+    await _check_no_cluster(config, data_dir, peers)
     start = await first_start(config, peers, log)
-    shutil.rmtree(data_dir.member_path)
+    remove_unused_member(data_dir)
     identity, entries = start.identity, _first_entries(start.initial_members)
     password, root_hash = config.initial_root_password, LOCKED
     if password and len(start.initial_members) == 1:
@@ -94,8 +93,8 @@ def _first_entries(members: Sequence[MemberInfo]) -> list[Entry]:
     return entries
 
 
-async def _check_no_cluster(config: ServerConfig, peers: HttpClient) -> None:
-    if was_in_cluster(config):
+async def _check_no_cluster(config: ServerConfig, data_dir: DataDir, peers: HttpClient) -> None:
+    if was_in_cluster(data_dir):
         raise ConfigError(
             f"not bootstrapping: {config.data_dir} shows that a cluster already exists; start this "
             "member without --bootstrap-only to join that cluster"

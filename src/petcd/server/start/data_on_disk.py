@@ -3,10 +3,16 @@
 etcd's data   is converted first, if --take-over is set (`take_over`)
 a WAL         the member restarts (`restarting`), or sets the data aside if it needs a new ID
 nothing       the member joins (`joining`), or takes its ID from the initial members (`first_start`)
+
+From the moment of locking, `directory_watch` checks that the directories stay in place. If another
+directory appears while the member waits without data, such as a volume that is mounted late, the
+member starts over with that directory. In every other case, the member exits.
 """
 
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+import asyncio
+import os
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
 
 from petcd.api.doctor.data_faults import Fault, fault_in
@@ -24,15 +30,20 @@ from petcd.server.start.bootstrap_expect import (
     with_members,
 )
 from petcd.server.start.bootstrap_only import bootstrap_only
+from petcd.server.start.directory_watch import DirectoryWatch, find_loss
 from petcd.server.start.first_start import FirstStart, first_start
 from petcd.server.start.identity import MustRejoin
 from petcd.server.start.join_link import join_cluster, read_record
 from petcd.server.start.opening import Opened
 from petcd.server.start.restarting import Restart, closed_by, in_thread
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
+from petcd.storage.anchors import Held, show_real_paths
 from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
+from petcd.storage.errors import DirectoryLost
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.old_data import begin_setting_aside, finish_setting_aside, has_old_data
+from petcd.storage.wal.log import Wal
 from petcd.transport.http1.client import HttpClient
 
 
@@ -44,6 +55,11 @@ class DataOnDisk:
         self._log = log
         self._lock: DirectoryLock | None = None
         self._data_dir: DataDir | None = None
+        self._files: Sequence[LmdbBackend | Wal] = ()
+        self._watch: DirectoryWatch | None = None
+        self._on_loss: Callable[[BaseException], None] = lambda error: None
+        self._loss: BaseException | None = None
+        self._is_waiting = False  # for other members, and without data
 
     @property
     def snap_path(self) -> str:
@@ -58,16 +74,72 @@ class DataOnDisk:
 
         Raises ConfigError, OSError and the errors of `petcd.storage`.
         """
-        lock = self._lock = DirectoryLock(self._config.data_dir, self._config.wal_dir)
-        if self._config.take_over:
-            await in_thread(lambda: self._maybe_take_over(lock))
-        if self._config.discovery.is_enabled:
-            from petcd.server.start.discovery.methods import discovered  # optional part
+        while True:
+            lock = self._lock = DirectoryLock(self._config.data_dir, self._config.wal_dir)
+            self._is_waiting = False
+            try:
+                async with self._watching(lock):
+                    return await self._open(lock, tls, progress, state, listen)
+            except DirectoryLost as error:
+                # Recreating a missing directory would obstruct an operator who moves data there.
+                if not (self._is_waiting and os.path.isdir(error.path)):
+                    raise
+                self._log.warn("opening a directory that has appeared", path=error.path)
+            self.close()
+            state.forget_directory()
 
-            state.enter(Phase.BOOTSTRAPPING, "discovering the initial members")
-            self._config = await discovered(self._config, self._log)
+    def watch(self, die: Callable[[BaseException], None]) -> None:
+        """Call `die` if the open data is no longer at its path, as specified by `Data.watch`."""
+        if self._loss is not None:  # It was reported during the last step of `open`.
+            raise self._loss
+        self._on_loss = die
+
+    @asynccontextmanager
+    async def _watching(self, lock: DirectoryLock) -> AsyncIterator[None]:
+        """Start the watch. A loss interrupts the block, which then raises DirectoryLost."""
+
+        def held() -> list[Held | None]:
+            return [*lock.held(), *(file.held for file in self._files)]
+
+        def interrupt(error: BaseException) -> None:
+            self._loss = error
+            interruption.reschedule(0)
+
+        self._loss = None
+        try:
+            async with asyncio.timeout(None) as interruption:
+                self._on_loss = interrupt
+                self._watch = DirectoryWatch(held, lambda error: self._on_loss(error))
+                yield
+        except Exception as error:
+            # A failed step may be a consequence of a loss that the watch has not reported yet.
+            if (loss := self._loss or find_loss(held)) is not None:
+                raise loss from None
+            show_real_paths(error)
+            raise
+        finally:
+            self._on_loss = lambda error: None
+
+    async def _open(
+        self,
+        lock: DirectoryLock,
+        tls: PeerTls,
+        report_progress: Callable[[int], None],
+        state: MemberState,
+        listen: Listen,
+    ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
+        def progress(rows: int) -> None:
+            if self._loss is not None:  # A cancellation alone would wait for the whole load.
+                raise self._loss
+            report_progress(rows)
+
+        config, log = self._config, self._log
+        if config.take_over:
+            await in_thread(lambda: self._maybe_take_over(lock))
+        if config.discovery.is_enabled:
+            config = await self._discover(lock, state)
         state.enter(Phase.LOADING)
-        config, log, data_dir = self._config, self._log, self._open_directory(lock)
+        data_dir = self._open_directory(lock)
         peers = HttpClient(config.peer_dial_timeout_s, tls.dialing)
         opened: Opened | None = None
         existing: Sequence[MemberInfo] = ()
@@ -79,20 +151,36 @@ class DataOnDisk:
                         data_dir = self._open_directory(lock)
                 if opened is None:
                     check_unused(data_dir)
-                    first = await self._first_start(peers, state)
+                    self._is_waiting = True
+                    first = await self._first_start(config, data_dir, peers, state)
+                    lock.check()
+                    self._is_waiting = False
                     opened = closed_by(files, create_member(config, data_dir, first, progress))
-                    state.initial, existing = confirm_members(config), first.existing_members
+                    state.initial, existing = confirm_members(data_dir), first.existing_members
             finally:
                 await peers.close()
             files.pop_all()  # The caller closes the files from here on.
-        record = read_record(config) if config.join.urls else None
+        self._files = [f for f in (opened.backend, opened.wal) if isinstance(f, LmdbBackend | Wal)]
+        record = read_record(data_dir) if config.join.urls else None
         has_new_id = (
             bool(existing) and record is not None and record.old_id not in (0, opened.member.id)
         )
-        if has_new_id and not has_old_data(config.data_dir):
+        if has_new_id and not has_old_data(data_dir.path):
             state.repaired = Fault.MISSING
         wants_vote = record is not None and record.wants_vote
         return config, replace(opened, directory=data_dir, wants_vote=wants_vote), existing
+
+    async def _discover(self, lock: DirectoryLock, state: MemberState) -> ServerConfig:
+        """Run the discovery. That creates no `member` directory, because a proxy may result."""
+        from petcd.server.start.discovery.methods import discovered  # optional part
+
+        if os.path.isdir(lock.path_of("member")):
+            self._open_directory(lock)
+        state.enter(Phase.BOOTSTRAPPING, "discovering the initial members")
+        self._is_waiting = True
+        config = await discovered(self._config, self._log)
+        self._is_waiting = False
+        return config
 
     async def _restart_or_set_aside(self, restart: Restart) -> Opened | None:
         """Return the existing data, or None if the member needs a new ID and an empty directory."""
@@ -105,21 +193,23 @@ class DataOnDisk:
         begin_setting_aside(restart.data_dir)
         return None
 
-    async def _first_start(self, peers: HttpClient, state: MemberState) -> FirstStart:
+    async def _first_start(
+        self, config: ServerConfig, data_dir: DataDir, peers: HttpClient, state: MemberState
+    ) -> FirstStart:
         """Determine this member's identity for its first start, contacting its peers if needed."""
-        config, log = self._config, self._log
+        log = self._log
         if config.join.urls:
-            state.is_empty = not was_in_cluster(config)
+            state.is_empty = not was_in_cluster(data_dir)
             may_bootstrap = config.bootstrap_expect and state.is_empty
-            initial = await agree_on_members(config, state, log) if may_bootstrap else ()
+            initial = await agree_on_members(config, data_dir, state, log) if may_bootstrap else ()
             if not initial:
-                return await join_cluster(config, peers, log, state)
+                return await join_cluster(config, data_dir, peers, log, state)
             config = with_members(config, initial)
         return await first_start(config, peers, log)
 
     def _open_directory(self, lock: DirectoryLock) -> DataDir:
         log = self._log
-        data_dir = self._data_dir = DataDir(path=lock.path, wal_dir=lock.wal_dir, lock=lock)
+        data_dir = self._data_dir = DataDir(lock=lock)
         for name in data_dir.strays:
             log.warn("found invalid file under data directory", filename=name, dir=data_dir.path)
         if path := finish_setting_aside(data_dir):
@@ -138,12 +228,14 @@ class DataOnDisk:
     def _maybe_take_over(self, lock: DirectoryLock) -> None:
         config, log = self._config, self._log
         settle_take_over(lock)
-        if needs_take_over(config.data_dir):
+        if needs_take_over(lock.path):
             log.info("taking over the data of an etcd server", data_dir=config.data_dir)
             done = take_over(lock)
             log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
 
     def close(self) -> None:
-        """Unlock the data directory."""
+        """End the watch, and unlock the data directory."""
+        if self._watch is not None:
+            self._watch.close()
         if self._lock is not None:
             self._lock.close()

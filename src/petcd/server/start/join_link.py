@@ -30,6 +30,7 @@ from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.process.certificates import grpc_tls
 from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions
 from petcd.server.start.joining import Joining, JoinRecord
+from petcd.storage.datadir import DataDir
 from petcd.storage.files import replace_file
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.response import ExchangeFailed
@@ -133,7 +134,7 @@ async def join_link(config: ServerConfig, peers: HttpClient) -> AsyncIterator[Jo
 
 
 async def join_cluster(
-    config: ServerConfig, peers: HttpClient, log: LogLines, state: MemberState
+    config: ServerConfig, data_dir: DataDir, peers: HttpClient, log: LogLines, state: MemberState
 ) -> FirstStart:
     """Add a member without data to the cluster, as a learner. Raises ConfigError and OSError."""
     try:
@@ -143,13 +144,13 @@ async def join_cluster(
 
     def save(record: JoinRecord) -> None:
         state.is_empty = False
-        replace_file(_record_path(config), json.dumps(record._asdict()).encode() + b"\n")
+        replace_file(_record_path(data_dir), json.dumps(record._asdict()).encode() + b"\n")
 
     state.enter(Phase.JOINING)
     log.info("joining a cluster", urls=list(config.join.urls))
     async with join_link(config, peers) as link:
         joining = Joining(config, link, log, lambda why: state.enter(Phase.JOINING, why))
-        return await joining.add(read_record(config), save)
+        return await joining.add(read_record(data_dir), save)
 
 
 async def peer_urls_at_join(config: ServerConfig, peers: HttpClient) -> list[str]:
@@ -162,17 +163,17 @@ async def peer_urls_at_join(config: ServerConfig, peers: HttpClient) -> list[str
     return []
 
 
-def read_record(config: ServerConfig) -> JoinRecord | None:
+def read_record(data_dir: DataDir) -> JoinRecord | None:
     """Return the join record in the data directory, or None if there is no readable record.
 
     Ignoring a record is safe: the member then takes a new ID, or remains a learner.
     """
-    with suppress(OSError, ValueError, TypeError), open(_record_path(config), "rb") as file:
+    with suppress(OSError, ValueError, TypeError), open(_record_path(data_dir), "rb") as file:
         record = JoinRecord(**json.load(file))
         if all(isinstance(value, int) for value in record):
             return record
     return None
 
 
-def _record_path(config: ServerConfig) -> str:
-    return os.path.join(config.data_dir, "member", "join")
+def _record_path(data_dir: DataDir) -> str:
+    return os.path.join(data_dir.member_path, "join")

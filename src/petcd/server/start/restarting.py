@@ -58,7 +58,7 @@ class Restart(Frozen):
         Also raises ConfigError, DataUnusable, MemberRemoved and the errors of `petcd.storage`.
         """
         config, peers, state, log = self.config, self.peers, self.state, self.log
-        state.initial = confirm_members(config)
+        state.initial = confirm_members(self.data_dir)
         try:
             opened = await self._load_or_repair(with_members(config, state.initial))
         except (WalCorrupt, BackendCorrupt) as error:

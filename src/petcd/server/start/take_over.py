@@ -133,6 +133,7 @@ def take_over(lock: DirectoryLock, progress: Progress = lambda rows: None) -> Pl
             _copy_wal(done.segments, wal_copy)
             for path in (part, wal_copy):
                 _chown_tree(path, os.stat(member))
+            lock.check()
             _swap_into_place(data_dir, part, member)
             if wal_dir:
                 _keep_wal_copy(data_dir)

@@ -9,12 +9,13 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any, Final
 
 import lmdb
 
 from petcd.base.buckets import Row
+from petcd.storage.anchors import confirm
 from petcd.storage.backend import NAMED
 from petcd.storage.checksums import Verifier
 from petcd.storage.errors import (
@@ -178,13 +179,14 @@ def write_database(
         finally:
             env.close()
             remove(temporary + LOCK)
-        os.replace(temporary, path)
+        os.replace(temporary, confirm(path))
         sync_directory(os.path.dirname(path))
     except (lmdb.Error, OSError) as error:
         raise StorageFailed(path, str(error)) from error
     finally:
         # Free the space of a partly written file, which may have filled the disk.
-        remove(temporary)
+        with suppress(OSError):
+            remove(temporary)
 
 
 def _write_rows(env: Any, table: Table, chunks: Iterator[list[Row]]) -> None:
@@ -214,7 +216,7 @@ def replace_database(new: str, path: str) -> None:
     try:
         for lock in (new + LOCK, path + LOCK):
             remove(lock)
-        os.replace(new, path)
+        os.replace(new, confirm(path))
         remove(path + LOCK)
         sync_directory(os.path.dirname(path))
     except OSError as error:
@@ -223,6 +225,6 @@ def replace_database(new: str, path: str) -> None:
 
 def remove(path: str) -> None:
     try:
-        os.unlink(path)
+        os.unlink(confirm(path))
     except FileNotFoundError:
         pass

@@ -36,6 +36,7 @@ from tempfile import mkstemp
 from typing import Any, Final, Protocol
 
 from petcd.base.buckets import Row
+from petcd.storage.anchors import confirm
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.disk_space import DiskSpace
@@ -217,7 +218,7 @@ class SnapshotFiles:
         try:
             # The backend's size is only an estimate, so space is checked again for each chunk.
             expect(self._backend.size())
-            fd, path = mkstemp(_OUTGOING_SUFFIX, _OUTGOING_PREFIX, self._directory)
+            fd, path = mkstemp(_OUTGOING_SUFFIX, _OUTGOING_PREFIX, confirm(self._directory))
             try:
                 with open(fd, "wb") as file:
                     return Saved(Path(path), write_snapshot(view, file, expect), disk_space)

@@ -28,6 +28,7 @@ from petcd.core.raft.types import ConfState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.bootstrap import UNREADABLE
 from petcd.server.start.member_directory import Position, write_member_dir
+from petcd.storage.anchors import real_paths
 from petcd.storage.datadir import RECOVERING, DataDir, check_data
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import BackendCorrupt
@@ -48,7 +49,7 @@ class SurvivorDirectory:
     def __init__(self, config: ServerConfig, lock: DirectoryLock) -> None:
         self._config = config
         self._lock = lock
-        self._root = Path(config.data_dir)
+        self._root = Path(lock.path)
         self._member = self._root / "member"
         self._staging = self._root / RECOVERING
         self._wal = Path(config.wal_dir or self._member / "wal").resolve()
@@ -73,9 +74,7 @@ class SurvivorDirectory:
         if not (self._member / "snap" / "db").exists():
             raise _no_data(self._config)
         self._check_layout()
-        with closing(
-            DataDir(path=self._lock.path, wal_dir=str(self._wal), lock=self._lock)
-        ) as directory:
+        with closing(DataDir(lock=self._lock)) as directory:
             if (self._member / "snap" / STAGED).exists():
                 raise RecoveryRejected(
                     "this member stopped while it was installing a snapshot; start the member, "
@@ -139,12 +138,13 @@ class SurvivorDirectory:
             if self._is_wal_separate:
                 os.rename(self._staging / "old-wal", f"{original}.wal")
                 sync_directory(str(self._root))
-            os.rename(self._member, original)
+            with self._lock.releasing_member() as member:
+                os.rename(member, original)
         finally:
             if self._member.exists():
                 shutil.rmtree(self._staging, ignore_errors=True)
         self.finish()
-        return original
+        return Path(real_paths(str(original)))
 
     def _write_new_member(self, survivor: Survivor, cluster_id: int) -> None:
         # A member without client URLs has not started yet, so its first start begins a timeline.
@@ -164,7 +164,7 @@ class SurvivorDirectory:
         """Copy the old segments, and record for `finish` where the new WAL belongs."""
         staged = self._staging / "member"
         make_directory(str(self._staging / "old-wal"))
-        _copy_segments(self._wal, self._staging / "old-wal")
+        _copy_segments(Path(self._lock.lock_wal()), self._staging / "old-wal")
         os.rename(staged / "wal", self._staging / "new-wal")
         (self._staging / "wal-dir").symlink_to(self._wal)
         if (self._member / "wal").is_symlink():
@@ -184,10 +184,11 @@ class SurvivorDirectory:
         sync_directory(str(self._root))
         link = self._staging / "wal-dir"
         if link.is_symlink():
-            self._lock.lock_wal(str(link))
-            for old in (*link.glob("*.wal"), *link.glob("*.tmp")):
+            wal = Path(self._lock.lock_wal(os.readlink(link)))
+            self._lock.check()
+            for old in (*wal.glob("*.wal"), *wal.glob("*.tmp")):
                 old.unlink()
-            _copy_segments(self._staging / "new-wal", link)
+            _copy_segments(self._staging / "new-wal", wal)
         os.rename(self._staging / "member", self._member)
         sync_directory(str(self._root))
         shutil.rmtree(self._staging, ignore_errors=True)

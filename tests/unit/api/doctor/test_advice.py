@@ -96,6 +96,7 @@ def test_a_dead_member_is_one_incident_also_under_a_released_leader() -> None:
         ("outdated", "member_data_outdated"),
         ("disk_full", "member_disk_full"),
         ("disk_failed", "member_disk_failed"),
+        ("displaced", "member_data_displaced"),
     ],
 )
 def test_the_reason_for_an_exit_comes_first(fault: str, code: str) -> None:

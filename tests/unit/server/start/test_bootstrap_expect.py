@@ -1,6 +1,7 @@
 """--bootstrap-expect publishes and stores each step of the agreement."""
 
 import asyncio
+from contextlib import closing
 from unittest.mock import Mock
 
 import pytest
@@ -16,20 +17,26 @@ from petcd.server.start.bootstrap_expect import (
     was_in_cluster,
     with_members,
 )
+from petcd.storage.datadir import DataDir
 
 
 @pytest.fixture
-def config(tmp_path):
-    (tmp_path / "member").mkdir()
-    return config_of(data_dir=tmp_path, bootstrap_expect=1)
+def config():
+    return config_of(bootstrap_expect=1)
 
 
-def test_the_agreed_members_are_stored_and_the_nonce_is_used_once(config, monkeypatch):
+@pytest.fixture
+def data(tmp_path):
+    with closing(DataDir(path=str(tmp_path))) as directory:
+        yield directory
+
+
+def test_the_agreed_members_are_stored_and_the_nonce_is_used_once(config, data, monkeypatch):
     peers, state = Peers(monkeypatch, bootstrap_expect), MemberState()
     state.is_empty = True
 
     async def scenario():
-        agreement = asyncio.create_task(agree_on_members(config, state, Mock()))
+        agreement = asyncio.create_task(agree_on_members(config, data, state, Mock()))
         for _ in range(2):
             await asyncio.sleep(1)
             assert state.is_empty and not agreement.done()
@@ -37,16 +44,18 @@ def test_the_agreed_members_are_stored_and_the_nonce_is_used_once(config, monkey
         assert await asyncio.wait_for(agreement, 1) == (state.candidate,)
 
     run_skipping(scenario())
-    assert not state.is_empty and not was_in_cluster(config)
-    assert confirm_members(config) == (state.candidate,)
-    assert was_in_cluster(config)
+    assert not state.is_empty and not was_in_cluster(data)
+    assert confirm_members(data) == (state.candidate,)
+    assert was_in_cluster(data)
 
 
-def test_a_member_joins_a_ready_cluster_and_keeps_its_nonce_across_restarts(config, monkeypatch):
+def test_a_member_joins_a_ready_cluster_and_keeps_its_nonce_across_restarts(
+    config, data, monkeypatch
+):
     Peers(monkeypatch, bootstrap_expect).reports[JOIN_URL] = report()
     first, second = MemberState(), MemberState()
     for state in (first, second):
-        assert asyncio.run(agree_on_members(config, state, Mock())) == ()
+        assert asyncio.run(agree_on_members(config, data, state, Mock())) == ()
         assert state.why_not_ready() == Phase.BOOTSTRAPPING
     assert first.candidate == second.candidate
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import closing
 
 import pytest
 
@@ -13,6 +14,7 @@ from petcd.server.config.settings import default_config, load_config
 from petcd.server.observability.log import Logger
 from petcd.server.start.join_link import open_channel, read_record
 from petcd.server.start.joining import Joining, JoinRecord
+from petcd.storage.datadir import DataDir
 from petcd.wire.cluster import Member, MemberAddResponse, MemberListResponse
 from petcd.wire.header import ResponseHeader
 from petcd.wire.joining import JoinRequest
@@ -210,7 +212,8 @@ def test_a_learner_requests_its_promotion_only_when_it_keeps_up():
 def test_an_unreadable_record_is_ignored(tmp_path, data):
     (tmp_path / "member").mkdir()
     (tmp_path / "member" / "join").write_bytes(data)
-    assert read_record(default_config(str(tmp_path))) is None
+    with closing(DataDir(path=str(tmp_path))) as data_dir:
+        assert read_record(data_dir) is None
 
 
 def password_in(path):

@@ -40,6 +40,7 @@ export const FINDINGS = {
   member_data_corrupt: ["成员 {member} 的数据已损坏。", "请检查该成员的磁盘。连接到完好的成员后,它会自行修复损坏的数据库。如果 WAL 损坏,它必须以新 ID 加入。"],
   member_data_outdated: ["成员 {member} 启动时使用了过时的数据副本。", "请确认已挂载当前的数据卷。否则该成员必须以新 ID 加入;其他成员达到法定人数后,设置了 --join 的成员会自行完成。"],
   member_disk_full: ["成员 {member} 因磁盘已满而退出。", "请扩容该卷,或在数据目录和 WAL 目录之外释放空间,然后启动该成员。"],
+  member_data_displaced: ["成员 {member} 因数据被删除、移动或被挂载覆盖而退出。", "该成员的日志给出了路径。请将该成员的数据挂载或移回原位,然后启动该成员。如果数据已被删除,该成员必须以新的 ID 加入。"],
   member_disk_failed: ["成员 {member} 因磁盘写入失败而退出。", "请检查磁盘及其可用空间,然后启动该成员。"],
   member_tls_failed: ["与成员 {member} 的 TLS 握手失败({reason})。", "请续期或更正该成员的证书,无需重启。如果该证书正确,请检查本客户端的证书和 CA。"],
   peer_tls_failed: ["成员 {member} 与 {peer} 之间的 TLS 握手失败。", "请更正 --peer-cert-file、--peer-key-file 或 --peer-trusted-ca-file。成员的日志会指出被拒绝的证书。"],

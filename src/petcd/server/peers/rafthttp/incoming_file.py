@@ -20,6 +20,7 @@ import time
 from pathlib import Path
 from typing import BinaryIO
 
+from petcd.storage.anchors import confirm
 from petcd.storage.disk_space import DiskSpace
 from petcd.storage.files import sync_directory
 
@@ -97,6 +98,7 @@ class IncomingFile:
         if self._ended:
             raise OSError("discarded")
         if self._file is None:
-            descriptor, self._path = tempfile.mkstemp(SUFFIX, PREFIX, self._directory)
+            directory = confirm(str(self._directory))
+            descriptor, self._path = tempfile.mkstemp(SUFFIX, PREFIX, directory)
             self._file = os.fdopen(descriptor, "wb")
         return self._file

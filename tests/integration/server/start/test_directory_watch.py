@@ -1,0 +1,196 @@
+"""Members whose directories are deleted, replaced or covered by a mount while they run or wait."""
+
+import asyncio
+import os
+import shutil
+import subprocess
+import threading
+import urllib.request
+from functools import cache
+
+import pytest
+
+import petcd
+from petcd.client.errors import ClientError
+from petcd.server.start import directory_watch
+from petcd.server.start.directory_watch import DirectoryWatch
+from testkit.polling import wait_until
+from testkit.ports import free_port
+from testkit.servers import Server, command_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+
+FLAGS = ("--heartbeat-interval=30", "--election-timeout=300")
+LOST = "the data in use is no longer at its path"
+TIMEOUT_S = 60
+
+
+@cache
+def can_mount():
+    if not (shutil.which("unshare") and shutil.which("nsenter")):
+        return False
+    probe = ["unshare", "-m", "mount", "-t", "tmpfs", "tmpfs", os.path.dirname(__file__)]
+    return subprocess.run(probe, capture_output=True, check=False).returncode == 0
+
+
+class Host(Server):
+    """A member with a private mount namespace, and a volume that has the key `real`."""
+
+    def __init__(self, folder):
+        super().__init__("petcd", *FLAGS, folder=folder)
+        self.data, self.volume, self.url = (
+            folder / "data",
+            folder / "volume",
+            self.url_of(self.port),
+        )
+
+    @staticmethod
+    def url_of(port):
+        return f"http://127.0.0.1:{port}"
+
+    def run(self, *command):
+        subprocess.run(["nsenter", f"--target={self.process.pid}", "-m", *command], check=True)
+
+    def put(self, key):
+        with petcd.Client(self.url, timeout=TIMEOUT_S) as client:
+            client.put(key, "")
+
+    def has(self, key):
+        with petcd.Client(self.url, timeout=TIMEOUT_S) as client:
+            return client.get(key) is not None
+
+    def wait_in(self, phase):
+        def is_in_phase():
+            try:
+                with urllib.request.urlopen(f"{self.url}/petcd/state", timeout=5) as response:
+                    return f'"{phase}"' in response.read().decode()
+            except OSError:
+                return False
+
+        wait_until(is_in_phase, self.log, timeout_s=TIMEOUT_S)
+
+    def exit_message(self):
+        assert self.process.wait(TIMEOUT_S) == 1
+        return (self.folder / "log").read_text()
+
+
+@pytest.fixture
+def host(tmp_path):
+    if not can_mount():
+        pytest.skip("a private mount namespace needs root, unshare and nsenter")
+    member = Host(tmp_path)
+    server = petcd.Server(data_dir=member.volume, name=member.name, **urls_of(member))
+    with server, server.client() as client:
+        client.put("real", "")
+    member.data.mkdir()
+    member.program = ["unshare", "-m", *command_of("petcd")]
+    yield member
+    member.kill()
+
+
+def urls_of(member):
+    return {
+        "listen_client_urls": member.url,
+        "advertise_client_urls": member.url,
+        "listen_peer_urls": member.peer_url,
+        "initial_advertise_peer_urls": member.peer_url,
+        "process": False,
+        "heartbeat_interval": 30,
+        "election_timeout": 300,
+    }
+
+
+def files_in(directory):
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+
+
+def test_a_member_exits_and_leaves_a_volume_intact_that_was_mounted_late(host):
+    asyncio.run(host.start())
+    before = files_in(host.volume)
+    with petcd.Client(host.url) as client:
+        client.put("foreign", "")
+        host.run("mount", "--bind", host.volume, host.data)
+        wait_until(lambda: not defragments(client), timeout_s=TIMEOUT_S)
+    assert f"{LOST}: {host.data} was replaced, or covered by a mount" in host.exit_message()
+    assert files_in(host.volume) == before and "/proc/" not in host.exit_message()
+
+
+def defragments(client):
+    try:
+        client.maintenance.defragment(timeout=3)
+    except ClientError:
+        return False
+    return True
+
+
+def test_a_member_without_a_quorum_exits_when_its_wal_volume_is_unmounted(host):
+    wal = host.folder / "wal"
+    wal.mkdir()
+    script = f'mount -t tmpfs tmpfs {wal} && exec "$@"'
+    host.program = ["unshare", "-m", "sh", "-c", script, "sh", *command_of("petcd")]
+    host.initial_cluster += f",absent={host.url_of(free_port())}"
+    host.flags += (f"--wal-dir={wal}",)
+    host.spawn()
+    host.wait_in("waiting")
+    host.run("umount", "--lazy", wal)
+    assert f"{LOST}: {wal} was " in host.exit_message()
+    assert not os.listdir(wal)
+
+
+@pytest.mark.parametrize(
+    ("phase", "flags"),
+    [
+        ("joining", ["--join={absent}"]),
+        ("bootstrapping", ["--join={own},{absent}", "--bootstrap-expect=2"]),
+        ("bootstrapping", ["--discovery={absent}/v2/keys/token", "--initial-cluster="]),
+    ],
+)
+def test_a_waiting_member_starts_from_a_volume_that_is_mounted_late(host, phase, flags):
+    host.flags += tuple(f.format(own=host.url, absent=host.url_of(free_port())) for f in flags)
+    host.spawn()
+    host.wait_in(phase)
+    host.run("mount", "--bind", host.volume, host.data)
+    host.wait_in("ready")
+    assert host.has("real")
+    assert not {"join", "bootstrap"} & set(os.listdir(host.volume / "member"))
+
+
+def test_a_waiting_member_does_not_recreate_a_directory_that_was_moved_away(tmp_path):
+    member = Host(tmp_path)
+    member.flags += (f"--join={member.url_of(free_port())}",)
+    try:
+        member.spawn()
+        member.wait_in("joining")
+        member.data.rename(member.volume)
+        assert f"{LOST}: {member.data} was deleted, renamed" in member.exit_message()
+        assert not member.data.exists()
+    finally:
+        member.kill()
+
+
+def test_an_embedded_member_stops_when_its_directory_is_deleted(tmp_path, caplog):
+    with petcd.Server(data_dir=tmp_path / "data") as server, server.client() as client:
+        client.put("before", "")
+        shutil.rmtree(tmp_path / "data")
+        wait_until(lambda: LOST in caplog.text, timeout_s=TIMEOUT_S)
+        with pytest.raises(ClientError):
+            client.put("after", "", timeout=0.5)
+    assert not (tmp_path / "data").exists()
+
+
+def test_a_check_that_hangs_delays_neither_the_event_loop_nor_the_shutdown(monkeypatch):
+    monkeypatch.setattr(directory_watch, "CHECK_S", 0.01)
+    is_hanging, may_return = threading.Event(), threading.Event()
+
+    def held():
+        is_hanging.set()
+        assert may_return.wait(TIMEOUT_S)
+        return []
+
+    async def scenario():
+        watch = DirectoryWatch(held, pytest.fail)
+        await asyncio.to_thread(is_hanging.wait)
+        watch.close()
+
+    asyncio.run(scenario())
+    may_return.set()
