@@ -114,11 +114,12 @@ class Clients:
         serving: set[Host] = set()
         duration_s = END_NONE_S
         while self.site.now_s < started_s + duration_s:
-            writers = self.write(self.read())
+            missing.update(*(views := self.read()).values())
+            writers = self.write(views)
             if writers and not serving:
                 started_s = self.site.now_s
             serving.update(writers)
-            missing.update(*self.read().values())
+            missing.update(*self.read().values())  # A second cluster lacks the new writes.
             if serving:
                 duration_s = END_ALL_S if writers == self.site.powered() else END_SOME_S
             self.site.pause(0.5)
