@@ -33,12 +33,17 @@ def is_stamp_at(data: bytes, position: int) -> bool:
     )
 
 
+def stamp_of(data: bytes) -> bytes:
+    """Return the end of an entry's payload if that has the form of a stamp, and otherwise b""."""
+    start = len(data) - STAMP_BYTES
+    return data[start:] if start >= 0 and is_stamp_at(data, start) else b""
+
+
 def proposal_ms(data: bytes) -> int:
     """Return the time in the stamp of an entry's payload, or 0 if the payload has no stamp."""
-    start = len(data) - STAMP_BYTES
-    if start < 0 or not is_stamp_at(data, start):
+    if not stamp_of(data):
         return 0
-    position = 0
+    position, start = 0, len(data) - STAMP_BYTES
     try:
         while position < start:  # A client's value could resemble a stamp.
             tag, position = read_varint(data, position)

@@ -82,6 +82,7 @@ Modules, in layers. No module imports from a later line:
     kinds types errors logger sizes changes            value types, their text and encoding
     tracking/* changer                                 quorums and replication progress
     storage unstable log                               the Raft log
+    history                                            the comparison with a leader's log
     config read_only core                              node state
     two_voters                                         the removal of one of two voters
     roles/{replication,reads,election} membership      node operations

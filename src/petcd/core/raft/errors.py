@@ -1,8 +1,9 @@
 """Exceptions of the raft package.
 
-There are two kinds. A `RaftError` is an expected outcome that the caller must handle, such as a
+A `RaftError` is an expected outcome that the caller must handle, such as a
 dropped proposal or a compacted index. `InvariantBroken` indicates a bug or a corrupt log.
 `InvariantBroken` is never caught, so the process exits instead of writing wrong data.
+`OtherHistory` is neither: the node is intact, but must not follow this leader.
 """
 
 from __future__ import annotations
@@ -83,6 +84,19 @@ class InvariantBroken(AssertionError):
 
 class AcknowledgedEntriesLost(InvariantBroken):
     """The leader has committed entries that this node has acknowledged, but no longer has."""
+
+
+class OtherHistory(Exception):
+    """A leader has this member's cluster ID, but contradicts `what`, such as "log entry 7"."""
+
+    def __init__(self, leader_id: int, what: str) -> None:
+        self.leader_id = leader_id
+        super().__init__(
+            f"the leader {leader_id:x} has another history, which contradicts this member's "
+            f"{what}: disks were rolled back, wiped or restored. This member may have the only "
+            "copy of some writes. To continue with its data, stop all members and run `petcd "
+            "recover` here. Otherwise, move the data directory away and start it with --join"
+        )
 
 
 def broken(text: str) -> NoReturn:

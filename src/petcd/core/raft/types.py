@@ -295,7 +295,7 @@ class Message:
         commit: The leader's commit index. In HEARTBEAT, it is capped at the receiver's match index.
         vote: Set only in STORAGE_APPEND.
         reject_hint: With `log_term`, the follower's guess of where the logs match.
-        context: Opaque data that a heartbeat response echoes.
+        context: Opaque data that a heartbeat response echoes. In APP, see `history`.
         responses: The messages to deliver once a storage write completes.
     """
 

@@ -27,8 +27,8 @@ HOT: dict[str, tuple[str, ...]] = {
     ),
     "core/mvcc/watch": ("events", "groups", "hub", "ranges", "stream", "delivery", "output"),
     "core/raft": (
-        "config", "core", "kinds", "log", "membership", "rawnode", "read_only", "ready", "sizes",
-        "step", "storage", "storage_acks", "two_voters", "types", "unstable",
+        "config", "core", "history", "kinds", "log", "membership", "rawnode", "read_only", "ready",
+        "sizes", "step", "storage", "storage_acks", "two_voters", "types", "unstable",
     ),
     "core/raft/roles": ("candidate", "election", "follower", "leader", "reads", "replication"),
     "core/raft/tracking": ("inflights", "progress", "quorum", "tracker"),

@@ -14,6 +14,7 @@ from petcd.core.raft import (
     SnapshotMetadata,
     StateType,
 )
+from petcd.core.raft.errors import OtherHistory
 from petcd.core.raft.types import ConfState
 
 FOLLOWER, CANDIDATE, LEADER = StateType.FOLLOWER, StateType.CANDIDATE, StateType.LEADER
@@ -267,9 +268,11 @@ def test_5_3_a_committed_entry_is_never_replaced(make_member: Any, app: Any) -> 
     message.commit = 3
     follower.raw.step(message)
     follower.carry_out()
-    follower.raw.step(app(1, 3, 2, 2, 1, 2))
+    follower.raw.step(app(1, 3, 2, 2, 1, 1))
     (answer,) = follower.carry_out()
     assert (answer.index, answer.reject) == (3, False)
+    with pytest.raises(OtherHistory, match="contradicts this member's log entry 3"):
+        follower.raw.step(app(1, 3, 2, 2, 1, 2))
     assert follower.terms() == [1]
     with pytest.raises(InvariantBroken, match="Was the raft log corrupted, truncated, or lost"):
         follower.raw.step(Message(MessageType.HEARTBEAT, 1, 3, 2, commit=9))

@@ -5,6 +5,7 @@ import pytest
 from petcd.core.raft.kinds import MessageType
 from petcd.core.raft.ready import Ready
 from petcd.core.raft.types import Entry, Message
+from petcd.server.cycle.contradictions import Contradictions
 from petcd.server.cycle.mailbox import INBOX_MAX, Mailbox, latest_acknowledgements
 from petcd.server.observability.log import Logger
 from petcd.server.peers.v2_entries import Withholding
@@ -78,6 +79,7 @@ class Rig:
             snapshot_receiver=NoSnapshots(),
             withholding=Withholding(self.member.membership),
             failover=None,  # these tests contain no pre-vote and no refused port
+            contradictions=Contradictions(lambda: 0.0, 1.0, lines),
             schedule_cycle=lambda: self.cycles.append(1),
             log=lines,
             heartbeat_sent=lambda to, term: self.heartbeats.append((to, term)),

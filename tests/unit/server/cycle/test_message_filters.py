@@ -7,8 +7,9 @@ from isolated import isolated
 
 from petcd.core.raft import ConfChange, Entry, HardState, Message, MessageType, Ready
 from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.errors import OtherHistory
 from petcd.core.raft.kinds import SnapshotStatus
-from petcd.server.cycle.mailbox import Mailbox, OtherHistory, latest_acknowledgements
+from petcd.server.cycle.mailbox import Mailbox, latest_acknowledgements
 
 REMOVED = 9
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import ProposalDropped
+from petcd.core.raft.history import check_append, check_term
 from petcd.core.raft.kinds import NONE, MessageType, ReadOnlyOption
 from petcd.core.raft.logger import DEBUG, ERROR, INFO
 from petcd.core.raft.membership import restore_snapshot
@@ -63,8 +64,12 @@ def handle_append(r: Raft, m: Message) -> None:
     the hint and `m.index`, this node's entries have terms above `m.log_term`, whereas the leader's
     entries have terms of at most `m.log_term`. The two logs cannot match at those indexes, so the
     leader need not probe them.
+
+    Raises `OtherHistory` before the log changes.
     """
     log = r.log
+    if m.context or m.index < log.last_index():
+        check_append(log, m)
     if m.index < log.committed:
         r.send(Message(MessageType.APP_RESP, m.from_, index=log.committed))
         return
@@ -72,6 +77,7 @@ def handle_append(r: Raft, m: Message) -> None:
     if last >= 0:
         r.send(Message(MessageType.APP_RESP, m.from_, index=last))
         return
+    check_term(log, m.from_, m.index, m.log_term)
     if r.logger.level <= DEBUG:
         r.logger.debug(
             f"{r.id:x} [logterm: {log.term_or_zero(m.index)}, index: {m.index}] rejected MsgApp "
@@ -100,9 +106,10 @@ def handle_snapshot(r: Raft, m: Message) -> None:
     """Restore the leader's snapshot and acknowledge its index. If this node ignores the snapshot,
     for example because it is outdated, acknowledge this node's commit index instead."""
     snapshot = Snapshot() if m.snapshot is None else m.snapshot
+    meta = snapshot.metadata
+    check_term(r.log, m.from_, meta.index, meta.term)
     restored = restore_snapshot(r, snapshot)
     if r.logger.level <= INFO:
-        meta = snapshot.metadata
         r.logger.info(
             f"{r.id:x} [commit: {r.log.committed}] {'restored' if restored else 'ignored'} "
             f"snapshot [index: {meta.index}, term: {meta.term}]"

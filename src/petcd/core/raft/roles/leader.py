@@ -69,6 +69,10 @@ def _step_about_peer(r: Raft, m: Message) -> None:
         progress.recent_active = True
         if m.reject:
             _handle_rejection(r, m, progress)
+        elif m.index > r.log.last_index():
+            # The follower has committed an entry of another history. No entry has the term 0, so
+            # this append shows the contradiction to the follower (see `petcd.core.raft.history`).
+            r.send(Message(MessageType.APP, m.from_, index=m.index))
         else:
             handle_acknowledgement(r, m.from_, m.index, progress)
     elif kind == _HEARTBEAT_RESP:

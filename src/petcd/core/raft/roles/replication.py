@@ -13,6 +13,7 @@ from typing import Final
 
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import Compacted, SnapshotTemporarilyUnavailable, broken
+from petcd.core.raft.history import probe_context
 from petcd.core.raft.kinds import NO_LIMIT, MessageType
 from petcd.core.raft.logger import DEBUG
 from petcd.core.raft.sizes import payloads_size
@@ -57,7 +58,10 @@ def maybe_send_append(r: Raft, to: int, send_if_empty: bool) -> bool:
             return send_if_empty and _maybe_send_snapshot(r, to, progress)
     if not entries and not send_if_empty:
         return False
-    r.msgs.append(Message(_APP, to, r.id, r.term, before_term, before, entries, log.committed))
+    message = Message(_APP, to, r.id, r.term, before_term, before, entries, log.committed)
+    if progress.state != _REPLICATE:
+        message.context = probe_context(log, before)
+    r.msgs.append(message)
     size = 0 if progress.inflights.max_bytes >= NO_LIMIT else payloads_size(entries)
     progress.sent_entries(len(entries), size)
     progress.sent_commit = log.committed

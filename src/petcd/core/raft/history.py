@@ -1,0 +1,63 @@
+"""Detects a leader whose log has another history than this node's log.
+
+Raft assumes that no node forgets what it has synced. If a majority does, for example because its
+disks were rolled back, the majority commits other entries at indexes that this node has committed.
+etcd's Raft does not look for that, and then panics or serves diverged data. The checks here rely on
+two properties that hold in any single history (Raft figure 3), so no delay, duplicate or crash can
+trigger them:
+
+* Leader completeness: a leader whose term is not outdated has every committed entry. Terms never
+  decrease along a log, so entries on either side of the commit index are evidence too.
+* Log matching: two logs that have an entry with the same index and term are equal up to that entry.
+  Two histories can repeat an index and a term, but not a stamp (`petcd.wire.stamp`).
+
+A probe therefore carries the index and stamp of a recent entry in its context, which etcd ignores.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from petcd.core.raft.errors import OtherHistory
+from petcd.core.raft.kinds import NO_LIMIT
+from petcd.core.raft.log import RaftLog
+from petcd.core.raft.types import Message
+from petcd.wire.stamp import stamp_of
+
+# How far a probe looks back for a stamp. Between petcd members, only elections add no stamp.
+_SEARCHED_ENTRIES_MAX: Final = 16
+
+
+def probe_context(log: RaftLog, index: int) -> bytes:
+    """Return the index and stamp of the last stamped entry up to `index`, or b""."""
+    first = max(log.first_index(), index + 1 - _SEARCHED_ENTRIES_MAX)
+    for entry in reversed(log.slice(first, index + 1, NO_LIMIT)):
+        if stamp := stamp_of(entry.data):
+            return entry.index.to_bytes(8, "big") + stamp
+    return b""
+
+
+def check_append(log: RaftLog, m: Message) -> None:
+    """Raise OtherHistory if the leader's append contradicts `log`."""
+    check_term(log, m.from_, m.index, m.log_term)
+    if m.context and log.match_term(m.index, m.log_term):
+        _check_stamp(log, m.from_, int.from_bytes(m.context[:8], "big"), m.context[8:])
+    for entry in m.entries:
+        check_term(log, m.from_, entry.index, entry.term)
+        if log.match_term(entry.index, entry.term):
+            _check_stamp(log, m.from_, entry.index, stamp_of(entry.data))
+
+
+def check_term(log: RaftLog, leader_id: int, index: int, term: int) -> None:
+    """Raise OtherHistory if the leader's entry (index, term) contradicts a committed entry."""
+    nearest = min(max(index, log.first_index() - 1), log.committed)
+    own = log.term(nearest)
+    if (own > term and nearest <= index) or (own < term and nearest >= index):
+        raise OtherHistory(leader_id, f"log entry {nearest}")
+
+
+def _check_stamp(log: RaftLog, leader_id: int, index: int, stamp: bytes) -> None:
+    if stamp and log.first_index() <= index <= log.last_index():
+        own = stamp_of(log.slice(index, index + 1, NO_LIMIT)[0].data)
+        if own and own != stamp:
+            raise OtherHistory(leader_id, f"log entry {index}")

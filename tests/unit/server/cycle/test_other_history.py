@@ -1,0 +1,66 @@
+"""A majority returns from older disks, and then meets the member that has every write."""
+
+import copy
+
+import pytest
+
+from petcd.core.raft.errors import OtherHistory
+from petcd.storage.backend import KEY
+
+pytestmark = pytest.mark.slow
+
+
+def write(cluster, label, count):
+    for number in range(count):
+        outcome = cluster.put(cluster.leader(), b"key", b"%s-%d" % (label, number))
+        cluster.run_until(lambda: outcome)  # noqa: B023
+    cluster.run(0.5)
+
+
+def restart(cluster, names):
+    for name in names:
+        cluster.stop(name)
+    for name in names:
+        cluster.start(name)
+    cluster.run_until(lambda: all(cluster[name].published for name in names), 30)
+
+
+def rows(node):
+    return list(node.engine.opened.backend.scan(KEY, b"", None))
+
+
+# The writes in each term after the image. Both histories use the same terms.
+HISTORIES = ((3,), (0, 3), (0, 20), (0, 3, 20), (3, 0, 0, 0))
+
+
+@pytest.mark.parametrize("snapshot_count", [10_000, 10])
+@pytest.mark.parametrize("second", [(3,), (45,), (45, 3)], ids=str)
+@pytest.mark.parametrize("first", HISTORIES, ids=str)
+def test_only_the_minority_stops_and_no_member_changes_its_data(
+    in_memory_cluster, first, second, snapshot_count
+):
+    cluster = in_memory_cluster(*"abc", snapshot_count=snapshot_count, snapshot_catchup_entries=2)
+    cluster.run_until(cluster.leader)
+    write(cluster, b"shared", 3)
+    images = {name: copy.deepcopy((cluster[name].wal, cluster[name].store)) for name in "bc"}
+    for term, count in enumerate(first):
+        restart(cluster, "abc" if term else "")
+        write(cluster, b"first", count)
+    for name in "abc":
+        cluster.stop(name)
+    for name in "bc":
+        cluster[name].wal, cluster[name].store = images[name]
+    for count in second:
+        restart(cluster, "bc")
+        write(cluster, b"second", count)
+    before = {name: rows(cluster[name]) for name in "abc"}
+
+    cluster.start("a")
+    with pytest.raises(OtherHistory, match="has another history"):
+        cluster.run(30)
+    assert [name for name in "abc" if cluster[name].deaths] == ["a"]
+    assert {name: rows(cluster[name]) for name in "abc"} == before
+    cluster["a"].deaths.clear()
+    cluster.stop("a")
+    write(cluster, b"afterwards", 1)
+    assert rows(cluster["b"]) == rows(cluster["c"]) != before["b"]
