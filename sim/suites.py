@@ -84,7 +84,7 @@ SUITES = {
     "operations": Suite(
         "sim.startup.operations",
         "whole servers reject an operator's mistakes and unsafe repairs",
-        ci=seeds(15),
+        ci=seeds(17),
         options=("history",),
     ),
     "initial-auth": Suite(

@@ -104,7 +104,7 @@ class Evidence:
     def opened(self, life: ProcessRecord, opened: Opened) -> None:
         """Check a process that has passed its startup checks, and is about to run Raft."""
         member, facts = opened.member, life.facts
-        if opened.forced is not None:
+        if opened.forced_out:
             self._forced(life)
         if not facts.is_foreign:
             self._check_identity(life, member)

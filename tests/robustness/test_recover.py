@@ -65,7 +65,7 @@ def start() -> Iterator[Callable[..., Cluster]]:
         cluster.close()
 
 
-def test_an_acknowledged_write_that_force_new_cluster_drops_is_kept(start):
+def test_a_write_after_the_stored_commit_index_survives_both_kinds_of_recovery(start):
     cluster = start(3)
     leader = asyncio.run(cluster.leader())
     survivor, stale = (member for member in cluster.members if member is not leader)
@@ -83,7 +83,7 @@ def test_an_acknowledged_write_that_force_new_cluster_drops_is_kept(start):
         shutil.copytree(survivor.folder / "data", forced.folder / "data")
         asyncio.run(forced.start())
         assert ctl(forced, "get", "leased", "--print-value-only") == "v\n"
-        assert ctl(forced, "get", "last") == ""
+        assert ctl(forced, "get", "last", "--print-value-only") == "acknowledged\n"
     finally:
         forced.close()
 

@@ -51,7 +51,8 @@ class StoredMember:
             self.membership.add(info)
         log = SimpleNamespace(first_index=lambda: 1, last_index=lambda: 9, slice=lambda *_: [])
         self.node = SimpleNamespace(raft=SimpleNamespace(log=log))
-        self.applier = SimpleNamespace(timeline=SimpleNamespace(claim=lambda: "claim"))
+        timeline = SimpleNamespace(claim=lambda: "claim", peer_claim=lambda: "claim ids")
+        self.applier = SimpleNamespace(timeline=timeline)
 
     @property
     def is_removed(self) -> bool:

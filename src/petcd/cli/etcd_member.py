@@ -251,9 +251,8 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
             sys.stderr.write(banner(config, kind))
 
     if not is_proxy(config):
-        # A restart with --force-new-cluster would remove the other members. systemd's watchdog
-        # would interrupt a long repair, so systemd must restart the member instead.
-        restarts = not config.force_new_cluster and "WATCHDOG_USEC" not in os.environ
+        # systemd's watchdog would interrupt a long repair, so systemd must restart the member.
+        restarts = "WATCHDOG_USEC" not in os.environ
         try:
             serve(Member(config, log, restarts=restarts), log, lambda: show("member"))
             return

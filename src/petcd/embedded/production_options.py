@@ -110,8 +110,8 @@ def _check(config: ServerConfig) -> None:
         raise ServerError("bootstrap_only cannot be set for a server: run `etcd --bootstrap-only`")
     if config.force_new_cluster:
         raise ServerError(
-            "force_new_cluster cannot be set for a production member, because every restart would "
-            "remove the other members again: run `petcd recover` on the data directory"
+            "force_new_cluster cannot be set for a production member: run `petcd recover` on the "
+            "data directory"
         )
     for url in (*config.advertise_client_urls, *config.initial_advertise_peer_urls):
         if url.endswith(":0"):

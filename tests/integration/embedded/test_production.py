@@ -77,7 +77,7 @@ def test_advertised_urls_default_to_the_listen_urls_and_values_need_not_be_strin
         ({"listen_client_urls": "http://127.0.0.1:0"}, "use a fixed port"),
         ({"listen_client_urls": "127.0.0.1:1"}, "for flag -listen-client-urls"),
         ({"join": None}, "join cannot be of type NoneType"),
-        ({"force_new_cluster": True}, "every restart would remove"),
+        ({"force_new_cluster": True}, "run `petcd recover`"),
         ({"proxy": "on"}, "proxy cannot be set"),
         ({"bootstrap_only": True}, "bootstrap_only cannot be set"),
         ({"config_file": "etcd.yaml"}, "name cannot be set together with config_file"),

@@ -269,7 +269,7 @@ def test_force_new_cluster_lets_the_last_member_continue_alone(make):
     assert [m.name for m in members(cluster, "a")] == ["a"]
     [line] = [line for line in cluster.log_of("a").splitlines() if "--force-new-cluster" in line]
     warning = json.loads(line)
-    assert warning["level"] == "warn" and warning["discarded-entries"] >= 0
+    assert warning["level"] == "warn"
     assert [int(each, 16) for each in warning["removed-member-ids"]] == others
 
 

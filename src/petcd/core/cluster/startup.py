@@ -17,8 +17,8 @@ members that rejoin, consider the last one to request its read: the others had s
 that read's quorum excludes all of them. A report's `has_leader` proves less, because the flag
 outlives the quorum by up to two election timeouts.
 
-Removal. One peer's word does not prove a removal, because --force-new-cluster removes members
-without a quorum. `proven_removal` lists what does.
+Removal. As in etcd, one peer's report proves a removal, so a forced recovery stops the members that
+it removed. `server.start.force_flag` explains the one exception, a provisional recovery.
 
 These functions do no I/O. `server.peers.member_reports` fetches the reports.
 """
@@ -56,7 +56,7 @@ class Standing(StrEnum):
     REMOVED_AUTOMATICALLY = "removed automatically"
 
 
-_REMOVALS = (Standing.REMOVED, Standing.REMOVED_AUTOMATICALLY)
+REMOVALS = (Standing.REMOVED_AUTOMATICALLY, Standing.REMOVED)
 
 
 class Candidate(NamedTuple):
@@ -82,7 +82,7 @@ class Report(NamedTuple):
         lists_urls: The member list contains a peer URL of the requester.
         acknowledged: On a leader, the last log index that the requester's ID has acknowledged.
         last_term: The term of the member's last log entry. On a leader, this is the current term.
-        shares_timeline: The member and the requester are known to have the same timeline.
+        is_provisional: The member has just been forced, and has accepted no write since.
         process_id: Identifies the member's process. Empty for petcd 0.3.0.
         voters: The IDs of the voters in the member list. Empty for petcd 0.3.0.
     """
@@ -99,7 +99,7 @@ class Report(NamedTuple):
     lists_urls: bool = False
     acknowledged: int = 0
     last_term: int = 0
-    shares_timeline: bool = False
+    is_provisional: bool = False
     process_id: str = ""
     voters: frozenset[int] = frozenset()
 
@@ -265,11 +265,9 @@ def decide_identity(
     """
     own_id = format_id(stored.member_id)
     ours = [report for report in reports if _is_ours(stored, report)]
-    removal = proven_removal(stored, reports)
+    removal = reported_removal(stored, reports)
     if joins and (why := _why_id_is_lost(stored, ours, confirmed)):
-        # A list without the ID may be from --force-new-cluster, which needs no quorum of the peers.
-        is_gone = removal or any(r.standing is Standing.REMOVED_AUTOMATICALLY for r in ours)
-        if confirmed is not None and (confirmed is not Standing.UNKNOWN or is_gone):
+        if confirmed is not None and (confirmed is not Standing.UNKNOWN or removal):
             return Decision(Action.REJOIN, why)
         return Decision(Action.WAIT, why)
     if any(report.member_id == stored.member_id for report in ours):
@@ -340,35 +338,25 @@ def rollback_witnesses(stored: Stored, reports: Sequence[Report]) -> list[Report
     ]
 
 
-def may_confirm(stored: Stored, report: Report, reports: Sequence[Report]) -> bool:
+def may_confirm(stored: Stored, report: Report) -> bool:
     """Whether the member that sent `report` serves clients in the cluster of the stored data.
 
-    etcd and older petcd qualify without a report, so the caller must check their cluster ID. A
-    member that reports a removal may have been forced, unless `reports` prove the removal.
+    etcd and older petcd qualify without a report, so the caller must check their cluster ID.
     """
-    is_forced = report.standing is Standing.REMOVED and not proven_removal(stored, reports)
-    is_ours = _is_ours(stored, report) and not is_forced
-    return report.is_ready and (is_ours or not report.cluster_id)
+    return report.is_ready and (_is_ours(stored, report) or not report.cluster_id)
 
 
-def proven_removal(stored: Stored, reports: Sequence[Report]) -> Standing | None:
-    """Return how the member was removed, or None unless one of these findings proves a removal:
+def reported_removal(
+    stored: Stored, reports: Sequence[Report], *, is_ready: bool = False
+) -> Standing | None:
+    """Return how the member was removed, according to its data or a peer, or None.
 
-    * The member has applied its own removal.
-    * A member with the same timeline has applied the removal. A quorum has then committed the
-      removal, because --force-new-cluster starts a new timeline.
-    * So many voters reject the member that the other voters are not a quorum. The member is then of
-      no use to any quorum. After an ordinary removal, each quorum of the remaining voters suffices.
+    A provisional recovery does not count while this member (`is_ready`) or a peer serves clients.
     """
-    if stored.standing in _REMOVALS:
-        return stored.standing
-    removers = [r for r in reports if _is_ours(stored, r) and r.standing in _REMOVALS]
-    others = stored.voters - {report.member_id for report in removers}
-    may_have_quorum = len(others) >= quorum(len(stored.voters))
-    if not removers or (may_have_quorum and not any(r.shares_timeline for r in removers)):
-        return None
-    is_automatic = any(r.standing is Standing.REMOVED_AUTOMATICALLY for r in removers)
-    return Standing.REMOVED_AUTOMATICALLY if is_automatic else Standing.REMOVED
+    ours = [report for report in reports if _is_ours(stored, report)]
+    is_in_use = is_ready or any(r.is_ready and r.standing is Standing.MEMBER for r in ours)
+    found = {stored.standing, *(r.standing for r in ours if not (r.is_provisional and is_in_use))}
+    return next((standing for standing in REMOVALS if standing in found), None)
 
 
 def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> str:
@@ -389,16 +377,8 @@ def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> st
 
 
 def is_split_off(stored: Stored, reports: Sequence[Report]) -> bool:
-    """Whether members that this forced member left behind are a working quorum, and list it.
-
-    `reports` excludes the member's current cluster. The senders' own voters count, because the
-    forced member's list may have been outdated, and no longer exists after a restart.
-    """
-    working = [
-        report
-        for report in reports
-        if report.cluster_id == stored.cluster_id and not report.shares_timeline
-        if report.has_leader and report.lists_urls and report.member_id != stored.member_id
-    ]
-    senders = {report.member_id for report in working}
+    """Whether a quorum that lists this forced member serves clients. Its own lists count."""
+    working = [r for r in reports if r.cluster_id == stored.cluster_id and r.lists_urls]
+    senders = {report.member_id for report in working if report.is_ready and report.has_leader}
+    senders.discard(stored.member_id)
     return any(len(senders & each.voters) >= quorum(len(each.voters)) for each in working)

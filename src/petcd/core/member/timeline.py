@@ -42,7 +42,7 @@ from petcd.core.cluster.kinds import DIRECTORY_ID_LEVEL, RECONCILER_LEVEL, level
 from petcd.core.cluster.membership import CLUSTER, MEMBERS_REMOVED
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.member import directory_ids
-from petcd.core.raft.types import ConfChange, ConfChangeType
+from petcd.core.raft.types import ConfChange, ConfChangeType, ConfChangeV2
 
 TIMELINE_KEY: Final = b"petcdTimeline"
 SHARED_KEY: Final = b"petcdTimelineShared"
@@ -64,6 +64,13 @@ def are_conflicting(one: str, other: str) -> bool:
     if one[1:] == other[1:]:
         return kinds in ({"!", "="}, {"!", "~"})
     return kinds in ({"="}, {"=", "~"})
+
+
+def is_forced_removal(change: ConfChange | ConfChangeV2 | None) -> bool:
+    """Whether --force-new-cluster made `change`: it derives the request ID from the member ID."""
+    if not isinstance(change, ConfChange) or change.type != ConfChangeType.REMOVE_NODE:
+        return False
+    return change.id == change.node_id | 1
 
 
 class Timeline:
@@ -121,10 +128,6 @@ class Timeline:
         is_shared = shared != _NO_ID and row in (shared, _NO_ID) and not self._has_older()
         return f"={shared.hex()}" if shared and is_shared else ""
 
-    def is_shared_with(self, claim: str) -> bool:
-        """Whether a peer's claim proves that no restore or forced removal separates the two."""
-        return claim.startswith("=") and claim == self.claim() and self.id != PENDING
-
     def rejects(self, sender_id: int, claim: str) -> bool:
         """Whether this member must ignore the peer `sender_id`, which has made `claim`."""
         own, membership = self.peer_claim(), self._membership
@@ -168,11 +171,8 @@ class Timeline:
             self._backend.put(CLUSTER, SHARED_KEY, _NO_ID)
 
     def follow(self, change: ConfChange) -> None:
-        """Make a new timeline pending if `change` is a removal by --force-new-cluster.
-
-        --force-new-cluster derives the request ID of its changes from the member ID.
-        """
-        if change.type == ConfChangeType.REMOVE_NODE and change.id == change.node_id | 1:
+        """Make a new timeline pending if `change` is a removal by --force-new-cluster."""
+        if is_forced_removal(change):
             if self.id != PENDING:
                 forced = self._backend.get(CLUSTER, FORCED_KEY) or b""
                 self._backend.put(CLUSTER, FORCED_KEY, forced + self.id.to_bytes(8, "big"))

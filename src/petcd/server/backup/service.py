@@ -20,6 +20,7 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.engine import Engine
 from petcd.server.observability.log import LogLines
 from petcd.server.process.loop_and_clocks import Loop
+from petcd.server.start.force_new_cluster import is_forcing
 from petcd.storage.backup.clock import WallClock
 from petcd.storage.backup.directory import BackupDirectory
 from petcd.storage.backup.encryption import Keys, load_keys
@@ -119,7 +120,7 @@ class BackupService:
         )
         self._capture = Capture(engine, environment, self)
         # The entries that --force-new-cluster replays may never have been committed before.
-        self._capture.start(before_replay=not config.force_new_cluster)
+        self._capture.start(before_replay=not is_forcing(engine.member))
         self._watchdog = self._loop.call_later(1.0, self._watch)
 
     # -- the sink -----------------------------------------------------------------------------

@@ -399,7 +399,8 @@ UNSAFE = (
         "force-new-cluster",
         B,
         "false",
-        "Keep the data and remove all other members, making this member a one-member cluster.",
+        "Keep the data and remove all other members, making this member a one-member cluster. "
+        "Ignored if the previous start had the flag too.",
         guard=None,
     ),
     Flag(

@@ -8,7 +8,7 @@ is enabled, as its metrics do.
 """
 
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from typing import Protocol
 
@@ -17,7 +17,7 @@ from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.ids import parse_id
 from petcd.core.cluster.joining import Applicant
 from petcd.core.cluster.quorum_check import voters_of
-from petcd.core.cluster.startup import Candidate, Standing, shares_url, standing_of
+from petcd.core.cluster.startup import REMOVALS, Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
 from petcd.storage.anchors import real_paths
 from petcd.wire.doctor import StateFacts
@@ -55,6 +55,7 @@ class MemberState:
         self.candidate: Candidate | None = None
         self.sees: tuple[str, ...] = ()
         self.initial: tuple[Candidate, ...] = ()
+        self.is_provisional: Callable[[], bool] = lambda: False
         # 128 random bits, so that two processes differ even if their data, flags and clocks do not.
         self.process_id = secrets.token_hex(16)
         self._phase, self._reason = Phase.LOADING, ""
@@ -143,7 +144,8 @@ class MemberState:
         if self.initial and is_forming and (is_initial or not member.applier.users.enabled):
             body["initial"] = self.initial
         if "member" in query:
-            body.update(_about_requester(member, query), process_id=self.process_id)
+            about = _about_requester(member, query, self.is_provisional())
+            body.update(about, process_id=self.process_id)
         return body
 
     def families(self) -> list[Family]:
@@ -157,17 +159,20 @@ def _label(member: MemberInfo) -> str:
     return f"{member.name or format_id(member.id)} ({','.join(member.peer_urls)})"
 
 
-def _about_requester(member: Member, query: Mapping[str, Sequence[str]]) -> dict[str, object]:
+def _about_requester(
+    member: Member, query: Mapping[str, Sequence[str]], is_provisional: bool
+) -> dict[str, object]:
     asked_id, membership = parse_id(query["member"][0]), member.membership
     applicant = Applicant(query.get("name", [""])[0], tuple(query.get("peer", ())))
     progress = member.node.raft.tracker.progress.get(asked_id) if member.is_leader else None
     standing = standing_of(membership, asked_id, applicant)
-    timeline, claim = member.applier.timeline, query.get("timeline", [""])[0]
-    if timeline.rejects(asked_id, claim):
+    claim = " ".join(query.get(name, [""])[0] for name in ("timeline", "directories")).rstrip()
+    if member.applier.timeline.rejects(asked_id, claim):
         standing = Standing.OTHER_HISTORY
     return {
         "standing": standing,
-        "shares_timeline": timeline.is_shared_with(claim),
+        "provisional": is_provisional,
+        "shares_timeline": standing in REMOVALS and not is_provisional,  # makes petcd 0.4.0 stop
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": 0 if progress is None else progress.match,
         "voters": [format_id(voter.id) for voter in voters_of(membership.members())],

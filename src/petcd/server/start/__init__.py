@@ -8,10 +8,11 @@ Start reading at `data_on_disk`, which chooses between a restart and a first sta
     joining            the steps of --join, with their I/O in join_link
     bootstrap_expect   agrees on the initial members with the members at the --join URLs
     identity           checks that the stored member ID is still this member's
-    identity_review    repeats that check while the member runs, and verifies a removal
+    identity_review    repeats that check while the member runs, and handles a removal
     discovery          finds the initial members through DNS or a discovery service
     opening            builds the member from the WAL and the database
-    force_check        rejects --force-new-cluster while the cluster needs no recovery
+    force_flag         lets --force-new-cluster act once
+    force_check        finds out whether the cluster needs that recovery
     force_new_cluster  rewrites the Raft log for --force-new-cluster
     lost_wal           lets a member with a corrupt WAL rejoin with a new ID
     repair             replaces a corrupt database with a peer's (repair_donors, repair_copy)

@@ -20,6 +20,7 @@ from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
 from petcd.server.start.first_start import FirstStart
+from petcd.server.start.force_flag import record_use
 from petcd.server.start.initial_cluster import bootstrap_members_of
 from petcd.server.start.opening import DataUnusable as DataUnusable
 from petcd.server.start.opening import Opened, Opening, wal_start
@@ -121,12 +122,12 @@ def restart(
                 bytes=replay.torn_bytes,
                 directory=wal_dir,
             )
-        if opened.forced is not None:
+        if config.force_new_cluster:
+            record_use(data_dir)
             log.warn(
                 "--force-new-cluster made this member the only member of its cluster",
-                removed_member_ids=[format_id(each) for each in opened.forced.removed_member_ids],
-                discarded_entries=opened.forced.discarded_entries,
-                advice="remove the flag, or the next restart removes all other members again",
+                removed_member_ids=[format_id(each) for each in opened.forced_out],
+                advice="remove the flag; until then, later starts ignore it",
             )
         if not backend.has_checksums:
             log.info("adding checksums to the database", undo="etcdutl remove-checksums")

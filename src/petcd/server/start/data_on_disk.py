@@ -32,6 +32,7 @@ from petcd.server.start.bootstrap_expect import (
 from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.directory_watch import DirectoryWatch, find_loss
 from petcd.server.start.first_start import FirstStart, first_start
+from petcd.server.start.force_flag import without_used_flag
 from petcd.server.start.identity import MustRejoin
 from petcd.server.start.join_link import join_cluster, read_record
 from petcd.server.start.opening import Opened
@@ -140,6 +141,7 @@ class DataOnDisk:
             config = await self._discover(lock, state)
         state.enter(Phase.LOADING)
         data_dir = self._open_directory(lock)
+        config = without_used_flag(config, data_dir, log)
         peers = HttpClient(config.peer_dial_timeout_s, tls.dialing)
         opened: Opened | None = None
         existing: Sequence[MemberInfo] = ()
@@ -149,6 +151,7 @@ class DataOnDisk:
                     restart = Restart(config, data_dir, peers, progress, state, listen, files, log)
                     if (opened := await self._restart_or_set_aside(restart)) is None:
                         data_dir = self._open_directory(lock)
+                        without_used_flag(self._config, data_dir, log)
                 if opened is None:
                     check_unused(data_dir)
                     self._is_waiting = True

@@ -1,9 +1,8 @@
-"""Rejects --force-new-cluster while the member's cluster needs no recovery.
+"""Finds out whether a member with --force-new-cluster has a cluster that needs no recovery.
 
 The check runs before the flag rewrites the WAL, and uses only requests that etcd also serves. A
 member that does not respond counts as lost, because the flag exists for lost members. If that is
-wrong, the other members keep their quorum and their data, and this member exits when it finds
-them (see `identity_review`).
+wrong, `force_flag` says which side stops.
 """
 
 import asyncio
@@ -29,23 +28,18 @@ from petcd.wire.internal import Metadata
 _HEALTH = "/health?exclude=NOSPACE&exclude=CORRUPT"
 
 
-async def check_forced(
+async def why_not_forced(
     config: ServerConfig, own: Metadata, known: Sequence[MemberInfo], peers: HttpClient
-) -> None:
-    """Raise ConfigError if the member `own`, whose data lists `known`, must not be forced."""
+) -> str:
+    """Return why the member `own`, whose data lists `known`, must not be forced, or ""."""
     applicant = Applicant(config.name, config.initial_advertise_peer_urls)
     standings = {standing_as(each, applicant) for each in known if each.id == own.NodeID}
     if standings == {Standing.OTHER} and not config.join.urls:
-        return  # No member connects to a copy that has its own name and peer URLs.
+        return ""  # No member connects to a copy that has its own name and peer URLs.
     at_peers, at_join_urls = await asyncio.gather(
         _obstacle_at_peers(config, own, known, peers), _obstacle_at_join_urls(config)
     )
-    if why := at_peers or at_join_urls:
-        raise ConfigError(
-            f"--force-new-cluster would split this member from a working cluster: {why}. Remove "
-            "the flag. To give up the other members and their newer writes, stop them first. To "
-            "run a copy of the data, give it another --name and other peer URLs, and no --join"
-        )
+    return at_peers or at_join_urls
 
 
 def initial_peer_urls(config: ServerConfig) -> set[str]:

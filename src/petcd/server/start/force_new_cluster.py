@@ -1,35 +1,33 @@
 """--force-new-cluster: turns one member's data into a single-member cluster.
 
-    before   1 .. applied .. commit | uncommitted      entries that only peers have are lost
-    after    1 .. applied .. commit | add or promote self | remove peers | set own peer URLs
+    before   1 .. applied .. commit .. last       entries that only peers have are lost
+    after    1 .. applied .. last | add or promote self | remove peers | set own peer URLs
 
-Entries that are not known to be committed are dropped from the Raft log, unless this member was
-already the only voter, in which case all its entries count as committed. Configuration changes that
-remove the other members are appended and marked as committed. The data, cluster ID and member ID
-are preserved. The other members' IDs are removed permanently. `force_check` decides whether the
-flag may take effect.
+Configuration changes that remove the other members are appended, and the whole log is marked as
+committed. The data, cluster ID and member ID are preserved. The other members' IDs are removed
+permanently. `force_flag` and `force_check` decide whether the flag may take effect.
+
+etcd drops the entries after the stored commit index. That index lags, so those entries can be the
+last copy of acknowledged writes. Keeping them is safe, because a write that was not acknowledged
+may take effect anyway. Only an uncommitted removal of this member ends the retained log.
 
 Source: etcd's restart as a standalone node.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from itertools import takewhile
 
 from petcd.core.cluster import MemberInfo, format_id, promotion
+from petcd.core.member import Member
+from petcd.core.member.timeline import is_forced_removal
 from petcd.core.raft.changes import decode_conf_change, encode_conf_change
+from petcd.core.raft.kinds import NO_LIMIT
 from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
-
-
-class ForcedChanges(NamedTuple):
-    """What --force-new-cluster removed from the cluster and from the Raft log."""
-
-    removed_member_ids: tuple[int, ...]
-    discarded_entries: int
 
 
 def force_single_member(
     entries: Sequence[Entry],
-    hard_state: HardState,
+    stored: HardState,
     applied: tuple[int, ConfState],
     local_id: int,
     peer_urls: Sequence[str],
@@ -40,51 +38,37 @@ def force_single_member(
     that configuration, as in a directory created by `backup`, it is added with `peer_urls`. Returns
     (all entries, the new entries to write to the WAL, the hard state).
     """
-    kept = [entry for entry in entries if entry.index <= hard_state.commit]
-    members, voters = _members_at(applied[1], (e for e in kept if e.index > applied[0]))
-    if voters == {local_id}:
-        kept = list(entries)
-        members, _ = _members_at(applied[1], (e for e in kept if e.index > applied[0]))
-    changes = list(_changes(members, applied[1].voters, local_id, peer_urls))
-    first = max(hard_state.commit, kept[-1].index if kept else 0) + 1
+    kept = list(takewhile(lambda e: e.index <= stored.commit or removed_by(e) != local_id, entries))
+    members = _possible_members(applied[1], (e for e in kept if e.index > applied[0]))
+    changes = _changes(members, applied[1].voters, local_id, peer_urls)
+    first = max(stored.commit, kept[-1].index if kept else 0) + 1
     added = []
     for index, change in enumerate(changes, first):
         kind, data = encode_conf_change(change)
-        added.append(Entry(kind, hard_state.term, index, data))
+        added.append(Entry(kind, stored.term, index, data))
     commit = first - 1 + len(added)
-    return [*kept, *added], added, HardState(hard_state.term, hard_state.vote, commit)
+    return [*kept, *added], added, HardState(stored.term, stored.vote, commit)
 
 
-def summarize_changes(
-    before: Sequence[Entry], after: Sequence[Entry], added: Sequence[Entry]
-) -> ForcedChanges:
-    """Return which members `force_single_member` removed, and how many Raft entries it dropped.
-
-    `before` holds the entries that were passed to that function. `after` (the whole new log) and
-    `added` (the newly appended entries) are the two lists that it returned.
-    """
-    removed = tuple(
-        change.node_id
-        for change in map(decode_conf_change, added)
-        if isinstance(change, ConfChange) and change.type == ConfChangeType.REMOVE_NODE
-    )
-    return ForcedChanges(removed, len(before) + len(added) - len(after))
+def removed_by(entry: Entry) -> int:
+    """Return the ID of the member that `entry` removes, or 0."""
+    change = decode_conf_change(entry)
+    if isinstance(change, ConfChange) and change.type == ConfChangeType.REMOVE_NODE:
+        return change.node_id
+    return 0
 
 
-def _members_at(applied: ConfState, entries: Iterable[Entry]) -> tuple[list[int], set[int]]:
-    """Return (IDs of all members, IDs of the voters) after applying `entries` to `applied`."""
-    voters, learners = {*applied.voters, *applied.voters_outgoing}, {*applied.learners}
-    for entry in entries:
-        change = decode_conf_change(entry)
-        if not isinstance(change, ConfChange) or change.type == ConfChangeType.UPDATE_NODE:
-            continue
-        voters.discard(change.node_id)
-        learners.discard(change.node_id)
-        if change.type == ConfChangeType.ADD_NODE:
-            voters.add(change.node_id)
-        elif change.type == ConfChangeType.ADD_LEARNER_NODE:
-            learners.add(change.node_id)
-    return sorted(voters | learners), voters
+def is_forcing(member: Member) -> bool:
+    """Whether the member has yet to apply a removal that --force-new-cluster has appended."""
+    entries = member.node.raft.log.entries(member.applied_index + 1, NO_LIMIT)
+    return any(is_forced_removal(decode_conf_change(entry)) for entry in entries)
+
+
+def _possible_members(applied: ConfState, entries: Iterable[Entry]) -> list[int]:
+    """Return the IDs in `applied` and in `entries`, each of which can be rejected on apply."""
+    changes = (decode_conf_change(entry) for entry in entries)
+    named = (change.node_id for change in changes if isinstance(change, ConfChange))
+    return sorted({*applied.voters, *applied.voters_outgoing, *applied.learners, *named})
 
 
 def _changes(
@@ -96,9 +80,8 @@ def _changes(
     If it has to be added, it gets a placeholder URL at first. Its real peer URLs are set last,
     because peer URLs must be unique and one of the members being removed may have the same URLs.
 
-    `voters` are the voters recorded in the database. If a committed entry that the database has not
-    applied yet already promotes the local member, the second promotion is rejected on apply and
-    changes nothing.
+    `voters` are the voters recorded in the database. If an entry that the database has not applied
+    yet already promotes or removes a member, the repetition is rejected on apply.
     """
     if local_id not in members:
         placeholder = f"http://{format_id(local_id)}.invalid:2380"

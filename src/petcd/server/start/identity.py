@@ -87,11 +87,15 @@ class IdentityCheck:
             asked = [each for each in asked if each.id == own_id and has_peers]
         return sorted({url for each in asked for url in each.peer_urls})
 
-    async def ask(self, peer_urls: Sequence[str]) -> dict[str, Report]:
-        """Return the reports of the members that respond at `peer_urls` and the --join URLs."""
+    async def ask(self, peer_urls: Sequence[str], *, removed: bool = False) -> dict[str, Report]:
+        """Return the reports of the members that respond at `peer_urls` and the --join URLs.
+
+        A member that this member has removed must not stop it, and counts only with `removed`.
+        """
         config, member, (name, own_urls) = self._config, self._member, self._applicant
         fields = {"member": format_id(member.id), "name": name, "peer": own_urls}
-        fields["timeline"] = member.applier.timeline.claim()
+        claim = member.applier.timeline.peer_claim()
+        fields["timeline"], _, fields["directories"] = claim.partition(" ")
         query = urlencode(fields, doseq=True, errors="replace")
         timeout_s = config.peer_dial_timeout_s
 
@@ -102,8 +106,13 @@ class IdentityCheck:
             return {}
 
         at_peers = fetch_reports(self._peers, peer_urls, timeout_s, query)
-        found = await asyncio.gather(at_join_urls(), at_peers)
-        return {url: r for each in found for url, r in each.items() if isinstance(r, Report)}
+        return {
+            url: report
+            for responses in await asyncio.gather(at_join_urls(), at_peers)
+            for url, report in responses.items()
+            if isinstance(report, Report)
+            if removed or not member.membership.is_removed(report.member_id)
+        }
 
     async def decide(self, reports: dict[str, Report], earlier: Sequence[Report] = ()) -> Decision:
         """Decide by `reports` and `earlier` reports, with a quorum's confirmation if necessary.
@@ -115,10 +124,7 @@ class IdentityCheck:
         if decision.action is not Action.WAIT:
             return decision
         obstacle = "no member of its cluster serves clients"
-        responding = [url for url in join.urls if url in reports]
-        if any(reports[url].standing is Standing.REMOVED for url in responding):
-            obstacle = "a member reports this member's removal, but no quorum confirms the removal"
-        if urls := tuple(u for u in responding if may_confirm(stored, reports[u], evidence)):
+        if urls := tuple(u for u in join.urls if u in reports and may_confirm(stored, reports[u])):
             try:
                 config = replace(self._config, join=replace(join, urls=urls))
                 async with join_link(config, self._peers) as link:

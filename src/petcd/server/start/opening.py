@@ -29,11 +29,7 @@ from petcd.core.raft.storage import MemoryStorage
 from petcd.core.raft.types import ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata
 from petcd.server.config.bcrypt_hashes import hash_password
 from petcd.server.config.settings import ServerConfig
-from petcd.server.start.force_new_cluster import (
-    ForcedChanges,
-    force_single_member,
-    summarize_changes,
-)
+from petcd.server.start.force_new_cluster import force_single_member, removed_by
 from petcd.storage.backend import BUCKETS, KEY, Backend, verify_buckets
 from petcd.storage.datadir import DataDir
 from petcd.storage.files import Files
@@ -85,7 +81,7 @@ class Opened(Frozen):
         is_repaired: The database was just copied from a peer.
         unrepaired: If the CORRUPT alarm names this member and its database could not be replaced
             with a peer's, the reason for the failure. Otherwise "".
-        forced: What --force-new-cluster removed, or None if the flag is not set.
+        forced_out: The IDs of the members that --force-new-cluster has just removed.
         wants_vote: The member runs with --join, and added itself in order to become a voter.
         restored_checksum: See `Metadata`.
         directory: The locked data directory, unless the data is in memory.
@@ -98,7 +94,7 @@ class Opened(Frozen):
     is_new: bool
     is_repaired: bool = False
     unrepaired: str = ""
-    forced: ForcedChanges | None = None
+    forced_out: tuple[int, ...] = ()
     wants_vote: bool = False
     restored_checksum: int | None = None
     directory: DataDir | None = None
@@ -184,14 +180,12 @@ class Opening:
         if self._config.initial_root_password and not start[0] and hard_state.term == 1:
             _check_bootstrapped_with_auth(entries[:commit])
         added: list[Entry] = []
-        forced = None
         if self._config.force_new_cluster:
             urls = self._config.initial_advertise_peer_urls
             applied = applied_index, conf_state
             entries, added, hard_state = force_single_member(
                 entries, hard_state, applied, identity.NodeID, urls
             )
-            forced = summarize_changes(replay.entries, entries, added)
         storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(conf_state, *start)))
         storage.append(entries)
         storage.set_hard_state(hard_state)
@@ -204,8 +198,9 @@ class Opening:
             wal.save(hard_state, added)
             wal.sync()
         is_new, checksum = is_new and not replay.entries, identity.restored_checksum
+        removed = tuple(filter(None, map(removed_by, added)))
         return Opened(
-            member, wal, backend, start[0], is_new, forced=forced, restored_checksum=checksum
+            member, wal, backend, start[0], is_new, forced_out=removed, restored_checksum=checksum
         )
 
     def _assemble(self, backend: Backend, storage: MemoryStorage, identity: Metadata) -> Member:

@@ -20,7 +20,8 @@ from petcd.server.peers.peer_sockets import Listen
 from petcd.server.start.bootstrap import read_members, restart
 from petcd.server.start.bootstrap_expect import confirm_members, with_members
 from petcd.server.start.first_start import check_restored
-from petcd.server.start.force_check import check_forced
+from petcd.server.start.force_check import why_not_forced
+from petcd.server.start.force_flag import reject
 from petcd.server.start.identity import MustRejoin, check_identity
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.lost_wal import may_rejoin
@@ -89,7 +90,9 @@ class Restart(Frozen):
         log = self.log
         try:
             if config.force_new_cluster:
-                await check_forced(config, *read_members(self.data_dir, log), self.peers)
+                own, known = read_members(self.data_dir, log)
+                if why := await why_not_forced(config, own, known, self.peers):
+                    raise reject(config, self.data_dir, why)
             return await self._load(config, checks_alarm=not config.force_new_cluster)
         except BackendCorrupt as corruption:
             if config.force_new_cluster:

@@ -12,7 +12,6 @@ from contextlib import closing, suppress
 import pytest
 
 from petcd.core.cluster.startup import Report
-from petcd.core.member.timeline import Timeline
 from petcd.embedded import in_process
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
@@ -403,24 +402,61 @@ def test_force_new_cluster_is_rejected_while_the_cluster_is_running(machines):
     c.stop(), b.stop()
     with pytest.raises(ConfigError, match=f"members of its cluster are running at {a.peer},"):
         c.start("--force-new-cluster").run.result(TIMEOUT_S)
-    c.start().ready().put()
+    c.start("--force-new-cluster").ready().put()
     assert len(a.member_ids()) == 3
 
 
-def test_a_majority_outlives_a_member_that_was_forced_while_it_was_down(machines, caplog):
-    a, b, c = members = machines("abc")
+def recovered(members):
+    """Lose all members but the first, and recover it with the flag."""
     flags = form(members)
     for each in members:
         each.stop()
-    c.start("--force-new-cluster").ready()
-    a.start(*flags)
-    wait_until(lambda: a.run.done() or "no quorum confirms the removal" in caplog.text)
-    b.start().ready(), a.ready().put()
-    assert "split this member from a cluster" in c.run.result(TIMEOUT_S).why
-    assert len(a.member_ids()) == 3 and not a.run.done() and not b.run.done()
-    assert "data directory away" not in caplog.text
-    with pytest.raises(ConfigError, match="members of its cluster are running"):
-        c.start("--force-new-cluster", f"--initial-cluster=a={a.peer}").run.result(TIMEOUT_S)
+    members[0].start(*flags, "--force-new-cluster").ready()
+    return flags
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+@pytest.mark.parametrize("joins", [False, True])
+def test_the_lost_members_stop_when_they_return_after_a_recovery(machines, joins, is_written):
+    a, b, c = members = machines("abc")
+    flags = recovered(members)
+    if is_written:
+        a.put()
+    for each in (b, c):
+        each.start(*flags * joins)
+    for each in (b, c):
+        assert isinstance(each.run.exception(TIMEOUT_S), identity.MemberRemoved)
+        assert not each.is_ready.is_set() and (each.directory / "data/member/snap/db").exists()
+    a.put()
+
+
+def test_a_recovered_member_stops_the_lost_members_although_they_started_first(machines):
+    a, b, c = members = machines("abc")
+    flags = recovered(members)
+    a.put(), a.stop()
+    b.start(*flags), c.start(*flags).ready(), b.ready()
+    a.start(*flags).ready()
+    wait_until(lambda: b.run.done() and c.run.done())
+    assert a.has_value() and not a.run.done()
+
+
+def test_a_forgotten_flag_does_nothing_until_its_record_is_deleted(machines, caplog):
+    a, b, c = members = machines("abc")
+    flags = (recovered(members)[0], "--force-new-cluster")
+    for each in (b, c):
+        shutil.rmtree(each.directory / "data")
+        each.start(*flags).ready()
+    for each in members:
+        each.stop()
+    for first in (a, b):
+        first.start(*flags).waits("no leader")
+        first.stop()
+    record = a.directory / "data/member/force"
+    assert f"To recover again, delete {record}" in caplog.text
+    record.unlink()
+    assert len(a.start(*flags).ready().member_ids()) == 1
+    a.stop(), b.start().waits("no leader")  # A start without the flag deletes the record too.
+    assert len(b.stop().start("--force-new-cluster").ready().member_ids()) == 1
 
 
 def test_a_removed_member_stops_although_it_reaches_only_one_peer(machines):
@@ -434,22 +470,24 @@ def test_a_removed_member_stops_although_it_reaches_only_one_peer(machines):
         c.start().run.result(TIMEOUT_S)
 
 
-def test_a_forced_member_yields_to_the_majority_after_a_restart_with_the_flag(machines):
+def test_a_member_that_missed_a_running_majority_stops_for_good(machines, monkeypatch):
     a, b, c = members = machines("abc")
     form(members)
-    for each in members:
-        each.stop()
-    flags = ("--force-new-cluster", f"--initial-cluster=a={a.peer},b={b.peer},c={c.peer}")
-    c.start(*flags).ready().stop().start(*flags).ready()
-    a.start(), b.start()
-    assert "split this member from a cluster" in c.run.result(TIMEOUT_S).why
-    a.ready().put()
+
+    async def sees_no_peer(*arguments):
+        return ""
+
+    monkeypatch.setattr(restarting, "why_not_forced", sees_no_peer)
+    c.stop(), a.put()
+    for flags in (["--force-new-cluster"], ["--force-new-cluster"], []):
+        ended = c.start(*flags).run
+        error = ended.exception(TIMEOUT_S) or ended.result()
+        assert "split this member from a cluster" in str(getattr(error, "why", error))
+    a.put()
+    assert b.has_value() and not a.run.done() and not b.run.done()
 
 
-def test_a_renamed_member_rejoins_after_its_removal_without_a_shared_timeline(
-    machines, monkeypatch
-):
-    monkeypatch.setattr(Timeline, "is_shared_with", lambda timeline, claim: False)  # as in 0.3.0
+def test_a_renamed_member_rejoins_after_its_removal(machines):
     a, _, c = members = machines("abc")
     flags = form(members)
     removal = json.dumps({"ID": str(int(c.state()["member_id"], 16))})

@@ -20,7 +20,7 @@ from petcd.core.cluster.startup import (
     is_split_off,
     may_confirm,
     nonces_seen,
-    proven_removal,
+    reported_removal,
 )
 
 A, B, C = (Candidate(name, (f"http://{name}:2380",), name * 4) for name in "abc")
@@ -128,8 +128,7 @@ FORCED = LED._replace(standing=Standing.REMOVED)
         (OWN, [WITNESS, LED._replace(member_id=1)], Action.REFUSE),
         (OWN, [EVICTED], Action.WAIT),
         (OWN, [EVICTED._replace(cluster_id=8)], Action.RUN),
-        (OWN, [FORCED], Action.RUN),
-        (OWN, [FORCED, FORCED._replace(member_id=3)], Action.REMOVED),
+        (OWN, [FORCED], Action.REMOVED),
         (CLONE, [], Action.WAIT),
         (CLONE, [LED._replace(cluster_id=8)], Action.WAIT),
         (CLONE, [LED._replace(member_id=1)], Action.WAIT),
@@ -158,8 +157,8 @@ def test_data_that_does_not_name_its_member_yet_runs_only_once_the_cluster_confi
     [
         (CLONE, LED, Standing.OTHER, Action.REJOIN),
         (CLONE, LED, Standing.MEMBER, Action.RUN),
-        (CLONE, FORCED, Standing.UNKNOWN, Action.WAIT),
-        (CLONE, FORCED._replace(shares_timeline=True), Standing.UNKNOWN, Action.REJOIN),
+        (CLONE, LED, Standing.UNKNOWN, Action.WAIT),
+        (CLONE, FORCED, Standing.UNKNOWN, Action.REJOIN),
         (OWN, WITNESS, Standing.MEMBER, Action.REJOIN),
         (OWN, WITNESS, Standing.UNKNOWN, Action.WAIT),
         (OWN, EVICTED, Standing.UNKNOWN, Action.REJOIN),
@@ -172,29 +171,24 @@ def test_only_a_confirmed_member_list_lets_a_member_rejoin(stored, report, confi
 
 
 def test_a_member_of_another_cluster_or_history_confirms_nothing():
-    others = [SURVIVOR, FORCED, LED._replace(cluster_id=8)]
-    others.append(LED._replace(standing=Standing.OTHER_HISTORY))
-    assert not any(may_confirm(OWN, report, [report]) for report in others)
-    assert all(may_confirm(OWN, each, [each]) for each in (LED, EVICTED, Report(is_ready=True)))
-    removers = [FORCED._replace(member_id=n) for n in (2, 3)]
-    assert may_confirm(OWN, removers[0], removers)
+    others = [SURVIVOR, LED._replace(cluster_id=8), LED._replace(standing=Standing.OTHER_HISTORY)]
+    assert not any(may_confirm(OWN, report) for report in others)
+    assert all(may_confirm(OWN, each) for each in (LED, EVICTED, Report(is_ready=True)))
 
 
-@pytest.mark.parametrize("size", range(2, 8))
-def test_a_removal_is_proven_by_a_quorum_of_the_remaining_voters(size):
-    stored = OWN._replace(voters=frozenset(range(1, size + 1)))
-    for count in range(size):
-        reports = [FORCED._replace(member_id=2 + n) for n in range(count)]
-        is_quorum = count > (size - 1) // 2
-        # A member responds at two URLs, and a member that is not a known voter does not count.
-        reports += [*reports, FORCED._replace(member_id=99)]
-        assert (proven_removal(stored, reports) is Standing.REMOVED) == is_quorum
-
-
-def test_one_report_proves_a_removal_only_within_the_same_timeline():
-    assert proven_removal(OWN, [EVICTED]) is None
+def test_one_report_of_the_same_cluster_proves_a_removal():
+    serving = LED._replace(member_id=3, standing=Standing.MEMBER)
     for report in (FORCED, EVICTED):
-        assert proven_removal(OWN, [report._replace(shares_timeline=True)]) is report.standing
+        assert reported_removal(OWN, [serving, report], is_ready=True) is report.standing
+        assert reported_removal(OWN, [report._replace(cluster_id=8)]) is None
+
+
+def test_a_provisional_recovery_stops_no_member_of_a_cluster_that_serves_clients():
+    forced = FORCED._replace(is_provisional=True)
+    serving = LED._replace(member_id=3, standing=Standing.MEMBER)
+    assert reported_removal(OWN, [forced, serving._replace(is_ready=False)]) is Standing.REMOVED
+    assert reported_removal(OWN, [forced, serving]) is None
+    assert reported_removal(OWN, [forced], is_ready=True) is None
 
 
 @pytest.mark.parametrize(
@@ -220,7 +214,7 @@ def test_a_forced_member_yields_only_to_a_working_quorum_that_lists_it():
     own, two, three = (working._replace(member_id=n) for n in (1, 2, 3))
     assert is_split_off(OWN, [two, three])
     changes = ({"has_leader": False}, {"lists_urls": False}, {"cluster_id": 8}, {"member_id": 9})
-    changes += ({"shares_timeline": True},)
+    changes += ({"is_ready": False},)
     replaced = [working._replace(member_id=n, voters=frozenset({1, 2, 4})) for n in (2, 4)]
     assert is_split_off(OWN, replaced)
     five = [working._replace(member_id=n, voters=frozenset(range(1, 6))) for n in (2, 3, 4)]

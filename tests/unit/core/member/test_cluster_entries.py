@@ -76,11 +76,10 @@ def test_a_forced_removal_ends_the_timeline_and_a_publication_starts_one(
 ):
     timeline = rig.member.applier.timeline
     publish(rig, "1+5")
-    old_id, old_claim = timeline.id, timeline.claim()
-    assert timeline.is_shared_with(old_claim)
+    old_id = timeline.id
     add_learner(rig)
     change(rig, ConfChangeType.REMOVE_NODE, request_id=LEARNER.id | 1)
-    assert timeline.id == PENDING and not timeline.is_shared_with(old_claim)
+    assert timeline.id == PENDING
     publish(rig, kind, is_bare=is_bare)
     assert timeline.id not in (PENDING, old_id)
     assert (timeline.id != rig.member.membership.cluster_id) == is_new

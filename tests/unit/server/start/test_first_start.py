@@ -20,7 +20,7 @@ from petcd.server.start.first_start import (
     first_start,
     match_members,
 )
-from petcd.server.start.force_new_cluster import force_single_member, summarize_changes
+from petcd.server.start.force_new_cluster import force_single_member
 from petcd.server.start.initial_cluster import (
     bootstrap_members,
     bootstrap_members_of,
@@ -120,29 +120,16 @@ def changes_of(entries):
     return [(change.type, change.node_id) for change in found if isinstance(change, ConfChange)]
 
 
-def test_the_others_are_removed_behind_what_is_committed():
+def test_the_others_are_removed_after_the_whole_log():
     entries = [normal(i) for i in range(5, 11)]
     applied = 7, ConfState(voters=[1, 2, 3], learners=[4])
     kept, added, state = force_single_member(
         entries, HardState(3, 1, 8), applied, 2, ["http://me:1"]
     )
-    assert [entry.index for entry in kept] == list(range(5, 12))
+    assert kept == [*entries, *added]
     assert changes_of(added) == [(ConfChangeType.REMOVE_NODE, one) for one in (1, 3, 4)]
-    assert [entry.index for entry in added] == [9, 10, 11]
-    assert all(entry.term == 3 for entry in added)
-    assert (state.term, state.vote, state.commit) == (3, 1, 11)
-
-
-@pytest.mark.parametrize(
-    ("voters", "removed", "discarded"), [([1, 2, 3], (1, 3, 4), 2), ([2], (4,), 0), ([], (4,), 2)]
-)
-def test_the_summary_has_the_removed_members_and_the_number_of_discarded_entries(
-    voters, removed, discarded
-):
-    entries = [normal(i) for i in range(5, 11)]
-    applied = 7, ConfState(voters=voters, learners=[4])
-    after, added, _ = force_single_member(entries, HardState(3, 1, 8), applied, 2, ["http://me:1"])
-    assert summarize_changes(entries, after, added) == (removed, discarded)
+    assert [(entry.index, entry.term) for entry in added] == [(11, 3), (12, 3), (13, 3)]
+    assert (state.term, state.vote, state.commit) == (3, 1, 13)
 
 
 def test_a_member_of_no_configuration_adds_itself_first():
@@ -163,7 +150,7 @@ def test_a_learner_makes_itself_a_voter_before_the_voters_go():
     assert is_promotion(decode_conf_change(added[0]).context)
 
 
-def test_changes_that_the_store_has_not_seen_count():
+def test_every_member_that_an_unapplied_entry_names_is_removed():
     body = MemberInfo(5, ("http://e:1",)).to_json()
     change = ConfChange(ConfChangeType.ADD_NODE, 5, body, 77)
     from_log = encode(3, 4, change)
@@ -172,29 +159,16 @@ def test_changes_that_the_store_has_not_seen_count():
     applied = 3, ConfState(voters=[1, 2])
     entries = [normal(3), from_log, gone, uncommitted]
     _, added, _ = force_single_member(entries, HardState(3, 0, 5), applied, 2, [])
-    assert changes_of(added) == [(ConfChangeType.REMOVE_NODE, 5)]
+    assert changes_of(added) == [(ConfChangeType.REMOVE_NODE, one) for one in (1, 5, 6)]
 
 
-def test_a_member_that_was_alone_keeps_its_whole_log():
-    """What it acknowledged last is committed, though the log does not say so yet."""
-    entries = [normal(i) for i in range(5, 11)]
-    applied = 7, ConfState(voters=[2], learners=[4])
-    kept, added, state = force_single_member(
-        entries, HardState(3, 2, 8), applied, 2, ["http://me:1"]
-    )
-    assert [entry.index for entry in kept] == list(range(5, 12))
-    assert changes_of(added) == [(ConfChangeType.REMOVE_NODE, 4)] and added[0].index == 11
-    assert state.commit == 11
-
-
-def test_so_does_one_that_became_alone_behind_its_store():
-    gone = encode(3, 5, ConfChange(ConfChangeType.REMOVE_NODE, 1, b"", 78))
-    entries = [normal(4), gone, normal(6), normal(7)]
+def test_an_uncommitted_removal_of_the_forced_member_is_dropped():
+    own = encode(3, 6, ConfChange(ConfChangeType.REMOVE_NODE, 2, b"", 78))
+    entries = [normal(4), normal(5), own, normal(7)]
     applied = 4, ConfState(voters=[1, 2])
-    kept, _, _ = force_single_member(entries, HardState(3, 2, 5), applied, 2, [])
-    assert kept == entries
-    kept, _, _ = force_single_member(entries, HardState(3, 2, 4), applied, 2, [])
-    assert kept[:1] == entries[:1] and kept[1].data != gone.data
+    kept, added, state = force_single_member(entries, HardState(3, 2, 4), applied, 2, [])
+    assert kept == [*entries[:2], *added] and state.commit == 6
+    assert changes_of(added) == [(ConfChangeType.REMOVE_NODE, 1)]
 
 
 def encode(term, index, change):

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 from startup_fakes import JOIN_URL, OWN, Peers, config_of, infos, initial_cluster, url
 
-from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start import force_check
 
 
@@ -15,11 +14,7 @@ def peers(monkeypatch):
 
 
 def is_allowed(peers, config, known=(1, 2, 3)) -> bool:
-    try:
-        asyncio.run(force_check.check_forced(config, OWN, infos(*known), peers))
-    except ConfigError:
-        return False
-    return True
+    return not asyncio.run(force_check.why_not_forced(config, OWN, infos(*known), peers))
 
 
 @pytest.mark.parametrize(("cluster_id", "expected"), [(7, False), (8, True)])

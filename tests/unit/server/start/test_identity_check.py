@@ -41,7 +41,7 @@ def outcome(number=1, member=None, later=lambda: None) -> str:
 def test_a_member_asks_the_others_about_its_id_and_timeline_and_runs_if_they_are_silent(peers):
     assert outcome() == "runs"
     assert sorted(peers.asked) == [JOIN_URL, url(2), url(3)]
-    assert "member=1&" in peers.query and "timeline=claim" in peers.query
+    assert "member=1&" in peers.query and "timeline=claim&directories=ids" in peers.query
 
 
 def test_a_member_with_data_starts_without_its_join_certificate(peers, monkeypatch):
@@ -79,7 +79,6 @@ def test_a_copy_of_another_members_data_rejoins_after_a_quorum_confirms_it(peers
     ("response", "confirmed", "reason"),
     [
         (report(2, Standing.OTHER, is_ready=False), None, "no member of its cluster serves"),
-        (report(2, Standing.REMOVED), None, "no quorum confirms the removal"),
         (report(2, Standing.OTHER), (8, infos(1, 2)), "does not know this member"),
         (report(2, Standing.OTHER), (7, infos(2)), "does not know this member"),
         (report(2, Standing.OTHER), ConfigError("too old"), "too old"),

@@ -7,7 +7,7 @@ import pytest
 
 from petcd.core.cluster import MemberInfo, promotion
 from petcd.core.cluster.joining import Applicant
-from petcd.core.cluster.startup import Report, Standing, Stored, proven_removal
+from petcd.core.cluster.startup import Standing, Stored
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry
 from petcd.server.config.flag_texts import ConfigError
@@ -26,8 +26,7 @@ def test_a_promotion_that_is_not_applied_yet_counts_toward_the_quorum(monkeypatc
     member.membership = SimpleNamespace(cluster_id=7, members=lambda: MEMBERS)
     monkeypatch.setattr(identity, "standing_of", lambda *arguments: Standing.MEMBER)
     stored = identity.stored_identity(member, Applicant("m1", ("u1",)))
-    forced = Report(cluster_id=7, member_id=2, standing=Standing.REMOVED)
-    assert stored.voters == {1, 2, 3} and proven_removal(stored, [forced]) is None
+    assert stored.voters == {1, 2, 3}
 
 
 def test_etcd_3_4_confirms_nothing_because_its_member_list_is_always_local(monkeypatch):

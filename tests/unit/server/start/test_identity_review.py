@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -11,7 +12,7 @@ from startup_fakes import JOIN_URL, Peers, StoredMember, config_of, report, url
 from petcd.core.cluster.startup import Standing
 from petcd.core.raft.errors import AcknowledgedEntriesLost
 from petcd.server.observability.member_state import MemberState
-from petcd.server.start import identity
+from petcd.server.start import identity, identity_review
 from petcd.server.start.identity import MemberRemoved, MustRejoin
 from petcd.server.start.identity_review import IdentityReview
 from petcd.server.start.opening import DataUnusable
@@ -27,12 +28,12 @@ def in_virtual_time(test):
 
 
 class Running:
-    def __init__(self, size=3, *, is_accepted=True, **settings):
+    def __init__(self, size=3, *, is_accepted=True, forced_out=(), directory=None, **settings):
         self.member, self.state, self.log = StoredMember(size), MemberState(), Mock()
         self.config, self.errors = config_of(**settings), []
         self.review = IdentityReview(
             config=self.config,
-            member=self.member,
+            opened=SimpleNamespace(member=self.member, forced_out=forced_out, directory=directory),
             peers=None,
             state=self.state,
             die=self.errors.append,
@@ -59,17 +60,18 @@ async def test_only_a_member_in_doubt_asks_the_others(peers, settings, rounds):
 async def test_a_stopped_review_does_nothing(peers):
     running = Running(2, is_accepted=False)
     running.review.stop()
-    running.review.rejected(2)
+    running.review.rejected(False)
     assert await running.endings() == peers.asked == []
 
 
 @in_virtual_time
-async def test_a_rejection_by_a_minority_causes_one_check_and_few_warnings(peers):
-    running = Running(7)
-    for peer, pause_s, checks, warnings in ((2, 1, 1, 1), (2, 1, 1, 1), (3, 3, 2, 1), (4, 1, 3, 2)):
-        running.review.rejected(peer)
-        assert await running.endings(pause_s) == []
-        assert (peers.asked.count(JOIN_URL), running.log.warn.call_count) == (checks, warnings)
+async def test_a_provisional_rejection_stops_only_a_member_that_is_starting(peers):
+    peers.reports[url(2)] = report(2, Standing.REMOVED, is_provisional=True)
+    serving, starting = Running(joins=False), Running(joins=False, is_accepted=False)
+    for each in (serving, starting):
+        each.review.rejected(True)
+    assert await starting.endings(0.1) == [MemberRemoved]
+    assert await serving.endings() == []
 
 
 @pytest.mark.parametrize(
@@ -81,21 +83,12 @@ async def test_a_rejection_by_a_minority_causes_one_check_and_few_warnings(peers
     ],
 )
 @in_virtual_time
-async def test_rejections_that_leave_no_quorum_end_the_member_once(peers, standing, joins, ending):
+async def test_a_final_rejection_ends_the_member_once(peers, standing, joins, ending):
     running, peers.reports[url(2)] = Running(joins=joins), report(2, standing)
-    running.review.rejected(2)
-    running.review.rejected(3)
+    running.review.rejected(False)
+    running.review.rejected(False)
     assert await running.endings() == [ending]
     assert bool(peers.asked) == joins
-
-
-@in_virtual_time
-async def test_a_rejection_expires_after_the_request_timeout(peers):
-    running = Running()
-    running.review.rejected(2)
-    await asyncio.sleep(running.config.request_timeout_s)
-    running.review.rejected(3)
-    assert await running.endings() == []
 
 
 @pytest.mark.parametrize(("is_automatic", "ending"), [(False, MemberRemoved), (True, MustRejoin)])
@@ -103,7 +96,7 @@ async def test_a_rejection_expires_after_the_request_timeout(peers):
 async def test_an_applied_removal_needs_no_other_evidence(peers, is_automatic, ending):
     running = Running()
     running.member.membership.remove(1, is_automatic)
-    running.review.check_removal()
+    running.review.end_removed()
     assert await running.endings() == [ending] and not peers.asked
 
 
@@ -112,7 +105,7 @@ async def test_the_report_of_a_removed_peer_does_not_count(peers):
     running = Running(4, is_accepted=False)
     running.member.membership.remove(4)
     for sender, endings in ((4, []), (2, [MemberRemoved])):
-        peers.reports[JOIN_URL] = report(sender, Standing.REMOVED, shares_timeline=True)
+        peers.reports[JOIN_URL] = report(sender, Standing.REMOVED)
         assert await running.endings(3) == endings
 
 
@@ -123,17 +116,21 @@ async def test_of_two_processes_with_one_id_the_one_at_the_listed_url_keeps_runn
     assert await copy.endings() == []
     peers.reports[url(1)] = report(1, process_id=original.state.process_id)
     assert await copy.endings() == [DataUnusable]
-    copy.review.rejected(2)
-    copy.review.rejected(3)
+    copy.review.rejected(False)
     assert (await original.endings(1), await copy.endings(1)) == ([], [DataUnusable])
 
 
+@pytest.mark.parametrize("has_writes", [False, True])
 @in_virtual_time
-async def test_a_forced_member_exits_when_its_former_peers_have_a_quorum(peers):
-    running = Running(joins=False, force_new_cluster=True)
+async def test_a_forced_member_yields_to_a_serving_quorum_until_its_first_write(
+    peers, monkeypatch, has_writes
+):
+    monkeypatch.setattr(identity_review, "has_writes", lambda *_: has_writes)
+    monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable())
+    running = Running(joins=False, forced_out=(2, 3), directory=object())
     for peer in (2, 3):
         running.member.membership.remove(peer)
-    for peer, endings in ((2, []), (3, [DataUnusable])):
+    for peer, endings in ((2, []), (3, [] if has_writes else [DataUnusable])):
         peers.reports[url(peer)] = report(peer, has_leader=True, lists_urls=True, voters={1, 2, 3})
         assert await running.endings() == endings
 

@@ -55,8 +55,8 @@ class Context:
     events: PeerEvents
     log: LogLines
     counters: NetworkCounters
-    removed: Callable[[int], None]
-    """Called with a peer's ID when that peer reports that this member was removed."""
+    removed: Callable[[bool], None]
+    """Called when a peer reports this member's removal, with whether that is provisional."""
     audit_snapshot: Callable[[str, str], None]
     """Called after each snapshot upload with the peer URL, and with the error or ""."""
     timeouts: Timeouts = DEFAULT_TIMEOUTS

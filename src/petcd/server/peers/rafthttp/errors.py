@@ -56,7 +56,12 @@ class TimelineMismatch(PeerError):
 
 
 class MemberRemoved(PeerError):
-    """A peer reports that this member was permanently removed from the cluster."""
+    """A peer reports that this member was removed. For `is_provisional`, see `start.force_flag`."""
 
-    def __init__(self) -> None:
-        super().__init__("the member has been permanently removed from the cluster")
+    def __init__(self, is_provisional: bool = False) -> None:
+        self.is_provisional = is_provisional
+        super().__init__(
+            "the peer has just removed this member with --force-new-cluster"
+            if is_provisional
+            else "the member has been permanently removed from the cluster"
+        )

@@ -35,6 +35,8 @@ CLUSTER_ID = b"x-etcd-cluster-id"
 """The header that carries the cluster ID in requests and responses."""
 MIN_CLUSTER_VERSION = "3.0.0"
 """The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
+PROVISIONAL = b"x-petcd-provisional"
+"""The header that marks the rejection of a removed member as provisional (`start.force_flag`)."""
 _RESTORED = b"x-petcd-restored"
 _TIMELINE = b"x-petcd-timeline"
 _DIRECTORIES = b"x-petcd-directories"
@@ -60,6 +62,7 @@ class Identity(Frozen):
     version: Callable[[], str] = lambda: ETCD_VERSION
     restored_checksum: int | None = None
     timeline: Timeline | None = None
+    is_provisional: Callable[[], bool] = lambda: False
 
     def headers(self, to: int | None = None) -> list[Header]:
         """Return the headers that identify this member in a request to a peer.
@@ -79,6 +82,10 @@ class Identity(Frozen):
         if self.restored_checksum is not None:
             headers.append((_RESTORED, b"%x" % self.restored_checksum))
         return headers + timeline_headers(self.timeline)
+
+    def removal_headers(self) -> list[Header]:
+        """Return the additional headers of a response that reports the requester's removal."""
+        return [(PROVISIONAL, b"true")] if self.is_provisional() else []
 
     def rejects(self, sender_id: int, claim: str) -> bool:
         """Whether a peer's claim shows that the peer has another history than this member."""

@@ -57,7 +57,7 @@ class PeerNetwork:
         executor: Executor,
         client: HttpClient,
         flush_writes: Callable[[], None],
-        on_removed: Callable[[int], None],
+        on_removed: Callable[[bool], None],
         audit_snapshot: Callable[[str, str], None],
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
         wall: Callable[[], float] = time.time,
@@ -65,7 +65,7 @@ class PeerNetwork:
         """`client` opens the outgoing connections, and `stop` closes it.
 
         `flush_writes` makes the peer port's listener write its buffered Raft messages immediately.
-        `on_removed` receives a peer's ID each time that the peer reports this member's removal.
+        `on_removed` is called for each report of this member's removal (`Context.removed`).
         `audit_snapshot` receives the peer URL of each snapshot upload, and its error or "".
         """
         self._loop = asyncio.get_running_loop()

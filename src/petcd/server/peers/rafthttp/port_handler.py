@@ -220,6 +220,7 @@ class PortHandler:
             send_error(respond, 400, "error unmarshalling raft message", headers)
             return
         if self._context.events.is_removed(message.from_):
+            headers += self._context.identity.removal_headers()
             send_error(respond, 403, "cannot process message from removed member", headers)
         elif not self._context.received(message):
             send_error(respond, 412, "to field mismatch", headers)
@@ -246,6 +247,7 @@ class PortHandler:
                 "rejected stream from remote peer because it was removed",
                 remote_peer_id_from=format_id(sender),
             )
+            headers += self._context.identity.removal_headers()
             send_error(respond, 410, "removed member", headers)
         elif (peer := self._network.peer(sender)) is None:
             self._record_sender(request)

@@ -12,7 +12,7 @@ from petcd.server.peers.rafthttp.errors import (
     PeerError,
     PeerRejected,
 )
-from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Headers
+from petcd.server.peers.rafthttp.identity import CLUSTER_ID, PROVISIONAL, Headers
 
 STREAM_OF_REMOVED = 410
 MESSAGE_OF_REMOVED = 403
@@ -38,7 +38,7 @@ def response_error(
     status = response.status
     text = body[:200].decode("utf-8", "replace").rstrip("\n")
     if status == removed_status and response.header(CLUSTER_ID) == format_id(cluster_id).encode():
-        return MemberRemoved()
+        return MemberRemoved(response.header(PROVISIONAL) is not None)
     if status == 412:
         for known in (IncompatibleVersion(), ClusterIdMismatch()):
             if text == str(known):

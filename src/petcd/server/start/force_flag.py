@@ -1,0 +1,107 @@
+"""Lets --force-new-cluster act once, and tracks whether its recovery is still provisional.
+
+etcd acts on the flag at every start, so a forgotten flag removes the peers again after a power cut.
+Here, each start with the flag leaves the file `member/force`, and the flag is ignored while that
+file exists. A start without the flag deletes the file. A rejected attempt and a first start count
+too, because the flag would otherwise act at some later start at which no peer responds.
+
+The removed members stop when they learn of the recovery, as in etcd. The exception is a quorum that
+serves clients, which `force_check` could not reach: while the recovery is *provisional*, because
+this process has accepted no write, this member stops instead, and no acknowledged write is lost.
+The file then says "abandoned", so that a restart cannot stop that quorum either.
+"""
+
+import os
+from contextlib import suppress
+from dataclasses import replace
+
+from petcd.core.member import Member, apply
+from petcd.core.member.user_requests import AUTHENTICATE
+from petcd.core.raft.kinds import NO_LIMIT
+from petcd.core.raft.types import Entry, EntryType
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig
+from petcd.server.observability.log import LogLines
+from petcd.server.start.opening import DataUnusable
+from petcd.storage.datadir import DataDir
+from petcd.storage.files import replace_file, sync_directory
+from petcd.storage.wal.log import Wal
+from petcd.wire.codec import DecodeError
+from petcd.wire.fast.hot import parse_internal
+
+_NAME = "force"
+_USED, _ABANDONED = b"used\n", b"abandoned\n"
+# The entries that a member proposes by itself, and logins.
+_NO_WRITES = (
+    *(apply.CLUSTER_MEMBER_ATTR_SET, apply.CLUSTER_VERSION_SET, apply.COMPACTION, apply.ALARM),
+    *(apply.LEASE_REVOKE, apply.LEASE_CHECKPOINT, AUTHENTICATE),
+)
+
+
+def without_used_flag(config: ServerConfig, data_dir: DataDir, log: LogLines) -> ServerConfig:
+    """Return `config`, without the flag if that must not act. Raises DataUnusable and OSError."""
+    path = os.path.join(data_dir.member_path, _NAME)
+    if os.path.exists(path):
+        with open(path, "rb") as file:
+            if file.read() != _USED:
+                raise _abandoned(config)
+        if config.force_new_cluster:
+            advice = f"remove the flag. To recover again, delete {_shown_path(config)} and restart"
+            log.warn("ignoring --force-new-cluster, which an earlier start had too", advice=advice)
+        else:
+            os.unlink(path)
+            sync_directory(data_dir.member_path)
+    elif not config.force_new_cluster or Wal.exists(data_dir.wal_path):
+        return config
+    else:
+        record_use(data_dir)
+    return replace(config, force_new_cluster=False)
+
+
+def record_use(data_dir: DataDir) -> None:
+    """Make later starts ignore the flag. Call this before Raft runs. Raises OSError."""
+    replace_file(os.path.join(data_dir.member_path, _NAME), _USED)
+
+
+def reject(config: ServerConfig, data_dir: DataDir, why: str) -> ConfigError:
+    """Make later starts ignore the flag, and return the error of this start. Raises OSError."""
+    record_use(data_dir)
+    return ConfigError(
+        f"--force-new-cluster would split this member from a working cluster: {why}. Remove the "
+        "flag; later starts ignore it. To give up the other members and their newer writes, stop "
+        f"them and delete {_shown_path(config)}. To run a copy of the data, also give it another "
+        "--name and other peer URLs, and no --join"
+    )
+
+
+def abandon(config: ServerConfig, data_dir: DataDir) -> DataUnusable:
+    """Make later starts fail, and return their error. Raises OSError."""
+    replace_file(os.path.join(data_dir.member_path, _NAME), _ABANDONED)
+    return _abandoned(config)
+
+
+def _abandoned(config: ServerConfig) -> DataUnusable:
+    return DataUnusable(
+        "--force-new-cluster has split this member from a cluster that still has a quorum. Remove "
+        "the flag, move the data directory away and join that cluster. To keep this data instead, "
+        f"and make that cluster stop, delete {_shown_path(config)}"
+    )
+
+
+def _shown_path(config: ServerConfig) -> str:
+    return os.path.join(config.data_dir, "member", _NAME)
+
+
+def has_writes(member: Member, after_index: int) -> bool:
+    """Whether the Raft log may have a client's write or a membership change after `after_index`."""
+    log = member.node.raft.log
+    if log.first_index() > after_index + 1:
+        return True
+    return any(map(_is_write, log.entries(after_index + 1, NO_LIMIT)))
+
+
+def _is_write(entry: Entry) -> bool:
+    with suppress(DecodeError):
+        if entry.type == EntryType.NORMAL:
+            return bool(entry.data) and parse_internal(entry.data)[1] not in _NO_WRITES
+    return True
