@@ -22,7 +22,8 @@ Two claims conflict if they give one member different directories.
 
 Nothing is detected if the earlier disk has no record of the pending member, which then looks like
 a late member; if the pending member runs from a copy of the recorded directory; or if either makes
-no claim. etcd and petcd 0.3.0 make none, nor does a pending member whose directory ID is 0.
+no claim. etcd and petcd 0.3.0 make none, nor does a pending member whose directory ID is 0. One of
+the two histories then wins the election, and `core.raft.history` stops a member that has the other.
 """
 
 import struct
