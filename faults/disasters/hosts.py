@@ -17,16 +17,16 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 
-from faults.namespaces import bind, fork, unmount
+from faults.namespaces import bind, fork, mount_memory, unmount
 
 VALUE = re.compile(rb"value-\d+-end")
 # The supervisor's delays after the first, second and later exits within one step.
 RESTART_DELAYS_S = (0.5, 2.0, 4.0)
 # petcd reports a broken invariant in one line, like a deliberate stop. The deliberate stops name
-# the member's directory, its history, its log or the force flag.
+# the data's path, the history, the log or the force flag.
 _CRASH = re.compile(
     rb'Traceback \(most recent|\npanic: |"level":"panic"'
-    rb"|etcd: fatal error: (?!.*(director|histor|raft log|WAL|--force))"
+    rb"|etcd: fatal error: (?!.*(its path|histor|raft log|WAL|--force))"
 )
 
 
@@ -106,6 +106,8 @@ class Host:
         self._mount, self._system, self._volume, self._image = self._folders
         for folder in self._folders:
             folder.mkdir(parents=True)
+        if number % 2:  # petcd treats an empty file system as a lost disk, not as a mount point.
+            mount_memory(self._volume, 1024)
         bind(self._system, self._mount)
         self.mount_volume()
         self.data = self._mount / "etcd"
