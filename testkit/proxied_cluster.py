@@ -14,7 +14,7 @@ from testkit.clusters import UNREACHABLE, Cluster, call, member_id, status
 from testkit.member import Member
 from testkit.proxy import Network, Proxy
 from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, MOVE_LEADER
-from testkit.servers import START_TIMEOUT_S, Server, ServerFailed
+from testkit.servers import START_TIMEOUT_S, Server, ServerFailed, replace_disk
 
 POLL_S = 0.05
 CHANGE_TIMEOUT_S = 20.0  # of membership: the leader must first be connected to the others
@@ -120,7 +120,7 @@ class ProxiedCluster(Cluster):
         The member is also killed once at a random moment while it joins.
         """
         self.kill(member)
-        shutil.rmtree(member.folder / "data")
+        replace_disk(member.folder / "data")
         flags = member.flags
         member.flags += ("--join=" + ",".join(f"http://127.0.0.1:{m.port}" for m in self.members),)
         self.spawn(member)

@@ -104,6 +104,12 @@ def scratch_folder(kind: str) -> Path:
     return Path(tempfile.mkdtemp(prefix=f"{kind}-", dir=SCRATCH))
 
 
+def replace_disk(data_dir: Path) -> None:
+    """Makes `data_dir` look like a new file system, so that its member waits for no volume."""
+    shutil.rmtree(data_dir)
+    (data_dir / "lost+found").mkdir(parents=True)
+
+
 class Server:
     """One member of one kind (`petcd`, `etcd` or `etcd-3.7`) with its own data directory.
 

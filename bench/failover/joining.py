@@ -6,7 +6,6 @@ old ID, adds a learner, starts the member, and requests the promotion until that
 
 import asyncio
 import contextlib
-import shutil
 import time
 from collections.abc import AsyncIterator, Sequence
 
@@ -21,7 +20,7 @@ from petcd.wire.cluster import (
 from petcd.wire.codec import Message
 from testkit.clusters import UNREACHABLE, Cluster, call, member_id, running_cluster, status
 from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
-from testkit.servers import Server, ServerFailed
+from testkit.servers import Server, ServerFailed, replace_disk
 
 MEMBER_PROMOTE = "/etcdserverpb.Cluster/MemberPromote"
 KEYS, QUICK_KEYS = 1_000_000, 20_000
@@ -44,7 +43,7 @@ async def wipe(setup: Setup) -> Result:
         if old is None:
             raise ServerFailed(f"{wiped.name} does not respond: {wiped.log()}")
         wiped.kill()
-        shutil.rmtree(wiped.folder / "data")
+        replace_disk(wiped.folder / "data")
         started_s = time.perf_counter()
         if setup.is_petcd:
             await join(wiped, [leader])

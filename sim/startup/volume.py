@@ -40,16 +40,18 @@ class Facts:
 
 
 class Volume:
-    """A new, empty data directory under `root`."""
+    """A new, empty data directory under `root`: a file system, or only a mount point."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, *, is_mounted: bool = True) -> None:
         self.path = Path(tempfile.mkdtemp(dir=root))
+        if is_mounted:
+            (self.path / "lost+found").mkdir()
         self.facts = Facts()
         self._database, self._wal = self.path / "member/snap/db", self.path / "member/wal"
 
     def copy(self) -> Volume:
         """Return a copy of the files as they are now."""
-        other = Volume(self.path.parent)
+        other = Volume(self.path.parent, is_mounted=False)
         shutil.copytree(self.path, other.path, copy_function=shutil.copyfile, dirs_exist_ok=True)
         other.facts = replace(self.facts)
         return other

@@ -2,7 +2,6 @@
 
 import asyncio
 import itertools
-import shutil
 import signal
 import subprocess
 from contextlib import closing, suppress
@@ -25,7 +24,7 @@ from testkit.clusters import call, serves
 from testkit.polling import async_wait_until
 from testkit.ports import free_port
 from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
-from testkit.servers import Server
+from testkit.servers import Server, replace_disk
 
 TIMEOUT_S = 90.0
 MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
@@ -120,7 +119,7 @@ async def grow_and_wipe(tmp_path, servers):
     assert len(before) == 3 and not any(each.isLearner for each in before.values())
 
     m1.kill()  # the first member, which is also the leader
-    shutil.rmtree(m1.folder / "data")
+    replace_disk(m1.folder / "data")
     assert "a cluster already exists" in failure_of(m1, "--bootstrap-only")
     m1.spawn()
     await ready(m1)

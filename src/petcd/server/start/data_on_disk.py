@@ -35,6 +35,7 @@ from petcd.server.start.first_start import FirstStart, first_start
 from petcd.server.start.force_flag import without_used_flag
 from petcd.server.start.identity import MustRejoin
 from petcd.server.start.join_link import join_cluster, read_record
+from petcd.server.start.late_volume import VOLUME_WAIT_S, is_on_own_volume
 from petcd.server.start.opening import Opened
 from petcd.server.start.restarting import Restart, closed_by, in_thread
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
@@ -143,6 +144,7 @@ class DataOnDisk:
         data_dir = self._open_directory(lock)
         config = without_used_flag(config, data_dir, log)
         peers = HttpClient(config.peer_dial_timeout_s, tls.dialing)
+        was_set_aside = has_old_data(data_dir.path) and not has_run(data_dir)
         opened: Opened | None = None
         existing: Sequence[MemberInfo] = ()
         with ExitStack() as files:
@@ -155,7 +157,7 @@ class DataOnDisk:
                 if opened is None:
                     check_unused(data_dir)
                     self._is_waiting = True
-                    first = await self._first_start(config, data_dir, peers, state)
+                    first = await self._first_start(config, data_dir, peers, state, was_set_aside)
                     lock.check()
                     self._is_waiting = False
                     opened = closed_by(files, create_member(config, data_dir, first, progress))
@@ -197,7 +199,12 @@ class DataOnDisk:
         return None
 
     async def _first_start(
-        self, config: ServerConfig, data_dir: DataDir, peers: HttpClient, state: MemberState
+        self,
+        config: ServerConfig,
+        data_dir: DataDir,
+        peers: HttpClient,
+        state: MemberState,
+        was_set_aside: bool,
     ) -> FirstStart:
         """Determine this member's identity for its first start, contacting its peers if needed."""
         log = self._log
@@ -206,7 +213,10 @@ class DataOnDisk:
             may_bootstrap = config.bootstrap_expect and state.is_empty
             initial = await agree_on_members(config, data_dir, state, log) if may_bootstrap else ()
             if not initial:
-                return await join_cluster(config, data_dir, peers, log, state)
+                # Outdated data proves no loss: it may be an old copy in the mount point.
+                is_lost = was_set_aside or state.repaired == Fault.CORRUPT
+                wait_s = 0 if is_lost or is_on_own_volume(config.data_dir) else VOLUME_WAIT_S
+                return await join_cluster(config, data_dir, peers, log, state, wait_s)
             config = with_members(config, initial)
         return await first_start(config, peers, log)
 

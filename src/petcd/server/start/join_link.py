@@ -134,7 +134,12 @@ async def join_link(config: ServerConfig, peers: HttpClient) -> AsyncIterator[Jo
 
 
 async def join_cluster(
-    config: ServerConfig, data_dir: DataDir, peers: HttpClient, log: LogLines, state: MemberState
+    config: ServerConfig,
+    data_dir: DataDir,
+    peers: HttpClient,
+    log: LogLines,
+    state: MemberState,
+    volume_wait_s: float,
 ) -> FirstStart:
     """Add a member without data to the cluster, as a learner. Raises ConfigError and OSError."""
     try:
@@ -150,7 +155,7 @@ async def join_cluster(
     log.info("joining a cluster", urls=list(config.join.urls))
     async with join_link(config, peers) as link:
         joining = Joining(config, link, log, lambda why: state.enter(Phase.JOINING, why))
-        return await joining.add(read_record(data_dir), save)
+        return await joining.add(read_record(data_dir), save, volume_wait_s)
 
 
 async def peer_urls_at_join(config: ServerConfig, peers: HttpClient) -> list[str]:

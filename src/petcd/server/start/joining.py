@@ -123,13 +123,17 @@ class Joining:
         self._reported = ("", 0.0)
 
     async def add(
-        self, record: JoinRecord | None, save: Callable[[JoinRecord], None]
+        self,
+        record: JoinRecord | None,
+        save: Callable[[JoinRecord], None],
+        volume_wait_s: float = 0,
     ) -> FirstStart:
         """Become a learner, and return the new identity.
 
         `record` is the record of an interrupted attempt. `save` must store a record durably.
+        A voter that has run is not replaced during the first `volume_wait_s` (`late_volume`).
         """
-        is_resumed = record is not None
+        is_resumed, replace_at_s = record is not None, self._link.now_s() + volume_wait_s
         while True:
             try:
                 cluster_id, members = await list_members(self._link)
@@ -145,6 +149,13 @@ class Joining:
                 is_resumed = False
                 if old is not None and has_never_run(old, record):
                     return self._added(old.id, cluster_id, members)
+                is_early = self._link.now_s() < replace_at_s
+                if is_early and old is not None and old.is_started and not old.is_learner:
+                    raise _NotYet(
+                        f"the data of the member {format_id(old.id)} is missing, so this member "
+                        f"waits {volume_wait_s:g}s for its volume before it takes a new ID; if the "
+                        "data is lost, `etcdctl member remove` ends the wait"
+                    )
                 return await self._request(old, record, members)
             except (ClientError, _NotYet) as obstacle:
                 await self._wait("waiting to join the cluster", obstacle)

@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import subprocess
+import sys
 import threading
 import urllib.request
 from functools import cache
@@ -23,6 +24,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 FLAGS = ("--heartbeat-interval=30", "--election-timeout=300")
 LOST = "the data in use is no longer at its path"
 TIMEOUT_S = 60
+NEEDS_ROOT = "a private mount namespace needs root, unshare and nsenter"
 
 
 @cache
@@ -77,7 +79,7 @@ class Host(Server):
 @pytest.fixture
 def host(tmp_path):
     if not can_mount():
-        pytest.skip("a private mount namespace needs root, unshare and nsenter")
+        pytest.skip(NEEDS_ROOT)
     member = Host(tmp_path)
     server = petcd.Server(data_dir=member.volume, name=member.name, **urls_of(member))
     with server, server.client() as client:
@@ -153,6 +155,34 @@ def test_a_waiting_member_starts_from_a_volume_that_is_mounted_late(host, phase,
     host.wait_in("ready")
     assert host.has("real")
     assert not {"join", "bootstrap"} & set(os.listdir(host.volume / "member"))
+
+
+@pytest.mark.parametrize(
+    ("setup", "is_mounted"),
+    [
+        ("mkdir -p top/data", False),
+        ("mkdir -p top/data && mount --bind top/data top/data", False),
+        ("mkdir -p top/data && mount -t tmpfs tmpfs top/data", True),
+        ("mkdir top && mount -t tmpfs tmpfs top && mkdir top/data", True),
+        ("mkdir top && mount -t tmpfs tmpfs top && mkdir top/data top/log", False),
+    ],
+)
+def test_only_a_volume_of_its_own_shows_that_no_mount_is_missing(tmp_path, setup, is_mounted):
+    if not can_mount():
+        pytest.skip(NEEDS_ROOT)
+    code = "from petcd.server.start.late_volume import *; print(is_on_own_volume('top/data'))"
+    command = [
+        "unshare",
+        "-m",
+        "sh",
+        "-c",
+        f'{setup} && exec "$@"',
+        "sh",
+        sys.executable,
+        "-c",
+        code,
+    ]
+    assert subprocess.check_output(command, cwd=tmp_path, text=True).strip() == str(is_mounted)
 
 
 def test_a_waiting_member_does_not_recreate_a_directory_that_was_moved_away(tmp_path):

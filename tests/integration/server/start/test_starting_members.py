@@ -6,6 +6,7 @@ import json
 import shutil
 import socket
 import ssl
+import sys
 import threading
 from contextlib import closing, suppress
 
@@ -19,6 +20,7 @@ from petcd.server.observability.log import Logger
 from petcd.server.start import data_on_disk, identity, repair, restarting
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
+from petcd.storage.name_swap import exchange
 from petcd.transport.event_loop import new_event_loop
 from petcd.transport.http2.frame_format import PREFACE
 from testkit.polling import wait_until
@@ -46,7 +48,9 @@ class Machine:
         self.flags += [f"--{way}-client-urls={self.url}" for way in ("listen", "advertise")]
         self.flags += [f"--{way}-peer-urls={self.peer}" for way in ("listen", "initial-advertise")]
 
-    def start(self, *flags):
+    def start(self, *flags, has_volume=True):
+        if has_volume:
+            (self.directory / "data/lost+found").mkdir(parents=True, exist_ok=True)
         self.is_ready, self._stop = threading.Event(), asyncio.Event()
         work = in_process.run(load_config([*self.flags, *flags], {}), self.is_ready.set, self._stop)
         self.run = asyncio.run_coroutine_threadsafe(work, self.loop)
@@ -247,6 +251,24 @@ def test_a_member_rejoins_after_one_boot_without_its_volume(machines, tmp_path):
     (reader,) = machines("r")
     reader.start(f"--data-dir={c.directory}/data/member.old-1", "--force-new-cluster")
     assert reader.ready().has_value() and reader.state()["member_id"] == ids[0]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="swaps two directories atomically")
+def test_a_member_keeps_its_vote_while_its_volume_is_late(machines, tmp_path):
+    a, _, c = members = machines("abc")
+    flags, data, volume = form(members), c.directory / "data", tmp_path / "volume"
+    (data / "lost+found").rmdir()
+    shutil.copytree(c.stop().directory / "data", tmp_path / "outdated")
+    ids = c.start(*flags, has_volume=False).ready().member_ids()
+    a.put(), c.put()
+    for in_mount_point in (None, tmp_path / "outdated"):
+        c.stop(), data.rename(volume)
+        if in_mount_point:
+            in_mount_point.rename(data)
+        c.start(*flags, has_volume=False).waits("waits 60s for its volume")
+        assert exchange(str(data), str(volume))
+        assert c.ready().member_ids() == ids and not c.has_old_data()
+        shutil.rmtree(volume)
 
 
 def test_a_second_bootstrap_with_the_same_ids_never_becomes_a_voter(machines):

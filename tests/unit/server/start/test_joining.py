@@ -106,6 +106,22 @@ def test_a_member_without_data_never_takes_an_id_that_may_have_run(old, wants_vo
         assert cluster.saved == ([] if is_resumed else [record])
 
 
+@pytest.mark.parametrize(
+    ("old", "waits"),
+    [
+        ([own(name="new")], True),
+        ([own(name="new", is_learner=True)], False),
+        ([own()], False),
+        ([], False),
+    ],
+)
+def test_only_a_voter_that_has_run_is_kept_for_a_late_volume(old, waits):
+    cluster = Cluster(*old)
+    asyncio.run(cluster.joining.add(None, cluster.saved.append, 10))
+    assert cluster.time_s == (10 if waits else 0) and len(cluster.requests) == 1
+    assert any("waits 10s for its volume" in each for each in cluster.log.reasons) == waits
+
+
 def test_a_member_that_crashed_after_member_add_takes_the_added_id():
     cluster = Cluster(own(5, is_learner=True))
     assert cluster.add(JoinRecord(CLUSTER_ID, 0, True)) == 5 and not cluster.requests
