@@ -101,6 +101,10 @@ rm /other
 -o extended rm /third
 rm --with-value new /stdin
 rm /
+rm --recursive ''
+rm --recursive ' '
+rm --recursive /none/..
+rmdir ''
 rmdir
 mk --in-order /q job
 mk --in-order /q job2 --ttl 10000

@@ -210,7 +210,7 @@ class Delete:
     Args:
         key: A single key.
         prefix: Select all keys that start with this prefix. `""` selects all keys.
-        start: Select a range that begins at this key (inclusive).
+        start: Select a range that begins at this key (inclusive), which must not be empty.
         end: End of the range (exclusive). Without `end`, the range has no upper bound.
         previous: Also return the deleted key-value pairs.
     """

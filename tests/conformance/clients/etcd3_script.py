@@ -45,6 +45,29 @@ def keys_and_values(client):
     show("count", len(list(client.get_all())))
 
 
+def empty_arguments(client):
+    client.put("spared", "1")
+    delete, after = client.transactions.delete, etcd3.utils.increment_last_byte
+    calls = (
+        client.delete,
+        client.delete_prefix,
+        lambda prefix: [client.delete(meta.key) for _, meta in client.get_prefix(prefix)],
+        lambda key: client.transaction([], [delete(key, range_end="z")], []),
+        lambda end: client.transaction([], [delete("s", range_end=end)], []),
+        lambda prefix: client.transaction([], [delete("s", range_end=after(prefix))], []),
+        lambda name: client.lock(name).release(),
+    )
+    for number, call in enumerate(calls):
+        for argument in ("", b"", None):
+            try:
+                call(argument)
+                outcome = "returns"
+            except Exception:
+                outcome = "raises"
+            show("empty", number, argument, outcome, len(list(client.get_all())))
+    client.delete("spared")
+
+
 def transactions(client):
     client.put("account", "100")
     ok, answers = client.transaction(
@@ -178,6 +201,7 @@ def maintenance(client):
 
 
 with etcd3.client(host="127.0.0.1", port=int(sys.argv[1]), timeout=20) as etcd:
-    for part in (keys_and_values, transactions, watches, leases, locks, maintenance):
+    parts = (transactions, watches, leases, locks, maintenance)
+    for part in (keys_and_values, empty_arguments, *parts):
         show(f"-- {part.__name__}")
         part(etcd)

@@ -17,6 +17,11 @@ def test_a_queue_rejects_limits_below_one(limits: dict[str, int]) -> None:
         client.queue("q", **limits)
 
 
+def test_a_topic_rejects_an_empty_name() -> None:
+    with petcd.Client() as client, pytest.raises(errors.InvalidArgument, match="cannot be empty"):
+        client.topic("")
+
+
 def test_a_topic_rejects_a_message_limit_of_zero() -> None:
     with petcd.Client() as client, pytest.raises(errors.InvalidArgument, match="max_messages=0"):
         client.topic("news", max_messages=0)

@@ -143,6 +143,7 @@ def test_prune_counts_back_from_the_end_and_spares_a_corrupt_copy(files: list[Pa
     prune = ("prune", "backups", "--retention-count=1")
     assert "removed 0 of 11" in backup(*prune, "--retention=7d").out
     assert "would remove 7 of 11" in backup(*prune, "--retention=2s", "--dry-run").out
+    assert "--timeline is empty" in backup(*prune, "--retention=2s", "--timeline=").err
     last.rename("away")
     assert backup(*prune, "--retention=2s").code == 1 and all(map(Path.exists, files))
     os.rename("away", last)

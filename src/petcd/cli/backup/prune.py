@@ -25,6 +25,8 @@ def run(session: Session) -> None:
     directory, flags = directory_of(session), session.flags
     if "retention" not in flags.given:
         raise UsageError("pass the period to keep restorable, such as --retention 30d")
+    if "timeline" in flags.given and not flags.string("timeline"):
+        raise UsageError("--timeline is empty; name a timeline, or omit the flag to prune them all")
     age_ms, count = int(period_s(flags, "retention") * 1000), flags.integer("retention-count")
     dry_run = flags.boolean("dry-run")
     with reported_errors(), explained_choices(session):

@@ -661,7 +661,7 @@ class AsyncClient(Items[V], Recipes[V]):
         Args:
             key: The key to delete.
             prefix: Select all keys that start with this prefix. `""` selects all keys.
-            start: Select a range that begins at this key (inclusive).
+            start: Select a range that begins at this key (inclusive), which must not be empty.
             end: End of the range (exclusive). Without `end`, the range has no upper bound.
             previous: Also return the deleted key-value pairs.
             timeout: Time limit in seconds. `None` uses the client's timeout.
@@ -671,6 +671,7 @@ class AsyncClient(Items[V], Recipes[V]):
 
         Raises:
             OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+            InvalidArgument: `key` is empty, or a range has no `start`.
             TypeError: The keys are not selected in exactly one way.
 
         Example:

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from petcd.client import methods
+from petcd.client.errors import invalid
 from petcd.client.requests.call import Call, done
 from petcd.client.requests.view import Text, View
 from petcd.client.results import DeleteResult, KeyValue, Page, PutResult
@@ -141,6 +142,8 @@ def delete(view: View[V], wanted: Delete) -> Call[DeleteResult[V]]:
 def delete_message(view: View[Any], wanted: Delete) -> DeleteRangeRequest:
     """Build the DeleteRangeRequest for a `Delete`. Raises TypeError or InvalidArgument."""
     key, end = view.keys(wanted.key, prefix=wanted.prefix, start=wanted.start, end=wanted.end)
+    if end and wanted.prefix is None and not wanted.start:  # etcd rejects an empty start too.
+        raise invalid(r"a range to delete needs a start; pass start='\0' for the first key")
     return DeleteRangeRequest(key=key, range_end=end, prev_kv=wanted.previous)
 
 

@@ -28,12 +28,11 @@ from petcd.compat.etcd3.transactions import (
     Txn,
     to_bytes,
 )
-from petcd.compat.etcd3.utils import response_to_event_iterator
+from petcd.compat.etcd3.utils import increment_last_byte, response_to_event_iterator
 from petcd.compat.etcd3.watch import Callback, Watcher, WatchTimeout
 from petcd.wire import cluster, kv, maintenance
 from petcd.wire import lease as leases
 from petcd.wire.header import ResponseHeader
-from petcd.wire.ranges import prefix_end
 
 _ORDERS = {None: 0, "ascend": kv.SortOrder.ASCEND, "descend": kv.SortOrder.DESCEND}
 _TARGETS = {
@@ -394,6 +393,9 @@ class Etcd3Client:
 
         Returns:
             The server's `DeleteRangeResponse`.
+
+        Raises:
+            IndexError: The prefix is empty.
         """
         return self._delete(Delete(*_with_prefix(prefix)))
 
@@ -886,9 +888,9 @@ def client(
 
 
 def _with_prefix(prefix: Text) -> tuple[bytes, bytes]:
-    """Return the key and range end that select all keys with a prefix."""
+    """Return the key and range end that select all keys with a prefix. Raises IndexError."""
     key = to_bytes(prefix)
-    return key or b"\0", prefix_end(key)
+    return key, increment_last_byte(key)
 
 
 def _pair(response: kv.RangeResponse, found: kv.KeyValue) -> Pair:

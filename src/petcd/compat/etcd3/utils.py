@@ -13,7 +13,14 @@ __all__ = ["increment_last_byte", "lease_to_id", "response_to_event_iterator", "
 
 
 def increment_last_byte(byte_string: bytes) -> bytes:
-    """Return the `range_end` that selects all keys with the prefix `byte_string`."""
+    """Return the `range_end` that selects all keys with the prefix `byte_string`.
+
+    Raises:
+        IndexError: `byte_string` is empty. python-etcd3 raises the same exception, so an unset
+            prefix never selects every key.
+    """
+    if not byte_string:
+        raise IndexError("the prefix is empty; use get_all() or a range to select every key")
     return prefix_end(byte_string)
 
 

@@ -156,3 +156,12 @@ def test_an_unknown_sort_order_is_rejected_with_the_valid_choices() -> None:
 
 def test_long_keys_do_not_fill_an_error() -> None:
     assert len(kv.get(VIEW, "k" * 5000).shown()) < 100
+
+
+@pytest.mark.parametrize("view", [VIEW, View(TEXT)], ids=["namespace", "all keys"])
+@pytest.mark.parametrize(
+    "wanted", [Delete(start=""), Delete(start=b"", end="b"), Delete(start=None, end="b")]
+)
+def test_a_range_without_a_start_is_not_deleted(view: View[str], wanted: Delete) -> None:
+    with pytest.raises(InvalidArgument, match="needs a start"):
+        kv.delete(view, wanted)

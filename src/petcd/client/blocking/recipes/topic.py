@@ -103,6 +103,8 @@ class Topic(Generic[V]):
         self._ttl = ttl
         self._messages_max = max_messages
         self._age_s = max_age
+        if not name:  # `publish` would delete the oldest keys with the prefix /messages/.
+            raise e.invalid("the name of a topic cannot be empty")
         self.messages = f"{name}/messages/"
         """The key prefix of the topic's messages."""
         self._writer = Writer(context, name, ttl)
