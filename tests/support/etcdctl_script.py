@@ -354,6 +354,7 @@ WATCH = [
         lines=9,
     ),
     Step("watch -i", stdin="progress more words\nwatch 'w' --rev={R}\n", kind=FOLLOW, lines=9),
+    Step("watch -i", stdin="watch\u3000w\nwatch w --rev {R}\n", kind=FOLLOW, lines=9),
     Step("watch -i", stdin="watch w --\n"),
     Step("watch -i", stdin="watch --nope\n"),
     Step("watch -i", stdin="watch w w\n", env={"ETCDCTL_WATCH_KEY": "w"}),

@@ -174,6 +174,7 @@ FILES = [
     *(get("/a/b"), put("/json", 'value={"a":[1]}'), put("/eq", "value=a=b=c"), get("/eq")),
     *(put("/plain", b"value=x", headers={}), get("/plain")),
     put("/text", b"value=x", headers={"Content-Type": "text/plain"}),
+    put("/nbsp", b"value=x", headers={"Content-Type": FORM["Content-Type"] + "\xc2\xa0;a=b"}),
     put("/cs", b"value=x", headers={"Content-Type": FORM["Content-Type"] + "; charset=utf-8"}),
     put("/big", "value=" + "x" * 100_000),
     *(delete("/foo"), delete("/foo"), get("/foo"), delete("/sp%20ace"), delete("/bin")),

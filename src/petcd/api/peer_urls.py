@@ -4,6 +4,8 @@ import re
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 
+from petcd.base.go_text.strings import trim_space
+
 # Every member stores, lists and dials all peer URLs in one step. etcd has no such limits.
 PEER_URLS_MAX = 64
 URL_CHARACTERS_MAX = 1024
@@ -29,7 +31,7 @@ def read_peer_urls(urls: Sequence[str]) -> list[str]:
         )
     texts = []
     for url in urls:
-        scheme, separator, rest = url.strip().partition(":")
+        scheme, separator, rest = trim_space(url).partition(":")
         texts.append(scheme.lower() + separator + rest)
         _check(texts[-1])
     if not texts:

@@ -1,6 +1,7 @@
 """`petcd console`: serves a local web console for any petcd or etcd cluster."""
 
 from petcd.api.console.standalone import DIAL_TIMEOUT_S, Standalone
+from petcd.base.go_text.numbers import is_digits
 from petcd.base.guards import STRICT
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
@@ -64,7 +65,7 @@ def console_of(session: Session) -> Standalone:
         host, port = split_host_port(flags.string("listen-addr"))
     except AddressError as error:
         raise ValueError(f"invalid --listen-addr: {error}") from None
-    if not port.isdigit() or int(port) > 65535:
+    if not is_digits(port) or int(port) > 65535:
         raise ValueError(f"invalid --listen-addr: {port!r} is not a port number")
     return Standalone(
         endpoints=endpoints,

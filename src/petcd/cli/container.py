@@ -19,6 +19,7 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 
+from petcd.base.go_text.strings import trim_space
 from petcd.base.saved_text import variables
 from petcd.cli import bitnami
 
@@ -37,7 +38,7 @@ def etcd_arguments(words: Sequence[str], environment: Mapping[str, str]) -> list
         overridden = {
             "--" + name.removeprefix("ETCD_").lower().replace("_", "-")
             for name, value in variables(environment, "ETCD_").items()
-            if value.strip()
+            if trim_space(value)
         }
         if "--config-file" in overridden:
             return []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 
+from petcd.base.go_text.numbers import is_digits
 from petcd.base.go_text.units import SECOND
 from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.console import Console
@@ -120,7 +121,7 @@ def _address(text: str) -> tuple[str, int]:
         host, port = split_host_port(text)
     except AddressError as error:
         raise CommandError(BAD_ARGUMENTS, f"--listen-addr: {error}") from None
-    if not (port.isascii() and port.isdigit() and int(port) <= 65535):
+    if not (is_digits(port) and int(port) <= 65535):
         raise CommandError(BAD_ARGUMENTS, f"--listen-addr: {port!r} is not a port")
     return host or "127.0.0.1", int(port)
 

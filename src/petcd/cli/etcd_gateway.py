@@ -4,6 +4,7 @@ import os
 import sys
 from collections.abc import Sequence
 
+from petcd.base.go_text.numbers import parse_uint
 from petcd.base.go_text.redaction import redact_argument
 from petcd.base.go_text.units import SECOND
 from petcd.base.guards import LENIENT
@@ -140,7 +141,7 @@ def listen_address(text: str) -> tuple[str, int]:
     """Parse --listen-addr into a host and a port. Raises StartupError."""
     try:
         host, port = split_host_port(text)
-        number = int(port)
+        number = parse_uint(port)
     except (AddressError, ValueError):
         raise StartupError(f"failed to validate listen address: {text}") from None
     try:

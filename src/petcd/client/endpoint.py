@@ -13,6 +13,8 @@ endpoints is valid. Source: etcd's endpoint translation and the error messages o
 
 from __future__ import annotations
 
+from petcd.base.go_text.strings import trim_space
+
 
 class Endpoint:
     """A parsed endpoint. `address` is what to dial, and `authority` is the HTTP/2 `:authority`."""
@@ -36,7 +38,7 @@ class AddressError(Exception):
 
 def parse_endpoint(text: str) -> Endpoint:
     """Parse an endpoint. This never fails: an invalid address is reported when it is dialed."""
-    text = text.strip()
+    text = trim_space(text)
     for prefix in ("unixs:", "unix:"):
         if text.startswith(prefix):
             path = text[len(prefix) :].removeprefix("//")

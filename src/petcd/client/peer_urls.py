@@ -5,6 +5,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from petcd.base.go_text.numbers import is_digits
+from petcd.base.go_text.strings import trim_space
+
 _SCHEMES = ("http", "https", "unix", "unixs")
 
 
@@ -14,7 +17,7 @@ class BadPeerUrl(ValueError):
 
 def checked_peer_urls(texts: Sequence[str]) -> list[str]:
     """Return the URLs, sorted. Raises BadPeerUrl unless each is scheme://host:port."""
-    urls = [text.strip() for text in texts]
+    urls = [trim_space(text) for text in texts]
     for url in urls:
         _check(url)
     return sorted(urls)
@@ -31,7 +34,7 @@ def _check(url: str) -> None:
     in_brackets = name.startswith("[") and name.endswith("]")
     if not colon or not port or (":" in name and not in_brackets):
         raise BadPeerUrl(f'URL address does not have the form "host:port": {url}')
-    if not port.isdecimal():
+    if not is_digits(port):
         raise BadPeerUrl(f'parse "{url}": invalid port ":{port}" after host')
     if path:
         raise BadPeerUrl(f"URL must not contain a path: {url}")

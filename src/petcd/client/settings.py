@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from os import PathLike, fsdecode
 from typing import TYPE_CHECKING
 
+from petcd.base.go_text.numbers import is_digits
+from petcd.base.go_text.strings import trim_space
 from petcd.client.endpoint import AddressError, Endpoint, parse_endpoint, split_host_port
 from petcd.client.errors import InvalidArgument, invalid
 
@@ -98,7 +100,7 @@ def _texts_of(given: str | Sequence[str]) -> list[str]:
 
 def _split_user_info(text: str) -> tuple[str, str]:
     """Return an endpoint without its `USER:PASSWORD@` part, and that part without the `@`."""
-    text = text.strip()
+    text = trim_space(text)
     if text.startswith(("unix:", "unixs:")):
         return text, ""
     scheme, separator, rest = text.partition("://") if "://" in text else ("", "", text)
@@ -137,7 +139,7 @@ def endpoint_of(text: str, with_tls: bool) -> Endpoint:
         _, port = split_host_port(endpoint.address)
     except AddressError as error:
         raise invalid(f"endpoint {text!r}: {error}; use HOST:PORT") from None
-    if not port.isdigit() or int(port) > 65535:
+    if not is_digits(port) or int(port) > 65535:
         raise invalid(f"endpoint {text!r}: {port!r} is not a valid port; use HOST:PORT")
     return endpoint
 

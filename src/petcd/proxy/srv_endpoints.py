@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import socket
 
+from petcd.base.go_text.numbers import is_digits
 from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.srv import Lookup, Target, client_endpoints
 from petcd.proxy.log import Log
@@ -60,6 +61,6 @@ def remote_of(endpoint: str) -> Remote:
         host, port = split_host_port(address)
     except AddressError as error:
         raise ValueError(str(error)) from None
-    if not port.isdigit() or int(port) > 65535:
+    if not is_digits(port) or int(port) > 65535:
         raise ValueError(f"address {address}: bad port")
     return Remote(host, int(port))

@@ -16,6 +16,7 @@ from http.client import HTTPConnection, HTTPSConnection
 from threading import Thread
 from urllib.parse import quote, urlsplit
 
+from petcd.base.go_text.numbers import is_digits
 from petcd.base.saved_text import to_os
 from petcd.client.endpoint import AddressError, split_host_port
 
@@ -81,7 +82,7 @@ def tcp_check(address: str) -> Check:
         host, port = split_host_port(address)
     except AddressError as error:
         raise ValueError(f"{address!r}: {error}; write HOST:PORT") from None
-    if not host or not port.isdigit() or not 0 < int(port) < 65536:
+    if not host or not is_digits(port) or not 0 < int(port) < 65536:
         raise ValueError(f"{address!r} is not HOST:PORT")
 
     def check() -> bool:

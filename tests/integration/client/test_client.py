@@ -183,6 +183,7 @@ def test_a_closed_client_raises_client_closed(serve) -> None:
     [
         ("localhost", "use HOST:PORT"),
         ("localhost:etcd", "'etcd' is not a valid port"),
+        ("localhost:2\xb2", "is not a valid port"),
         ("http://a:1,b", "endpoint 'b'"),
         ([], "no endpoint was given"),
         ("", "use HOST:PORT"),

@@ -112,6 +112,7 @@ def test_a_key_can_have_a_ttl_or_a_lease(member, curl) -> None:
         ("GET", "/v3/keys/a?limit=5", {}, 400, "?prefix"),
         ("GET", "/v3/keys/a?prefix=5", {}, 400, "true or false"),
         ("GET", "/v3/keys/a?rev=-1", {}, 400, "integer of at least 1"),
+        ("GET", "/v3/keys/a?rev=0_1", {}, 400, "integer of at least 1"),
         ("GET", "/v3/keys/a?rev=99999", {}, 404, "?rev"),
         ("GET", "/v3/keys/a?key=b", {}, 400, "one of them"),
         ("GET", "/v3/keys/100%", {}, 400, "%25"),

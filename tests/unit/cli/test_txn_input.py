@@ -33,6 +33,7 @@ from petcd.wire.kv import (
         ("put '' \"\"", ["put", "", ""]),
         ("  get\ta  --limit=1 ", ["get", "a", "--limit=1"]),
         ("put k a'b", ["put", "k", "a'b"]),
+        ("del a\u3000b\xa0c\vd\x1fe\ff", ["del", "a\u3000b\xa0c\vd\x1fe", "f"]),
     ],
 )
 def test_a_line_is_split_into_words(line: str, words: list[str]) -> None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from petcd.base.go_text.numbers import parse_int, parse_uint
 from petcd.base.go_text.url_escapes import decode_escapes, find_bad_escape
 from petcd.transport.http import HttpRequest
 from petcd.wire.varint import SIGN_64
@@ -104,7 +105,7 @@ class KeyRequest:
             return 0
         text = self._options[name].decode("latin-1")
         try:
-            found = int(text, 16 if text[:2] in ("0x", "0X") else 10)
+            found = parse_uint(text[2:], 16) if text[:2] in ("0x", "0X") else parse_int(text)
         except ValueError:
             found = -1
         if not least <= found < SIGN_64:

@@ -24,9 +24,9 @@ ANY: Final = "*"
 # Matches the Host names that an attacker cannot use for DNS rebinding: IP addresses, single-label
 # names, and names whose suffix cannot be publicly registered. Such hosts are always allowed.
 _OWN_HOST: Final = re.compile(
-    r"[\d.]+|\[[\da-f:.%]+\]|[^.]+\.?|.*\.(localhost|local|internal|svc|test)\.?", re.IGNORECASE
+    r"[0-9.]+|\[[0-9a-f:.%]+\]|[^.]+\.?|.*\.(localhost|local|internal|svc|test)\.?", re.IGNORECASE
 )
-_PORT: Final = re.compile(r":\d*$")
+_PORT: Final = re.compile(r":[0-9]*\Z")
 _OTHER_SITES: Final = (b"cross-site", b"same-site")
 # CORS response headers that petcd adds to etcd's, so that other origins can read the ETag.
 _MORE: Final[list[Header]] = [(b"access-control-expose-headers", b"etag"), (b"vary", b"origin")]

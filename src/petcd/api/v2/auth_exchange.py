@@ -20,6 +20,7 @@ from petcd.api.v2.responses import (
     send_message,
 )
 from petcd.base.go_text.json_strings import quote_json, replace_surrogates
+from petcd.base.go_text.strings import fold_name
 from petcd.base.task_start import run_for
 from petcd.core.auth import AuthError, Identity
 from petcd.core.auth.identity import NOBODY
@@ -127,7 +128,7 @@ def members_of(value: object) -> dict[str, Any]:
         return {}
     if not isinstance(value, dict):
         raise ValueError
-    return {name.lower(): member for name, member in value.items()}
+    return {fold_name(name): member for name, member in value.items()}
 
 
 def text_of(value: object) -> str:

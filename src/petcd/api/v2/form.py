@@ -14,6 +14,7 @@ from collections.abc import Generator, Sequence
 from typing import Final
 
 from petcd.base.go_text.quoting import quote
+from petcd.base.go_text.strings import trim_space
 from petcd.base.go_text.url_escapes import decode_escapes, find_bad_escape
 from petcd.transport.http import HttpRequest
 
@@ -120,10 +121,16 @@ def _fault_of(pairs: bytes) -> str | None:
     return str(BadEscape(shown))
 
 
+def media_type_of(kind: bytes) -> bytes:
+    """Return a Content-Type in lowercase, without its parameters and outer whitespace."""
+    head = kind.partition(b";")[0].decode("utf-8", "surrogateescape")
+    return trim_space(head).encode("utf-8", "surrogateescape").lower()
+
+
 def media_type_fault(kind: bytes) -> str:
     """Return Go's error message for a malformed Content-Type, or "" if it is valid."""
-    head, semicolon, parameters = kind.partition(b";")
-    major, slash, minor = head.strip().partition(b"/")
+    _, semicolon, parameters = kind.partition(b";")
+    major, slash, minor = media_type_of(kind).partition(b"/")
     token = _token(major)
     if token is None:
         return "mime: no media type"
@@ -154,7 +161,7 @@ def _source_of(request: HttpRequest, query: bytes) -> tuple[str, bytes]:
         kind = request.header(b"content-type") or b""
         if kind and kind != URLENCODED:
             fault = media_type_fault(kind)
-        if request.body and kind.partition(b";")[0].strip().lower() == URLENCODED:
+        if request.body and (kind == URLENCODED or media_type_of(kind) == URLENCODED):
             encoded = b"%b&%b" % (request.body, query)
     return fault, encoded
 

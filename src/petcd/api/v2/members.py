@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.api.service_host import Host
+from petcd.api.v2.form import media_type_of
 from petcd.api.v2.responses import (
     DOCUMENT_TOO_LARGE,
     JSON,
@@ -19,6 +20,7 @@ from petcd.api.v2.responses import (
     send_not_allowed,
 )
 from petcd.base.go_text.json_strings import quote_json
+from petcd.base.go_text.strings import fold_name
 from petcd.core.cluster import MemberExists, MemberInfo, MemberNotFound, PeerUrlExists, format_id
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
@@ -126,9 +128,9 @@ class MembersHandler:
         self, request: HttpRequest, respond: HttpResponder, headers: list[Header]
     ) -> list[str] | None:
         """Return the peer URLs in the request body, or send an error response and return None."""
-        kind = (request.header(b"content-type") or b"").decode("latin-1")
-        if kind.partition(";")[0].strip().lower() != "application/json":
-            text = f"Bad Content-Type {kind}, accept application/json"
+        kind = request.header(b"content-type") or b""
+        if media_type_of(kind) != b"application/json":
+            text = f"Bad Content-Type {kind.decode('latin-1')}, accept application/json"
             send_message(respond, 415, text, headers)
             return None
         if is_document_too_large(request.body):
@@ -156,7 +158,7 @@ def peer_urls_of(body: bytes) -> list[str]:
         fields = {}
     if not isinstance(fields, dict):
         raise BadPeerUrls(_UNFIT_DOCUMENT.format(_go_kind(fields)))
-    named = [urls for name, urls in fields.items() if name.lower() == "peerurls"]
+    named = [urls for name, urls in fields.items() if fold_name(name) == "peerurls"]
     urls = named[-1] if named and named[-1] is not None else []
     if not isinstance(urls, list):
         raise BadPeerUrls(_UNFIT.format(_go_kind(urls), "[]string"))
@@ -178,7 +180,7 @@ def _go_kind(value: object) -> str:
 
 
 def _why_no_json(error: json.JSONDecodeError) -> str:
-    rest = error.doc[error.pos :].lstrip()
+    rest = error.doc[error.pos :].lstrip(" \t\r\n")
     if not rest or error.msg.startswith("Unterminated"):
         return "unexpected end of JSON input"
     where = {

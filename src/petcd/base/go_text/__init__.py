@@ -1,6 +1,7 @@
 """Parses and formats text exactly as Go does, because etcd users' scripts depend on it.
 
 ```
+strings        whitespace and letter case
 quoting        double-quoted strings (`%q`)
 json_strings   strings as Go's JSON encoder writes them
 json_syntax    Go's error messages for invalid JSON

@@ -30,6 +30,11 @@ class NumberFault(ValueError):
         """The shorter error text that Go's flag package prints for the same invalid input."""
 
 
+def is_digits(text: str) -> bool:
+    """Return whether `text` is one or more ASCII digits. `str.isdigit` also accepts ² and ٣."""
+    return text.isascii() and text.isdigit()
+
+
 def parse_int(text: str, base: int = 10) -> int:
     """Parse an int64. Raises NumberFault.
 

@@ -20,6 +20,8 @@ _NAMED = {
 _UNNAMED = {text[1]: chr(code) for code, text in _NAMED.items()}
 MESSAGE_CHARACTERS_MAX = 2048
 _DIGITS = {"x": 2, "u": 4, "U": 8}
+_OCTAL = "01234567"
+_HEXADECIMAL = "0123456789abcdefABCDEF"
 
 
 class SyntaxFault(ValueError):
@@ -90,17 +92,14 @@ def _unescape(text: str, pos: int) -> tuple[bytes, int]:
         return _UNNAMED[letter].encode(), pos + 1
     if letter in _DIGITS and letter:
         size, base, start = _DIGITS[letter], 16, pos + 1
-    elif letter and letter in "01234567":
+    elif letter and letter in _OCTAL:
         size, base, start = 3, 8, pos
     else:
         raise SyntaxFault("invalid syntax")
     digits = text[start : start + size]
-    try:
-        code = int(digits, base)
-    except ValueError:
-        raise SyntaxFault("invalid syntax") from None
-    if len(digits) != size or not digits.isalnum():
+    if len(digits) != size or digits.strip(_HEXADECIMAL if base == 16 else _OCTAL):
         raise SyntaxFault("invalid syntax")
+    code = int(digits, base)
     if letter in "uU":
         if code > 0x10FFFF or 0xD800 <= code < 0xE000:
             raise SyntaxFault("invalid syntax")

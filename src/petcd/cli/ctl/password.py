@@ -9,6 +9,8 @@ import contextlib
 import os
 from collections.abc import Iterator
 
+from petcd.base.go_text.strings import scan_word, trim_space
+from petcd.base.saved_text import to_os
 from petcd.cli.ctl.console import Console
 
 
@@ -17,15 +19,18 @@ def ask_password(console: Console, prompt: str = "Password: ") -> str:
     console.write(prompt.encode())
     console.flush()
     with _without_echo(console):
-        line = console.stdin.readline()
+        line = _read_line(console)
     console.line()
-    return os.fsdecode(line.strip())
+    return to_os(trim_space(line))
 
 
 def read_password(console: Console) -> str:
     """Return the first word of the next line without prompting, or "" if there is none."""
-    words = console.stdin.readline().split(None, 1)
-    return os.fsdecode(words[0]) if words else ""
+    return to_os(scan_word(_read_line(console))[0])
+
+
+def _read_line(console: Console) -> str:
+    return console.stdin.readline().decode("utf-8", "surrogateescape")
 
 
 @contextlib.contextmanager

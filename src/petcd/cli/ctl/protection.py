@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from petcd.base.go_text.strings import trim_space
 from petcd.base.guards import blank_text
 from petcd.cli.ctl.environment import API_VARIABLE, PREFIX, variable_of
 from petcd.cli.framework.flags import Flag, FlagSet
@@ -39,7 +40,7 @@ def check_unread_variables(flags: FlagSet, env: Mapping[str, str]) -> None:
 
 def check_plaintext(flags: FlagSet, endpoints: Sequence[str], names: Sequence[str]) -> None:
     """Record a mistake if one of the flags `names` asks for TLS, but an endpoint is `http://`."""
-    plain = [text for text in endpoints if text.strip().startswith("http://")]
+    plain = [text for text in endpoints if trim_space(text).startswith("http://")]
     for flag in (flags.flags[name] for name in names if plain):
         if flag.name in flags.given and flags.get(flag.name) != flag.default:
             from petcd.base.go_text.redaction import redact_argument  # slow to import

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from petcd.base.go_text.strings import trim_space
 from petcd.cli.ctl import environment, protection
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
@@ -134,7 +135,7 @@ class Session:
             self._show_flags()
         self._endpoints = self._discovered() if flags.string("discovery-srv") else []
         if not self._endpoints:
-            self._endpoints = [_masked(text.strip()) for text in flags.strings("endpoints")]
+            self._endpoints = [_masked(trim_space(text)) for text in flags.strings("endpoints")]
         for name in ("cert", "key", "cacert"):
             if name in flags.given and not flags.string(name):
                 raise CommandError(BAD_ARGUMENTS, f"empty string is passed to --{name} option")
@@ -172,7 +173,7 @@ class Session:
 
     def _read_credentials(self) -> Credentials | None:
         if "auth-jwt-token" in self.flags.flags and self.flags.string("auth-jwt-token"):
-            return _with_token(self.flags.string("auth-jwt-token").strip())
+            return _with_token(trim_space(self.flags.string("auth-jwt-token")))
         user = self.flags.string("user")
         password = self.flags.string("password")
         if not user:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
+from petcd.base.go_text.strings import trim_space
 from petcd.base.saved_text import lines
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, INVALID_INPUT, CommandError
 from petcd.cli.ctl.session import Session
@@ -35,7 +36,7 @@ def read_block(
     """
     items: list[_Item] = []
     for raw in source:
-        line = raw.decode("utf-8", "surrogateescape").strip()
+        line = trim_space(raw.decode("utf-8", "surrogateescape"))
         if not line:
             return items
         items.append(parse(line))

@@ -18,13 +18,15 @@ import re
 
 from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.base.go_text.quoting import SyntaxFault, quote, unquote
+from petcd.base.go_text.strings import REGEXP_SPACES, SPACES, scan_word, trim_space
+from petcd.base.saved_text import to_os
 from petcd.cli.ctl import delete, get, put
 from petcd.cli.ctl.exits import INVALID_INPUT, CommandError
 from petcd.cli.framework.commands import Entry, Group, UnknownCommand, find
 from petcd.cli.framework.flags import HELP, FlagError, FlagSet
 from petcd.wire.kv import Compare, CompareResult, CompareTarget, RequestOp
 
-_WORD = re.compile(r'"(?:[^"\\]|\\.)*"|' r"'[^']*'|[^'\"\s]\S*[^'\"\s]?")
+_WORD = re.compile(r'"(?:[^"\\]|\\.)*"|' f"'[^']*'|[^'\"{REGEXP_SPACES}][^{REGEXP_SPACES}]*")
 _LITERAL = re.compile(r'"(?:[^"\\]|\\.)*"|`[^`]*`', re.DOTALL)
 
 _TARGETS = {
@@ -56,7 +58,11 @@ _REQUESTS = Group(
 
 
 def split_words(line: str) -> list[str]:
-    """Split a line into words. Raises CommandError if a double-quoted word is malformed."""
+    """Split a line into words, which are encoded like the arguments of a command line.
+
+    A no-break or ideographic space is part of a word. Raises CommandError if a double-quoted word
+    is malformed.
+    """
     words = []
     for word in _WORD.findall(line):
         if word[0] == "'":
@@ -68,7 +74,7 @@ def split_words(line: str) -> list[str]:
                 raise CommandError(INVALID_INPUT, str(error)) from None
         else:
             words.append(word)
-    return words
+    return [to_os(word) for word in words]
 
 
 class _Scan:
@@ -87,9 +93,9 @@ class _Scan:
         if key is None:
             return
         self.key, self.count = key, 1
-        if rest[:1] != ")" or not rest[1:2].isspace():
+        if rest[:1] != ")" or trim_space(rest[1:2]):
             return
-        operator, _, rest = rest[1:].lstrip().partition(" ")
+        operator, rest = scan_word(rest[1:])
         if not operator:
             return
         self.operator, self.count = operator, 2
@@ -104,10 +110,12 @@ def _literal(text: str) -> tuple[bytes | None, str]:
     Return the unquoted string and the remaining text. The first result is None if `text` does not
     start with a valid quoted string.
     """
-    stripped = text.lstrip()
+    stripped = text.lstrip(SPACES)
     found = _LITERAL.match(stripped)
     if found is None:
         return None, stripped
+    if stripped[0] == "`":  # Unlike `unquote`, Go's `Sscanf` keeps a carriage return.
+        return found.group()[1:-1].encode("utf-8", "surrogateescape"), stripped[found.end() :]
     try:
         return unquote(found.group()), stripped[found.end() :]
     except SyntaxFault:

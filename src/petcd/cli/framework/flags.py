@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from petcd.base.durations import seconds_of
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
 from petcd.base.go_text.quoting import quote
+from petcd.base.go_text.strings import SPACES
 from petcd.base.go_text.units import DurationFault, format_duration, parse_duration
 from petcd.base.guards import (
     Guard,
@@ -82,20 +83,23 @@ HELP = Flag("help", BOOL, False, "show this help", "h", guard=None)
 
 
 def _csv_field(item: str) -> str:
-    if any(ch in item for ch in ',"\n\r') or item[:1].isspace():
+    if any(ch in item for ch in ',"\n\r') or item != item.lstrip(SPACES):
         return '"' + item.replace('"', '""') + '"'
     return item
 
 
 def _read_csv(text: str) -> list[str]:
-    """Parse one CSV record. Values may be quoted."""
+    """Parse one CSV record. Values may be quoted. Raises ValueError."""
     if not text:
         return []
     if '"' not in text:
         return text.split(",")
     import csv
 
-    return next(csv.reader([text], strict=True))
+    try:
+        return next(csv.reader([text], strict=True))
+    except csv.Error:
+        raise ValueError('extraneous or missing " in quoted-field') from None
 
 
 _READERS: dict[int, Callable[[str], Value]] = {

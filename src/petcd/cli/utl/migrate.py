@@ -26,7 +26,7 @@ def run(session: Session) -> None:
     data_dir, target = need_data_dir(session), session.flags.string("target-version")
     if not target:
         raise CommandError(ERROR, 'required flag(s) "target-version" not set')
-    if not re.fullmatch(r"\d{1,9}\.\d{1,9}", target):
+    if not re.fullmatch(r"[0-9]{1,9}\.[0-9]{1,9}", target):
         text = f'wrong target version format, expected "X.Y", got {quote(target)}'
         raise CommandError(BAD_ARGUMENTS, text)
     major, minor = map(int, target.split("."))

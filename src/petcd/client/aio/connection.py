@@ -31,6 +31,7 @@ from functools import partial
 from math import inf
 from typing import cast
 
+from petcd.base.go_text.numbers import is_digits
 from petcd.client.dialing import DialError, DialTimeout, error_text
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.errors import (
@@ -570,6 +571,6 @@ async def _dial(
 
 def _host_and_port(address: str) -> tuple[str, int]:
     host, port = split_host_port(address)
-    if not port.isdigit():
+    if not is_digits(port):
         raise AddressError(f"lookup tcp/{port}: unknown port")
     return host or "localhost", int(port)

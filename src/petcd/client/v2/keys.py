@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from petcd.base.go_text.json_strings import json_string
+from petcd.base.go_text.numbers import is_digits
 from petcd.client.v2.cluster import Cluster, json_object
 from petcd.client.v2.errors import InvalidResponse, KeysError, Refused
 from petcd.client.v2.exchange import Request, Response
@@ -70,7 +71,7 @@ class Event:
         previous = fields.get("prevNode")
         self.previous = None if previous is None else Node(previous)
         index = response.headers.get("x-etcd-index", "")
-        self.index = int(index) if index.isdigit() else 0
+        self.index = int(index) if is_digits(index) else 0
 
     def json(self) -> str:
         """Format the event as one line of JSON."""

@@ -2,6 +2,7 @@
 
 from urllib.parse import urlsplit
 
+from petcd.base.go_text.strings import trim_space
 from petcd.base.memory_budget import BUDGET_BYTES_MIN
 from petcd.server.config.flag import Support
 from petcd.server.config.flag_table import FLAGS
@@ -181,7 +182,7 @@ def _check_expected(settings: Settings) -> None:
         )
     if settings.text("initial-cluster-state") != "new":
         raise ConfigError("--bootstrap-expect cannot be used with --initial-cluster-state=existing")
-    if "," in name or "=" in name or name != name.strip():
+    if "," in name or "=" in name or name != trim_space(name):
         raise ConfigError('--bootstrap-expect requires a --name without ",", "=" and outer spaces')
 
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import yaml
 
+from petcd.base.go_text.numbers import is_digits
 from petcd.base.go_text.redaction import MASK, redact_name
 from petcd.base.guards import replaced_text
 from petcd.base.near_names import nearest
@@ -199,6 +200,6 @@ def _text(flag: Flag, value: Any) -> str:
     text = str(value)
     if flag.kind is Kind.BOOL:
         return _BOOLEANS.get(text.lower(), text)
-    if flag.kind in (Kind.DURATION, Kind.PERIOD) and text.lstrip("+-").isdecimal():
+    if flag.kind in (Kind.DURATION, Kind.PERIOD) and is_digits(text.lstrip("+-")):
         return f"{text}ns"
     return text

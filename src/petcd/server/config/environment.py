@@ -6,6 +6,7 @@ from functools import cache
 
 from petcd.base.go_text.quoting import quote
 from petcd.base.go_text.redaction import redact_argument, redact_name
+from petcd.base.go_text.strings import trim_space
 from petcd.base.near_names import nearest
 from petcd.base.saved_text import MARK, variables
 from petcd.server.config.flag import Flag
@@ -29,7 +30,7 @@ def apply_environment(settings: Settings, environment: Mapping[str, str]) -> Non
     """
     by_variable = _flags_by_variable()
     for variable, text in sorted(variables(environment, "ETCD_").items()):
-        flag, text = by_variable.get(variable), text.strip()
+        flag, text = by_variable.get(variable), trim_space(text)
         if flag is None or variable == "ETCD_VERSION" or not text:
             continue
         if flag.name in settings.given:
@@ -50,7 +51,7 @@ def check_variables(settings: Settings, environment: Mapping[str, str]) -> list[
     for name, text in sorted(environment.items()):
         name = name.removeprefix(MARK)
         if name in by_variable:
-            if not text.strip():
+            if not trim_space(text):
                 settings.note_blank(by_variable[name], name, text)
         elif "AUT" in name.upper() and nearest(name, [_ALLOW_OPEN]):
             _check_allow_open(settings, name, text)
@@ -60,7 +61,7 @@ def check_variables(settings: Settings, environment: Mapping[str, str]) -> list[
 
 
 def _check_allow_open(settings: Settings, name: str, text: str) -> None:
-    if text.strip().lower() not in ("yes", "true", "1"):
+    if trim_space(text).lower() not in ("yes", "true", "1"):
         problem = f"{redact_name(name)} is not 'yes', but no root password is given"
         advice = f"set {ROOT_VARIABLES[0]}, or remove {redact_name(name)}"
         settings.note_mistake(ROOT_FLAG, f"{problem}; {advice}", is_unset=True)
@@ -79,7 +80,7 @@ def _unknown_variable(settings: Settings, name: str, environment: Mapping[str, s
             right = " or ".join(ROOT_VARIABLES) if flag is ROOT_FLAG else flag.variable
             settings.note_mistake(flag, f"{warning}; use {right}", is_unset=True)
             return []
-    return [warning] if name.startswith("ETCD_") and environment.get(name, "").strip() else []
+    return [warning] if name.startswith("ETCD_") and trim_space(environment.get(name, "")) else []
 
 
 @cache
@@ -92,10 +93,10 @@ def _flags_by_variable() -> Mapping[str, Flag]:
 
 def known_variables(environment: Mapping[str, str]) -> list[str]:
     """Return the names of the non-empty variables that set a flag, except ETCD_CONFIG_FILE."""
-    given = {name for name, text in variables(environment, "ETCD_").items() if text.strip()}
+    given = {name for name, text in variables(environment, "ETCD_").items() if trim_space(text)}
     return sorted(given & _flags_by_variable().keys() - {"ETCD_CONFIG_FILE"})
 
 
 def config_file_variable(environment: Mapping[str, str]) -> str:
     """Return the value of ETCD_CONFIG_FILE, or an empty string."""
-    return variables(environment, "ETCD_").get("ETCD_CONFIG_FILE", "").strip()
+    return trim_space(variables(environment, "ETCD_").get("ETCD_CONFIG_FILE", ""))

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from petcd.base.go_text.numbers import NumberFault, parse_bool
 from petcd.base.go_text.quoting import quote
+from petcd.base.go_text.strings import trim_space
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings
 
@@ -74,7 +75,7 @@ def _read(text: str) -> dict[str, bool]:
     """Parse the flag's value into gate names and states. Raises ValueError with etcd's message."""
     named = {}
     for part in filter(None, text.split(",")):
-        name, equals, value = (word.strip() for word in part.partition("="))
+        name, equals, value = (trim_space(word) for word in part.partition("="))
         if not equals:
             raise ValueError(f"missing bool value for {name}")
         try:

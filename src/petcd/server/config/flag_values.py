@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from petcd.base.durations import seconds_of
 from petcd.base.go_text.numbers import NumberFault, parse_int
+from petcd.base.go_text.strings import trim_space
 from petcd.base.go_text.units import parse_duration
 
 
@@ -39,7 +40,7 @@ def read_retention(mode: str, text: str) -> float:
 
 def read_list(text: str) -> tuple[str, ...]:
     """Parse a comma-separated list. An empty string gives an empty list."""
-    return tuple(part.strip() for part in text.split(",")) if text else ()
+    return tuple(trim_space(part) for part in text.split(",")) if text else ()
 
 
 def read_urls(text: str) -> tuple[str, ...]:

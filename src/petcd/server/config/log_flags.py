@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final, NamedTuple
 
+from petcd.base.go_text.strings import fold_name
 from petcd.server.config.flag_texts import ConfigError, Settings
 
 STREAMS: Final = ("default", "stderr", "stdout", "systemd/journal")
@@ -39,7 +40,7 @@ def read_rotation(text: str) -> Rotation:
     found = json.loads(text)
     if not isinstance(found, dict):
         raise ValueError('expected a JSON object, such as {"maxsize": 100}')
-    values: dict[str, Any] = {name.lower(): value for name, value in found.items()}
+    values: dict[str, Any] = {fold_name(name): value for name, value in found.items()}
     for name, kind in _KINDS.items():
         if values.get(name) is None:
             values[name] = kind()

@@ -6,6 +6,7 @@ The `flag_table` module includes these flags and explains the fields of each dec
 import re
 import unicodedata
 
+from petcd.base.go_text.strings import trim_space
 from petcd.base.guards import STRICT
 from petcd.base.memory_budget import DEFAULT_BYTES
 from petcd.server.config.flag import Flag, Kind, petcd_only
@@ -56,7 +57,7 @@ def read_limits(pairs: tuple[str, ...]) -> dict[str, int]:
     """Parse the NAME=N pairs of a tenant limit flag. Raises ValueError."""
     limits: dict[str, int] = {}
     for pair in filter(None, pairs):
-        name, _, number = (part.strip() for part in pair.rpartition("="))
+        name, _, number = (trim_space(part) for part in pair.rpartition("="))
         if not name or not re.fullmatch("[1-9][0-9]{0,17}", number):
             raise ValueError(f'"{pair}" is not NAME=N with a positive integer N without a unit')
         if name in limits:

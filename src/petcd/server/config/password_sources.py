@@ -5,6 +5,7 @@ import unicodedata
 from collections.abc import Mapping
 
 from petcd.base.go_text.redaction import MASK, redact_name
+from petcd.base.go_text.strings import trim_space
 from petcd.base.saved_text import UnreadableText, decode, from_os, variables
 from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX
 from petcd.server.config.flag_table import FLAGS
@@ -39,7 +40,7 @@ def shown_path(path: str) -> str:
 
 
 def _only_line(source: str, text: str) -> str:
-    lines = [line for line in text.split("\n") if line.strip()]
+    lines = [line for line in text.split("\n") if trim_space(line)]
     if len(lines) != 1:
         found = f"has {len(lines)} lines" if lines else "is empty"
         raise ConfigError(f"{source} must contain only the password, on one line, but {found}")
@@ -59,7 +60,7 @@ def initial_root_password(settings: Settings, environment: Mapping[str, str]) ->
                 + " or ".join(ROOT_VARIABLES)
             )
         return ""
-    passwords = {source: _read(source, text) for source, text in given.items() if text.strip()}
+    passwords = {source: _read(source, text) for source, text in given.items() if trim_space(text)}
     if not passwords:
         # A deployment template whose secret is missing must not produce an open cluster.
         raise ConfigError(
@@ -81,12 +82,12 @@ def _read(source: str, text: str) -> str:
     if source == _TEXT_VARIABLE:
         password = _only_line(source, from_os(text).replace("\r\n", "\n"))
     else:
-        password = read_password_file(source, text.strip())
-        source += f" {text.strip()}"
+        password = read_password_file(source, trim_space(text))
+        source += f" {trim_space(text)}"
     categories = set(map(unicodedata.category, password))
     if "Cs" in categories:
         why = "is not UTF-8; use a text password"
-    elif password != password.strip():
+    elif password != trim_space(password):
         why = "starts or ends with whitespace; remove the whitespace"
     elif categories & {"Cc", "Cf"}:
         why = "contains a control character or an invisible character; remove that character"

@@ -14,6 +14,7 @@ etcd's data counts as no data, because etcd may have applied a setting that petc
 import os
 import re
 
+from petcd.base.go_text.strings import trim_space
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Mistake, Settings
 from petcd.server.config.flag_values import is_secure
@@ -54,7 +55,7 @@ def _check_lists(settings: Settings) -> None:
             text = f"--{name} has no effect with --proxy; set it on the members instead"
             settings.note_mistake(FLAGS[name], text)
     for name, separators in _NAME_LISTS.items():
-        items = [item.strip() for item in settings.text(name).split(",") if item.strip()]
+        items = [trim_space(item) for item in settings.text(name).split(",") if trim_space(item)]
         if any(re.search(separators, item) for item in items):
             text = f"--{name} has an entry that matches nothing; separate the entries with commas"
             settings.note_mistake(FLAGS[name], text)

@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from petcd.base.frozen import Frozen
+from petcd.base.go_text.strings import trim_space
 from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tokens
 from petcd.server.config.backup_flags import BackupConfig, backup_config
 from petcd.server.config.checks import LISTENING, check, reject_unsupported
@@ -510,7 +511,7 @@ def _proxy_tls(settings: Settings) -> TlsSettings:
 
 
 def _names(settings: Settings, flag: str) -> tuple[str, ...]:
-    return tuple(name.strip() for name in settings.text(flag).split(",") if name.strip())
+    return tuple(trim_space(name) for name in settings.text(flag).split(",") if trim_space(name))
 
 
 def _proxy_config(settings: Settings) -> ProxyConfig:

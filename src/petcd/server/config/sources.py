@@ -7,6 +7,7 @@ error, because one of them would be silently ignored.
 
 from collections.abc import Mapping, Sequence
 
+from petcd.base.go_text.strings import trim_space
 from petcd.base.saved_text import variables
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.environment import (
@@ -52,7 +53,7 @@ def _from_file(
     apply_environment(command_line, used)
     texts = {f.name: command_line.text(f.name) for f in own if f.name in command_line.given}
     state = FLAGS["initial-cluster-state"]
-    if "existing" in (command_line.text(state.name), found.get(state.variable, "").strip()):
+    if "existing" in (command_line.text(state.name), trim_space(found.get(state.variable, ""))):
         texts[state.name] = used[state.variable] = "existing"
     ignored = [f"--{name}" for name in sorted(command_line.given - {"config-file", *texts})]
     ignored += [name for name in known_variables(environment) if name not in used]
@@ -62,7 +63,7 @@ def _from_file(
     settings.mistakes += command_line.mistakes
     for name, text in texts.items():
         flag = FLAGS[name]
-        settings.read(flag, text, flag.variable if used[flag.variable].strip() else f"--{name}")
+        settings.read(flag, text, flag.variable if trim_space(used[flag.variable]) else f"--{name}")
     if ignored:
         notes.append(f"ignoring {' '.join(ignored)}: the configuration is read only from {path}")
     return settings, notes

@@ -6,6 +6,7 @@ All initial members get the same flag value and token, so each derives the same 
 from collections.abc import Iterable, Sequence
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
+from petcd.base.go_text.strings import trim_space
 from petcd.core.cluster import MemberInfo, member_id
 from petcd.core.member.initial_auth import initial_cluster_id
 from petcd.server.config.flag_texts import ConfigError
@@ -19,7 +20,7 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
     A member with several peer URLs is listed once per URL. Raises ConfigError.
     """
     found: dict[str, list[str]] = {}
-    for part in filter(None, (piece.strip() for piece in text.split(","))):
+    for part in filter(None, (trim_space(piece) for piece in text.split(","))):
         name, equals, url = part.partition("=")
         # An empty name is valid, because a member that was added but never started has no name.
         if not equals or not url:

@@ -20,12 +20,15 @@ from typing import Any, Final
 
 from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int
+from petcd.base.go_text.strings import to_lower, to_upper
 from petcd.base.saved_text import from_os, to_os
 from petcd.tools.config_render.dates import go_time
 from petcd.tools.go_template.values import ANY, Fault, Function, Record, kind_of
 
 SEQUENCE_MAX: Final = 1_000_000
 _PATTERN: Final = re.compile(r"\*|\?|\[(\^?)((?:\\.|[^\]\\])+)\]|\\(.)|([^*?\[\\])", re.DOTALL)
+# In brackets, a backslash only makes the next character literal: `[\d]` is the letter d.
+_CLASS_MEMBER: Final = re.compile(r"(?:\\|(?!-))(.)", re.DOTALL)
 
 
 def pair(key: str, value: str) -> Record:
@@ -44,7 +47,7 @@ def matcher(pattern: str) -> Callable[[str], bool]:
         if match[0] in "*?":
             expression += "[^/]" + match[0].replace("?", "")
         elif match[2] is not None:
-            inside = re.sub(r"([\[&~|^])", r"\\\1", match[2])
+            inside = _CLASS_MEMBER.sub(lambda each: re.escape(each[1]), match[2])
             expression += f"(?!/)[{match[1]}{inside}]"
         else:
             expression += re.escape(match[3] or match[4])
@@ -166,25 +169,6 @@ def _map(*values: Any) -> dict[str, Any]:
 
 def _split(text: str, separator: str) -> list[str]:
     return text.split(separator) if separator else list(text)
-
-
-def _upper(text: str) -> str:
-    """Go's `ToUpper`, which maps each character to exactly one character: ß stays ß."""
-    if text.isascii():
-        return text.upper()
-    options = ((each.upper(), each.title(), each) for each in replace_surrogates(text))
-    return "".join([next(form for form in forms if len(form) == 1) for forms in options])
-
-
-def _lower(text: str) -> str:
-    """Go's `ToLower`, which maps each character to exactly one character.
-
-    Unlike `str.lower`, it ignores the neighboring characters, so a Greek sigma has no special form
-    at the end of a word.
-    """
-    if text.isascii():
-        return text.lower()
-    return "".join([each.lower()[0] for each in replace_surrogates(text)])
 
 
 def _int64(number: int) -> int:
@@ -331,8 +315,8 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
     "sortKVByLength": Function(_sort_by_length, "list"),
     "split": Function(_split, "string string"),
     "sub": Function(lambda one, other: _int64(one - other), "int int"),
-    "toLower": Function(_lower, "string"),
-    "toUpper": Function(_upper, "string"),
+    "toLower": Function(lambda text: to_lower(replace_surrogates(text)), "string"),
+    "toUpper": Function(lambda text: to_upper(replace_surrogates(text)), "string"),
     "trimSuffix": Function(str.removesuffix, "string string"),
 }
 """The template functions that do not read from etcd, by name."""

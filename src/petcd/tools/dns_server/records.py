@@ -29,6 +29,8 @@ from dns.rdata import Rdata
 from dns.rdataclass import IN
 from dns.rdatatype import AAAA, TXT, A, RdataType
 
+from petcd.base.go_text.numbers import is_digits
+from petcd.base.go_text.strings import fold_name
 from petcd.client.blocking.recipes.registry import services_of
 from petcd.client.endpoint import AddressError, parse_endpoint, split_host_port
 from petcd.client.results import KeyValue
@@ -177,7 +179,7 @@ def _host_and_port(address: str) -> tuple[str, int]:
         raise BadRecord(f"{address!r} has no host")
     if not port:
         return host, PORTS.get(address.partition("://")[0], 0)
-    if not (port.isascii() and port.isdigit() and int(port) <= 65535):
+    if not (is_digits(port) and int(port) <= 65535):
         raise BadRecord(f"{port!r} in {address!r} is not a port")
     return host, int(port)
 
@@ -260,7 +262,7 @@ def _fields(value: bytes) -> dict[str, Any]:
         fields = None
     if not isinstance(fields, dict):
         raise BadRecord('the value is not a JSON object such as {"host": "10.0.0.7", "port": 80}')
-    return {name.lower(): field for name, field in fields.items()}
+    return {fold_name(name): field for name, field in fields.items()}
 
 
 def _string(fields: dict[str, Any], name: str) -> str:

@@ -268,7 +268,7 @@ class Parser:
             return ord(character)
         digits = token.text
         try:
-            if digits.lstrip("+-").isdigit() and digits.lstrip("+-").startswith("0"):
+            if digits.lstrip("+-").startswith("0") and not digits.strip("+-_0123456789"):
                 return int(digits, 8)
             return int(digits, 0)
         except ValueError:

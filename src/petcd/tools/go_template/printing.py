@@ -17,8 +17,8 @@ from petcd.base.go_text.quoting import quote
 from petcd.tools.go_template.values import Record, kind_of
 
 _VERB: Final = re.compile(
-    r"%(?P<flags>[-+# 0]*)(?P<width>\*|\d+)?(?:(?P<dot>\.)(?P<precision>\*|\d+)?)?"
-    r"(?:\[(?P<index>\d{1,6})\])?(?P<verb>.?)",
+    r"%(?P<flags>[-+# 0]*)(?P<width>\*|[0-9]+)?(?:(?P<dot>\.)(?P<precision>\*|[0-9]+)?)?"
+    r"(?:\[(?P<index>[0-9]{1,6})\])?(?P<verb>.?)",
     re.DOTALL,
 )
 WIDTH_MAX: Final = 1_000_000

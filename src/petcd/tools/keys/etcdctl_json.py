@@ -23,6 +23,7 @@ from base64 import b64decode
 from collections.abc import Iterator
 from typing import Any, BinaryIO, Final, Literal, NamedTuple
 
+from petcd.base.go_text.numbers import is_digits
 from petcd.base.saved_text import UnreadableText, decode, encoding_of
 from petcd.tools.keys.file import Dump, InvalidDump, seekable
 from petcd.tools.keys.lines import End, Head, Lease, Line, Pair, written
@@ -166,7 +167,7 @@ def _base64(fields: dict[str, Any], field: str, where: str) -> bytes:
 
 def _integer(fields: dict[str, Any], field: str, where: str) -> int:
     value = fields.get(field, 0)
-    is_quoted = isinstance(value, str) and value.isdecimal()
+    is_quoted = isinstance(value, str) and is_digits(value)
     is_float = isinstance(value, float) and value.is_integer()  # jq prints large numbers as floats
     if not (type(value) is int or is_quoted or is_float) or not 0 <= int(value) < 1 << 63:
         raise ValueError(f"the {field} of {where} is not a non-negative 64-bit integer")

@@ -147,6 +147,8 @@ TIME_CASES = [
     ("{{eq . (.Add 1)}} {{.IsZero}}", "false false"),
 ]
 GO_CASES = [
+    ('{{printf "%\u0663d" 1}}', "%!\u0663(int=1)d"),
+    ("{{0_10}}", "8"),
     ('{{$x := split "b,aa,c" ","}}{{$_ := reverse $x}}{{$x}}', "[c aa b]"),
     ('{{$x := split "ccc,a,bb" ","}}{{$_ := sortByLength $x}}{{$x}}', "[a bb ccc]"),
     ('{{toUpper "Straße ﬁ ᾳ ǆ é"}}', "STRAßE ﬁ ᾼ Ǆ É"),
@@ -166,6 +168,12 @@ def test_times_behave_as_in_go(text: str, wanted: str) -> None:
 @pytest.mark.parametrize(("text", "wanted"), GO_CASES)
 def test_functions_give_the_results_of_go(text: str, wanted: str) -> None:
     assert rendered(text) == wanted
+
+
+def test_a_backslash_in_brackets_makes_a_character_literal() -> None:
+    keys = Keys(dict.fromkeys(("/d", "/1", "/b", "/-", "/]"), ""))
+    for pattern, wanted in ((r"/[\d]", "/d"), (r"/[a\-c\]]", "/- /]"), ("/[a-c]", "/b")):
+        assert [each.fields["Key"] for each in keys.pairs(pattern)] == wanted.split()
 
 
 def test_a_month_can_also_be_used_as_its_name() -> None:

@@ -51,6 +51,8 @@ def test_a_literal_is_read(literal: str, value: bytes) -> None:
         '"\\x4"',
         '"\\x4g"',
         '"\\400"',
+        '"\\u0x41"',
+        '"\\x\u0664\u0661"',
         '"\\ud800"',
         '"a"b"',
         '"\n"',

@@ -16,6 +16,7 @@ protocol.
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
+from petcd.base.go_text.numbers import is_digits
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.observability.log import LogLines
 from petcd.server.start.initial_cluster import parse_initial_cluster
@@ -200,7 +201,7 @@ class DiscoverySession:
 
 
 def _size(text: str) -> int:
-    if not (text.isascii() and text.isdigit() and int(text) > 0):
+    if not (is_digits(text) and int(text) > 0):
         raise DiscoveryFailed(BAD_SIZE)
     return int(text)
 

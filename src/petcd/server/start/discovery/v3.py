@@ -10,6 +10,7 @@ authenticating. If the auth token is rejected, the client reconnects to get a ne
 import asyncio
 from typing import TypeVar
 
+from petcd.base.go_text.strings import trim_space
 from petcd.client import methods
 from petcd.client.aio.connection import Connection, connect
 from petcd.client.endpoint import AddressError, parse_endpoint
@@ -91,7 +92,7 @@ class V3Registry:
         found = []
         for kv in answer.kvs:
             name = kv.key.removeprefix(prefix).decode("utf-8", "replace")
-            peers = kv.value.decode("utf-8", "replace").strip()
+            peers = trim_space(kv.value.decode("utf-8", "replace"))
             if "=" in peers:
                 found.append(Entry(name, peers, kv.create_revision))
         return found, answer.header.revision if answer.header is not None else 0
