@@ -173,9 +173,8 @@ class DirectoryLost(DataDirError):
     def __init__(self, path: str, why: str) -> None:
         super().__init__(
             path,
-            f"the data in use is no longer at its path: {path} was {why}; mount or move the "
-            "member's data back into place and start again, or replace the member if its data "
-            "was deleted",
+            f"the data in use is no longer at its path: {path} was {why}; start again once the "
+            "member's data is at that path, or replace the member if its data was deleted",
         )
 
 

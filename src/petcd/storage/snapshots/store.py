@@ -408,4 +408,4 @@ def _applied(path: str, applied: Callable[[Backend], int]) -> int:
 
 def _remove(path: str | Path) -> None:
     with suppress(FileNotFoundError):
-        os.unlink(path)
+        os.unlink(confirm(str(path)))

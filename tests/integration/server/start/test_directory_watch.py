@@ -6,18 +6,28 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 import urllib.request
+from contextlib import closing
 from functools import cache
+from unittest.mock import Mock
 
 import pytest
 
 import petcd
 from petcd.client.errors import ClientError
+from petcd.server.config.settings import load_config
+from petcd.server.observability.member_state import MemberState
+from petcd.server.process.certificates import peer_tls_for
 from petcd.server.start import directory_watch
+from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.directory_watch import DirectoryWatch
+from petcd.storage.errors import DirectoryLost
+from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
 from testkit.ports import free_port
 from testkit.servers import Server, command_of
+from tests.support.petcd_commands import run_petcd
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 
@@ -196,6 +206,41 @@ def test_a_waiting_member_does_not_recreate_a_directory_that_was_moved_away(tmp_
         assert not member.data.exists()
     finally:
         member.kill()
+
+
+def test_doctor_learns_from_the_peers_why_a_member_has_exited(capsys):
+    with closing(Cluster(fresh_members(["petcd"] * 3, *FLAGS))) as cluster:
+        asyncio.run(cluster.start())
+        survivor, _, victim = cluster.members
+        (victim.folder / "data/member/snap/db").unlink()
+        assert victim.process.wait(TIMEOUT_S) == 1 and "snap/db was deleted" in victim.log()
+
+        def is_reported():
+            run_petcd(["doctor", f"--endpoints=127.0.0.1:{survivor.port}"])
+            return "m3 has exited because its data was deleted" in capsys.readouterr().out
+
+        wait_until(is_reported, timeout_s=TIMEOUT_S)
+
+
+def test_a_loss_interrupts_the_loading_of_the_database(tmp_path, monkeypatch):
+    monkeypatch.setattr(directory_watch, "CHECK_S", 0.01)
+    with petcd.Server(data_dir=tmp_path / "data") as server, server.client() as client:
+        client.put("key", "")
+    (member,) = (tmp_path / "data").rglob("member")
+    config, log = load_config([f"--data-dir={member.parent}"], {}), Mock()
+
+    def load_forever():
+        member.rename(tmp_path / "moved")
+        deadline_s = time.monotonic() + TIMEOUT_S
+        while time.monotonic() < deadline_s:
+            time.sleep(0.01)
+            yield 1
+        log.finished_loading()
+
+    monkeypatch.setattr("petcd.server.start.opening.Store", lambda *_: Mock(load=load_forever))
+    with closing(DataOnDisk(config, log)) as data, pytest.raises(DirectoryLost):
+        asyncio.run(data.open(peer_tls_for(config, log), Mock(), MemberState(), pytest.fail))
+    assert not log.finished_loading.called
 
 
 def test_an_embedded_member_stops_when_its_directory_is_deleted(tmp_path, caplog):
