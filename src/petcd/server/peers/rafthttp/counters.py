@@ -50,7 +50,7 @@ class PeerCounters:
 
 
 class NetworkCounters:
-    """The counters of all remote members, including removed members."""
+    """The counters of all remote members."""
 
     def __init__(self, local_id: int) -> None:
         self.sent_appends = AppendRate()
@@ -61,6 +61,7 @@ class NetworkCounters:
         self.snapshot_syncs = Histogram(LATENCY_BOUNDS_S)
         self._local = format_id(local_id)
         self._peers: dict[int, PeerCounters] = {}
+        self._removed_round_trips = Histogram(ROUND_TRIP_BOUNDS_S)
 
     def of(self, member_id: int) -> PeerCounters:
         """Return the counters of a remote member, creating them on first use."""
@@ -69,9 +70,15 @@ class NetworkCounters:
             counters = self._peers[member_id] = PeerCounters()
         return counters
 
+    def remove(self, member_id: int) -> None:
+        """Stop exporting the counters of a removed member."""
+        removed, total = self._peers.pop(member_id).round_trips, self._removed_round_trips
+        total.counts = [sum(pair) for pair in zip(total.counts, removed.counts, strict=True)]
+        total.sum += removed.sum
+
     def round_trips(self) -> list[Histogram]:
-        """Return each peer's histogram of round-trip times."""
-        return [counters.round_trips for counters in self._peers.values()]
+        """Return histograms of all round-trip times. Their total never decreases."""
+        return [self._removed_round_trips, *(each.round_trips for each in self._peers.values())]
 
     def append_numbers(self, now_s: float) -> dict[str, object]:
         """Return this member's append statistics for /v2/stats/self."""

@@ -153,6 +153,7 @@ class PeerNetwork:
         peer = self._peers.pop(member_id, None)
         if peer is not None:
             peer.stop()
+            self.counters.remove(member_id)
             self._log("removed remote peer", member_id, ())
 
     def add_remote(self, member_id: int, peer_urls: Sequence[str]) -> None:

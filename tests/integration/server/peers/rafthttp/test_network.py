@@ -133,6 +133,9 @@ def test_a_removed_peer_gets_no_messages_and_is_notified_of_its_removal(tmp_path
         a.network.remove(B)
         await b.news.until(lambda: b.told_removed > 0)
         assert a.network.active_since_s(B) is None
+        assert not [
+            each.name for each in a.network.counters.samples() if each.labels and each.samples
+        ]
         a.network.send([resp(1)])
         a.network.remove(B)
         assert not b.news.messages

@@ -18,6 +18,13 @@ def test_each_peer_has_a_sample_in_each_family() -> None:
     assert len(families) == 18
 
 
+def test_the_round_trips_of_a_removed_peer_stay_in_the_total() -> None:
+    counters = NetworkCounters(0xA)
+    counters.of(0xB).round_trips.observe(0.5)
+    counters.remove(0xB)
+    assert [(sum(each.counts), each.sum) for each in counters.round_trips()] == [(1, 0.5)]
+
+
 def test_a_histogram_counts_each_duration_once() -> None:
     histogram = Histogram([0.1, 0.2])
     for duration_s in (0.05, 0.1, 0.15, 5.0):
