@@ -39,3 +39,21 @@ def test_compiled_modules_name_themselves_in_their_log_lines() -> None:
         source = Path(path).read_text()
         lines = re.findall(r"log\.(?:debug|info|warn|error|fatal)\b.*", source)
         assert len(lines) == source.count("caller=__name__"), path
+
+
+def test_compiled_modules_do_not_rely_on_lazy_generator_expressions() -> None:
+    """mypyc builds a list from a generator expression, except in `any`, `all` and `next`. Use a
+    generator function unless the consumer reads every item."""
+    consumers = re.compile(
+        r"any|all|next|sum|min|max|sorted|tuple|list|set|frozenset|dict|.*\.(join|extend|update)"
+    )
+    found = [
+        f"{path}:{child.lineno}"
+        for path in hot_paths(str(ROOT / "src" / "petcd"))
+        for node in ast.walk(ast.parse(Path(path).read_text()))
+        for child in ast.iter_child_nodes(node)
+        if isinstance(child, ast.GeneratorExp)
+        and not isinstance(node, ast.Starred | ast.comprehension)
+        and not (isinstance(node, ast.Call) and consumers.fullmatch(ast.unparse(node.func)))
+    ]
+    assert not found

@@ -64,11 +64,16 @@ def _verified_rows(
 
     The second result is None if the end of the range was reached.
     """
-    keys = rows.irange(start, end, (True, False))
-    sealed, is_full = take_rows(((key, rows[key]) for key in keys), limit)
+    sealed, is_full = take_rows(_rows_in(rows, start, end), limit)
     listed = islice(manifest.irange(start, end, (True, False)), len(sealed) + (not is_full))
     found = verifier.rows(bucket, sealed, [(key, manifest[key]) for key in listed])
     return found, found[-1][0] + b"\0" if is_full else None
+
+
+def _rows_in(rows: SortedDict, start: bytes, end: bytes | None) -> Iterator[Row]:
+    """Yield the rows of a range. mypyc would evaluate a generator expression for all of them."""
+    for key in rows.irange(start, end, (True, False)):
+        yield key, rows[key]
 
 
 def _copy_of(rows: SortedDict) -> Iterator[Row]:
