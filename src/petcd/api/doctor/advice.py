@@ -200,7 +200,22 @@ class Adviser:
                 return Fallback("If the member was added by mistake", steps)
             case "backup_not_restorable" | "backup_verification_failed" if copies.is_best_served:
                 return self._restart_backup(about[0])
+            case "alarm_nospace":
+                return self._compact()
         return Fallback()
+
+    def _compact(self) -> Fallback:
+        """Discard the key history, which no other command frees."""
+        headers = [(m.status.header, m) for m in self._survey.members if m.status]
+        voters = [
+            (header.revision, m) for header, m in headers if header and not m.member.isLearner
+        ]
+        if not voters:
+            return Fallback()
+        revision, at = max(voters, key=lambda pair: pair[0])
+        commands = (f"compaction --physical {revision}", "defrag --cluster", "alarm disarm")
+        steps = self._call(at, *(f"ETCDCTL_COMMAND_TIMEOUT=5m etcdctl {each}" for each in commands))
+        return Fallback(f"If no client needs the key history before revision {revision}", steps)
 
     def _call(self, at: Surveyed, *commands: str) -> list[Step]:
         """Pass the settings as variables, because a flag fails if its variable is also set."""

@@ -15,6 +15,7 @@ from petcd.api.doctor.texts import FINDINGS
 from petcd.server.health.disks import Trend
 from petcd.wire import doctor as d
 from petcd.wire.cluster import Member
+from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
 REAL, NEW = 0xA, 0xB
@@ -58,7 +59,7 @@ def incidents(*members: Surveyed) -> list[d.Finding]:
     for each in report.findings:
         assert each.commands, each.code
         assert not hosts(each.commands, "set-aside|recover|restore|remove|mv ")
-        assert not hosts(each.fallback, "rm ")
+        assert not hosts(each.fallback, r"\brm ")
     return [each for each in report.findings if each.kind != "setup"]
 
 
@@ -313,3 +314,18 @@ def test_only_steady_growth_gives_a_time_until_full() -> None:
 
 def test_the_causes_are_findings_and_have_no_cycle() -> None:
     assert set(TopologicalSorter(CAUSES).static_order()) <= FINDINGS.keys()
+
+
+def test_the_fallback_for_a_full_quota_compacts_up_to_the_latest_revision() -> None:
+    members = [up(n) for n in (1, 2, 3)]
+    for each, revision in zip(members, (49, 50, 48), strict=True):
+        each.status.header = ResponseHeader(revision=revision)
+        each.status.errors = ["memberID:1 alarm:NOSPACE "]
+    (alarm,) = incidents(*members)
+    assert not hosts(alarm.commands, "compaction"), "the first commands must discard nothing"
+    assert [step.command.partition(" etcdctl ")[2] for step in alarm.fallback] == [
+        "compaction --physical 50",
+        "defrag --cluster",
+        "alarm disarm",
+    ]
+    assert "http://m2:2379" in alarm.fallback[0].command
