@@ -12,6 +12,7 @@ trigger them:
   Two histories can repeat an index and a term, but not a stamp (`petcd.wire.stamp`).
 
 A probe therefore carries the index and stamp of a recent entry in its context, which etcd ignores.
+So does the first append afterwards, because a follower may acknowledge more than the probe covered.
 """
 
 from __future__ import annotations
@@ -24,11 +25,11 @@ from petcd.core.raft.log import RaftLog
 from petcd.core.raft.types import Message
 from petcd.wire.stamp import stamp_of
 
-# How far a probe looks back for a stamp. Between petcd members, only elections add no stamp.
+# How far the leader looks back for a stamp. Between petcd members, only elections add no stamp.
 _SEARCHED_ENTRIES_MAX: Final = 16
 
 
-def probe_context(log: RaftLog, index: int) -> bytes:
+def append_context(log: RaftLog, index: int) -> bytes:
     """Return the index and stamp of the last stamped entry up to `index`, or b""."""
     first = max(log.first_index(), index + 1 - _SEARCHED_ENTRIES_MAX)
     for entry in reversed(log.slice(first, index + 1, NO_LIMIT)):

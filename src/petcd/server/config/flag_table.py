@@ -400,7 +400,7 @@ UNSAFE = (
         B,
         "false",
         "Keep the data and remove all other members, making this member a one-member cluster. "
-        "Ignored if the previous start had the flag too.",
+        "The flag acts once: later starts ignore it while the file member/force exists.",
         guard=None,
     ),
     Flag(

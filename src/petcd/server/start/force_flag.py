@@ -6,9 +6,9 @@ file exists. A start without the flag deletes the file. A rejected attempt and a
 too, because the flag would otherwise act at some later start at which no peer responds.
 
 The removed members stop when they learn of the recovery, as in etcd. The exception is a quorum that
-serves clients, which `force_check` could not reach: while the recovery is *provisional*, because
-this process has accepted no write, this member stops instead, and no acknowledged write is lost.
-The file then says "abandoned", so that a restart cannot stop that quorum either.
+serves clients, which `force_check` could not reach: while the recovery is *provisional*, because no
+write follows it in the Raft log, this member stops instead. The file then says "abandoned", so that
+the member cannot accept a write at a later start, and stop that quorum.
 """
 
 import os
@@ -16,7 +16,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 from petcd.core.member import Member, apply
+from petcd.core.member.timeline import is_forced_removal
 from petcd.core.member.user_requests import AUTHENTICATE
+from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.kinds import NO_LIMIT
 from petcd.core.raft.types import Entry, EntryType
 from petcd.server.config.flag_texts import ConfigError
@@ -31,7 +33,7 @@ from petcd.wire.fast.hot import parse_internal
 
 _NAME = "force"
 _USED, _ABANDONED = b"used\n", b"abandoned\n"
-# The entries that a member proposes by itself, and logins.
+# Logins, and the kinds of entries that the quorum also proposes without a client.
 _NO_WRITES = (
     *(apply.CLUSTER_MEMBER_ATTR_SET, apply.CLUSTER_VERSION_SET, apply.COMPACTION, apply.ALARM),
     *(apply.LEASE_REVOKE, apply.LEASE_CHECKPOINT, AUTHENTICATE),
@@ -63,8 +65,10 @@ def record_use(data_dir: DataDir) -> None:
     replace_file(os.path.join(data_dir.member_path, _NAME), _USED)
 
 
-def reject(config: ServerConfig, data_dir: DataDir, why: str) -> ConfigError:
-    """Make later starts ignore the flag, and return the error of this start. Raises OSError."""
+def reject(config: ServerConfig, data_dir: DataDir, why: str, *, is_alone: bool) -> ConfigError:
+    """Record a rejected attempt, and return the error of this start. Raises OSError."""
+    if is_alone:  # An earlier release has forced this member, so any start would stop the quorum.
+        return ConfigError(f"{abandon(config, data_dir)} ({why})")
     record_use(data_dir)
     return ConfigError(
         f"--force-new-cluster would split this member from a working cluster: {why}. Remove the "
@@ -84,7 +88,7 @@ def _abandoned(config: ServerConfig) -> DataUnusable:
     return DataUnusable(
         "--force-new-cluster has split this member from a cluster that still has a quorum. Remove "
         "the flag, move the data directory away and join that cluster. To keep this data instead, "
-        f"and make that cluster stop, delete {_shown_path(config)}"
+        f"stop that cluster and delete {_shown_path(config)}"
     )
 
 
@@ -92,12 +96,14 @@ def _shown_path(config: ServerConfig) -> str:
     return os.path.join(config.data_dir, "member", _NAME)
 
 
-def has_writes(member: Member, after_index: int) -> bool:
-    """Whether the Raft log may have a client's write or a membership change after `after_index`."""
+def is_provisional(member: Member) -> bool:
+    """Whether the member's own forced recovery is the last write in its Raft log."""
     log = member.node.raft.log
-    if log.first_index() > after_index + 1:
-        return True
-    return any(map(_is_write, log.entries(after_index + 1, NO_LIMIT)))
+    for index in range(log.last_index(), log.first_index() - 1, -1):
+        if _is_write(entry := log.slice(index, index + 1, NO_LIMIT)[0]):
+            is_joining = member.membership.local is None
+            return is_forced_removal(decode_conf_change(entry)) and not is_joining
+    return False
 
 
 def _is_write(entry: Entry) -> bool:

@@ -16,7 +16,7 @@ a confirmation to which the member itself cannot contribute.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from petcd.core.cluster.kinds import RECONCILER_LEVEL
@@ -28,16 +28,16 @@ from petcd.core.cluster.startup import (
     is_split_off,
     reported_removal,
 )
-from petcd.core.raft.errors import AcknowledgedEntriesLost
+from petcd.core.raft.errors import AcknowledgedEntriesLost, OtherHistory
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState
-from petcd.server.start.force_check import initial_peer_urls
-from petcd.server.start.force_flag import abandon, has_writes
+from petcd.server.start.force_flag import abandon, is_provisional
 from petcd.server.start.identity import IdentityCheck, MustRejoin
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.transport.http1.client import HttpClient
 
+CALLER_URLS_MAX = 32  # more than the peer URLs of any real cluster
 _REMOVED_AUTOMATICALLY = "the cluster has automatically removed this member"
 
 
@@ -66,9 +66,8 @@ class IdentityReview:
         self._die, self._log, self._directory = die, log, opened.directory
         self._joins = bool(config.join.urls)
         self._check = IdentityCheck(config, opened.member, peers)
-        # The member has not applied the removals of --force-new-cluster yet.
-        self._forced_urls = self._check.other_urls(of_peers=True) if opened.forced_out else []
-        self._checked_index = opened.member.node.raft.log.last_index()
+        self._provisional_index = -1  # the last index if the recovery was provisional then, or 0
+        self._caller_urls: set[str] = set()
         state.is_provisional = self.is_provisional
         self._is_rejected = False
         self._has_news = asyncio.Event()
@@ -86,19 +85,28 @@ class IdentityReview:
         Only a leader that reports acknowledgements lets the next start detect the rollback.
         """
         may_rejoin = self._joins and self._member.membership.supports(RECONCILER_LEVEL)
-        is_rollback = isinstance(error, AcknowledgedEntriesLost)
-        self._die(MustRejoin(str(error)) if is_rollback and may_rejoin else error)
+        if isinstance(error, AcknowledgedEntriesLost) and may_rejoin:
+            self._die(MustRejoin(str(error)))
+        elif isinstance(error, OtherHistory) and self.is_provisional():
+            self._abandon()
+        else:
+            self._die(error)
 
     def is_provisional(self) -> bool:
-        """Whether --force-new-cluster has just removed peers, and no write has followed."""
-        if self._forced_urls and has_writes(self._member, self._checked_index):
-            self._forced_urls = []
-        self._checked_index = self._member.node.raft.log.last_index()
-        return bool(self._forced_urls)
+        """Whether --force-new-cluster has removed this member's peers, and no write followed."""
+        last_index = self._member.node.raft.log.last_index()
+        if self._provisional_index not in (0, last_index):
+            self._provisional_index = last_index if is_provisional(self._member) else 0
+        return bool(self._provisional_index)
 
-    def rejected(self, is_provisional: bool) -> None:
+    def called(self, peer_urls: Sequence[str]) -> None:
+        """Record the URLs of a peer request's sender. A forced member has no other peer URLs."""
+        if len(self._caller_urls) < CALLER_URLS_MAX and self.is_provisional():
+            self._caller_urls.update(peer_urls[:CALLER_URLS_MAX])
+
+    def rejected(self, provisionally: bool) -> None:
         """Handle a peer's report of this member's removal. Peers repeat that report."""
-        if not is_provisional:
+        if not provisionally:
             self.end_removed()
         elif not self._is_rejected:
             self._is_rejected = True
@@ -139,12 +147,18 @@ class IdentityReview:
                     self._end(decision)
 
     async def _yield_to_quorum(self) -> None:
-        urls = initial_peer_urls(self._config).union(self._forced_urls)
-        reports = await self._check.ask(sorted(urls), removed=True)
+        reports = await self._check.ask(sorted(self._caller_urls), removed=True)
         if is_split_off(self._check.stored(), list(reports.values())) and self.is_provisional():
-            assert self._directory is not None
-            self._is_ending = True
-            self._die(abandon(self._config, self._directory))
+            self._abandon()
+
+    def _abandon(self) -> None:
+        assert self._directory is not None
+        self._is_ending = True
+        try:
+            error: Exception = abandon(self._config, self._directory)
+        except OSError as failure:
+            error = failure
+        self._die(error)
 
     async def _ask(self) -> dict[str, Report]:
         """Return the reports that count for a running member."""

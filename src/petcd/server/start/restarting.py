@@ -92,7 +92,8 @@ class Restart(Frozen):
             if config.force_new_cluster:
                 own, known = read_members(self.data_dir, log)
                 if why := await why_not_forced(config, own, known, self.peers):
-                    raise reject(config, self.data_dir, why)
+                    is_alone = all(each.id == own.NodeID for each in known)
+                    raise reject(config, self.data_dir, why, is_alone=is_alone)
             return await self._load(config, checks_alarm=not config.force_new_cluster)
         except BackendCorrupt as corruption:
             if config.force_new_cluster:

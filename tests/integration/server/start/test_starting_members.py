@@ -509,6 +509,21 @@ def test_a_member_that_missed_a_running_majority_stops_for_good(machines, monkey
     assert b.has_value() and not a.run.done() and not b.run.done()
 
 
+@pytest.mark.parametrize("is_written", [False, True])
+def test_a_restart_of_a_split_member_does_not_stop_the_majority(machines, is_written):
+    a, b, c = members = machines("abc")
+    flags = recovered(members)
+    if is_written:  # as after 0.4.0, which keeps no record, and loses this write
+        a.put(), (a.directory / "data/member/force").unlink()
+    a.stop(), b.start(), c.start().ready(), b.ready()
+    for _ in range(2):
+        ended = a.start(*(*flags, "--force-new-cluster") * is_written).run
+        error = ended.exception(TIMEOUT_S) or ended.result()
+        assert "split this member from a cluster" in str(getattr(error, "why", error))
+    b.put()
+    assert not b.run.done() and not c.run.done()
+
+
 def test_a_renamed_member_rejoins_after_its_removal(machines):
     a, _, c = members = machines("abc")
     flags = form(members)

@@ -10,9 +10,9 @@ from petcd.storage.backend import KEY
 pytestmark = pytest.mark.slow
 
 
-def write(cluster, label, count):
+def write(cluster, label, count, padding=b""):
     for number in range(count):
-        outcome = cluster.put(cluster.leader(), b"key", b"%s-%d" % (label, number))
+        outcome = cluster.put(cluster.leader(), b"key", b"%s-%d" % (label, number) + padding)
         cluster.run_until(lambda: outcome)  # noqa: B023
     cluster.run(0.5)
 
@@ -64,3 +64,23 @@ def test_only_the_minority_stops_and_no_member_changes_its_data(
     cluster.stop("a")
     write(cluster, b"afterwards", 1)
     assert rows(cluster["b"]) == rows(cluster["c"]) != before["b"]
+
+
+def test_a_follower_that_acknowledges_more_than_the_probe_covered_is_compared(in_memory_cluster):
+    cluster = in_memory_cluster(*"abc", snapshot_count=10)
+    cluster.run_until(cluster.leader)
+    write(cluster, b"shared", 3)
+    images = {name: copy.deepcopy((cluster[name].wal, cluster[name].store)) for name in "bc"}
+    restart(cluster, "abc")
+    write(cluster, b"first", 30)
+    for name in "abc":
+        cluster.stop(name)
+    for name in "bc":
+        cluster[name].wal, cluster[name].store = images[name]
+    restart(cluster, "bc")
+    write(cluster, b"second", 45, bytes(200_000))  # A probe ends before the log of `a` begins.
+    before = rows(cluster["a"])
+    cluster.start("a")
+    with pytest.raises(OtherHistory):
+        cluster.run(20)
+    assert rows(cluster["a"]) == before

@@ -10,7 +10,7 @@ from skipping_loop import run_skipping
 from startup_fakes import JOIN_URL, Peers, StoredMember, config_of, report, url
 
 from petcd.core.cluster.startup import Standing
-from petcd.core.raft.errors import AcknowledgedEntriesLost
+from petcd.core.raft.errors import AcknowledgedEntriesLost, OtherHistory
 from petcd.server.observability.member_state import MemberState
 from petcd.server.start import identity, identity_review
 from petcd.server.start.identity import MemberRemoved, MustRejoin
@@ -20,6 +20,7 @@ from petcd.server.start.opening import DataUnusable
 
 @pytest.fixture
 def peers(monkeypatch):
+    monkeypatch.setattr(identity_review, "is_provisional", lambda member: False)
     return Peers(monkeypatch, identity)
 
 
@@ -28,12 +29,12 @@ def in_virtual_time(test):
 
 
 class Running:
-    def __init__(self, size=3, *, is_accepted=True, forced_out=(), directory=None, **settings):
+    def __init__(self, size=3, *, is_accepted=True, **settings):
         self.member, self.state, self.log = StoredMember(size), MemberState(), Mock()
         self.config, self.errors = config_of(**settings), []
         self.review = IdentityReview(
             config=self.config,
-            opened=SimpleNamespace(member=self.member, forced_out=forced_out, directory=directory),
+            opened=SimpleNamespace(member=self.member, directory=object()),
             peers=None,
             state=self.state,
             die=self.errors.append,
@@ -120,19 +121,42 @@ async def test_of_two_processes_with_one_id_the_one_at_the_listed_url_keeps_runn
     assert (await original.endings(1), await copy.endings(1)) == ([], [DataUnusable])
 
 
-@pytest.mark.parametrize("has_writes", [False, True])
+def disk_is_full(*arguments):
+    raise OSError("No space left on device")
+
+
+@pytest.mark.parametrize(
+    ("is_provisional", "abandon", "ending"),
+    [
+        (True, lambda *_: DataUnusable(), [DataUnusable]),
+        (True, disk_is_full, [OSError]),
+        (False, pytest.fail, []),
+    ],
+)
 @in_virtual_time
 async def test_a_forced_member_yields_to_a_serving_quorum_until_its_first_write(
-    peers, monkeypatch, has_writes
+    peers, monkeypatch, is_provisional, abandon, ending
 ):
-    monkeypatch.setattr(identity_review, "has_writes", lambda *_: has_writes)
-    monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable())
-    running = Running(joins=False, forced_out=(2, 3), directory=object())
+    monkeypatch.setattr(identity_review, "is_provisional", lambda member: is_provisional)
+    monkeypatch.setattr(identity_review, "abandon", abandon)
+    running = Running(joins=False)
     for peer in (2, 3):
         running.member.membership.remove(peer)
-    for peer, endings in ((2, []), (3, [] if has_writes else [DataUnusable])):
-        peers.reports[url(peer)] = report(peer, has_leader=True, lists_urls=True, voters={1, 2, 3})
+    for peer, endings in ((2, []), (4, ending)):  # The forced member has never heard of member 4.
+        running.review.called([url(peer)])
+        peers.reports[url(peer)] = report(peer, has_leader=True, lists_urls=True, voters={1, 2, 4})
         assert await running.endings() == endings
+
+
+@in_virtual_time
+async def test_a_leader_that_a_forced_member_does_not_know_ends_a_provisional_recovery(
+    peers, monkeypatch
+):
+    monkeypatch.setattr(identity_review, "is_provisional", lambda member: True)
+    monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable())
+    running = Running(1)
+    running.review.die(OtherHistory(4, "one-member cluster"))
+    assert await running.endings() == [DataUnusable]
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from typing import Final
 
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import Compacted, SnapshotTemporarilyUnavailable, broken
-from petcd.core.raft.history import probe_context
+from petcd.core.raft.history import append_context
 from petcd.core.raft.kinds import NO_LIMIT, MessageType
 from petcd.core.raft.logger import DEBUG
 from petcd.core.raft.sizes import payloads_size
@@ -59,8 +59,9 @@ def maybe_send_append(r: Raft, to: int, send_if_empty: bool) -> bool:
     if not entries and not send_if_empty:
         return False
     message = Message(_APP, to, r.id, r.term, before_term, before, entries, log.committed)
-    if progress.state != _REPLICATE:
-        message.context = probe_context(log, before)
+    if not progress.is_compared:
+        message.context = append_context(log, before)
+        progress.is_compared = progress.state == _REPLICATE and bool(entries)
     r.msgs.append(message)
     size = 0 if progress.inflights.max_bytes >= NO_LIMIT else payloads_size(entries)
     progress.sent_entries(len(entries), size)

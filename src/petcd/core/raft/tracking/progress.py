@@ -48,6 +48,7 @@ class Progress:
     __slots__ = (
         "flow_paused",
         "inflights",
+        "is_compared",
         "is_learner",
         "match",
         "next",
@@ -81,6 +82,8 @@ class Progress:
         value when its appends may have been lost, so that it sends the commit index again."""
         self.flow_paused = False
         """Whether appends are paused until the node responds."""
+        self.is_compared = False
+        """Whether REPLICATE has sent entries with a context (see `petcd.core.raft.history`)."""
 
     def restart(self, match: int, next: int) -> None:
         """Reset everything except `is_learner`, for a new term or role."""
@@ -100,7 +103,7 @@ class Progress:
         return other
 
     def _enter(self, state: int) -> None:
-        self.flow_paused = False
+        self.flow_paused = self.is_compared = False
         self.pending_snapshot = 0
         self.state = state
         self.inflights.clear()

@@ -24,7 +24,7 @@ comes from a web page and is rejected. Source: etcd's rafthttp/http.go and etcdh
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import unquote
@@ -105,7 +105,10 @@ class PortHandler:
         snap_directory: Path,
         wall: Callable[[], float] = time.time,
         audit: AuditHttp | None = None,
+        on_call: Callable[[Sequence[str]], None] = lambda peer_urls: None,
     ) -> None:
+        """`on_call` receives the sender's peer URLs for each Raft request of this cluster."""
+        self._on_call = on_call
         self._audit = audit
         self._network = network
         self._context = network.context
@@ -199,6 +202,8 @@ class PortHandler:
                 local_member_cluster_id=format_id(self._context.identity.cluster_id),
             )
             return 412, str(error)
+        if sender := sender_of(request):
+            self._on_call(sender[1])
         return None
 
     def _record_sender(self, request: HttpRequest) -> None:

@@ -81,7 +81,8 @@ class AppendWriter:
         """
         term = message.term
         entries = message.entries
-        if self._index != message.index or self._term != message.log_term or self._term != term:
+        continues = self._index == message.index and self._term == message.log_term == term
+        if not continues or message.context:
             self._term = term
             self._index = entries[-1].index if entries else message.index
             return b"\x02" + frame(message)
