@@ -49,7 +49,8 @@ class StoredMember:
         self.membership = Membership(backend=MemoryBackend(), cluster_id=OWN.ClusterID, local_id=1)
         for info in infos(*range(1, size + 1)):
             self.membership.add(info)
-        log = SimpleNamespace(first_index=lambda: 1, last_index=lambda: 9, slice=lambda *_: [])
+        log = SimpleNamespace(first_index=lambda: 10, last_index=lambda: 9, term=lambda index: 2)
+        log.slice = lambda *bounds: []
         self.node = SimpleNamespace(raft=SimpleNamespace(log=log))
         timeline = SimpleNamespace(claim=lambda: "claim", peer_claim=lambda: "claim ids")
         self.applier = SimpleNamespace(timeline=timeline)

@@ -82,7 +82,7 @@ class Report(NamedTuple):
         lists_urls: The member list contains a peer URL of the requester.
         acknowledged: On a leader, the last log index that the requester's ID has acknowledged.
         last_term: The term of the member's last log entry. On a leader, this is the current term.
-        is_provisional: The member has just been forced, and has accepted no write since.
+        forced_after: During a provisional recovery, the term and index of the member's last write.
         process_id: Identifies the member's process. Empty for petcd 0.3.0.
         voters: The IDs of the voters in the member list. Empty for petcd 0.3.0.
     """
@@ -99,7 +99,7 @@ class Report(NamedTuple):
     lists_urls: bool = False
     acknowledged: int = 0
     last_term: int = 0
-    is_provisional: bool = False
+    forced_after: tuple[int, ...] = ()
     process_id: str = ""
     voters: frozenset[int] = frozenset()
 
@@ -215,6 +215,7 @@ class Stored(NamedTuple):
         term: The member's current Raft term.
         voters: The IDs of the voters in the member list, and of those that the Raft log adds.
         is_alone: Neither the member list nor the Raft log names another member.
+        last_write: The term and index of the last write in the Raft log.
     """
 
     cluster_id: int
@@ -224,6 +225,7 @@ class Stored(NamedTuple):
     term: int
     voters: frozenset[int]
     is_alone: bool = False
+    last_write: tuple[int, ...] = ()
 
 
 def standing_of(membership: Membership, member_id: int, applicant: Applicant) -> Standing:
@@ -351,11 +353,16 @@ def reported_removal(
 ) -> Standing | None:
     """Return how the member was removed, according to its data or a peer, or None.
 
-    A provisional recovery does not count while this member (`is_ready`) or a peer serves clients.
+    A provisional recovery does not count if it lacks a write of this member, or while this member
+    (`is_ready`) or a peer serves clients.
     """
     ours = [report for report in reports if _is_ours(stored, report)]
     is_in_use = is_ready or any(r.is_ready and r.standing is Standing.MEMBER for r in ours)
-    found = {stored.standing, *(r.standing for r in ours if not (r.is_provisional and is_in_use))}
+    found = {stored.standing} | {
+        report.standing
+        for report in ours
+        if not report.forced_after or (report.forced_after >= stored.last_write and not is_in_use)
+    }
     return next((standing for standing in REMOVALS if standing in found), None)
 
 

@@ -19,6 +19,7 @@ from petcd.core.cluster.joining import Applicant
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import REMOVALS, Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
+from petcd.core.member.forced_recovery import last_write
 from petcd.storage.anchors import real_paths
 from petcd.wire.doctor import StateFacts
 
@@ -171,7 +172,7 @@ def _about_requester(
         standing = Standing.OTHER_HISTORY
     return {
         "standing": standing,
-        "provisional": is_provisional,
+        "forced_after": last_write(member) if is_provisional else (),
         "shares_timeline": standing in REMOVALS and not is_provisional,  # makes petcd 0.4.0 stop
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": 0 if progress is None else progress.match,

@@ -33,6 +33,7 @@ from petcd.core.cluster.startup import (
     standing_of,
 )
 from petcd.core.member import Member
+from petcd.core.member.forced_recovery import last_write
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.errors import ConfChangeCorrupt
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry
@@ -203,6 +204,7 @@ def stored_identity(member: Member, applicant: Applicant) -> Stored:
         term=member.term,
         voters=frozenset({voter.id for voter in voters_of(known)} | _added_voters(member)),
         is_alone={each.id for each in known} == {member.id},
+        last_write=last_write(member),
     )
 
 

@@ -28,11 +28,12 @@ from petcd.core.cluster.startup import (
     is_split_off,
     reported_removal,
 )
+from petcd.core.member.forced_recovery import is_provisional
 from petcd.core.raft.errors import AcknowledgedEntriesLost, OtherHistory
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState
-from petcd.server.start.force_flag import abandon, is_provisional
+from petcd.server.start.force_flag import abandon
 from petcd.server.start.identity import IdentityCheck, MustRejoin
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.transport.http1.client import HttpClient

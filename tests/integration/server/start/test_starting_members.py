@@ -452,6 +452,17 @@ def test_the_lost_members_stop_when_they_return_after_a_recovery(machines, joins
     a.put()
 
 
+@pytest.mark.parametrize("joins", [False, True])
+def test_an_unused_recovery_yields_to_returning_members_that_have_later_writes(machines, joins):
+    a, b, c = members = machines("abc")
+    flags = form(members) * joins
+    a.stop(), b.put(), b.stop(), c.stop()
+    a.start(*flags, "--force-new-cluster").ready()
+    b.start(*flags), c.start(*flags).ready(), b.ready()
+    assert "split this member from a cluster" in a.run.result(TIMEOUT_S).why
+    assert b.has_value()
+
+
 def test_a_recovered_member_stops_the_lost_members_although_they_started_first(machines):
     a, b, c = members = machines("abc")
     flags = recovered(members)

@@ -183,8 +183,10 @@ def test_one_report_of_the_same_cluster_proves_a_removal():
         assert reported_removal(OWN, [report._replace(cluster_id=8)]) is None
 
 
-def test_a_provisional_recovery_stops_no_member_of_a_cluster_that_serves_clients():
-    forced = FORCED._replace(is_provisional=True)
+def test_a_provisional_recovery_stops_no_member_that_serves_clients_or_has_later_writes():
+    forced = FORCED._replace(forced_after=(3, 40))
+    for written, expected in (((3, 40), True), ((2, 50), True), ((3, 41), False), ((4, 9), False)):
+        assert bool(reported_removal(OWN._replace(last_write=written), [forced])) == expected
     serving = LED._replace(member_id=3, standing=Standing.MEMBER)
     assert reported_removal(OWN, [forced, serving._replace(is_ready=False)]) is Standing.REMOVED
     assert reported_removal(OWN, [forced, serving]) is None

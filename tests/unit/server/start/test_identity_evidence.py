@@ -19,7 +19,7 @@ MEMBERS = [MemberInfo(n, (f"u{n}",), f"m{n}", is_learner=n == 3) for n in (1, 2,
 
 def test_a_promotion_that_is_not_applied_yet_counts_toward_the_quorum(monkeypatch):
     kind, data = encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, 3, promotion(3), 1))
-    log = SimpleNamespace(first_index=lambda: 1, last_index=lambda: 9)
+    log = SimpleNamespace(first_index=lambda: 9, last_index=lambda: 9, term=lambda index: 2)
     log.slice = lambda *bounds: [Entry(kind, 2, 9, data)]
     member = SimpleNamespace(id=1, term=2, applied_index=8, is_removed=False)
     member.node = SimpleNamespace(raft=SimpleNamespace(log=log))

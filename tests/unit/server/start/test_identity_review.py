@@ -67,7 +67,7 @@ async def test_a_stopped_review_does_nothing(peers):
 
 @in_virtual_time
 async def test_a_provisional_rejection_stops_only_a_member_that_is_starting(peers):
-    peers.reports[url(2)] = report(2, Standing.REMOVED, is_provisional=True)
+    peers.reports[url(2)] = report(2, Standing.REMOVED, forced_after=(2, 9))
     serving, starting = Running(joins=False), Running(joins=False, is_accepted=False)
     for each in (serving, starting):
         each.review.rejected(True)

@@ -1,0 +1,52 @@
+"""Reads from the Raft log whether a forced recovery can be given up without losing a write.
+
+A recovery is *provisional* until a write or a membership change follows it. Until then it must not
+stop a removed member that has later writes, because that member's quorum can still keep them.
+`petcd.server.start.force_flag` has the other rules.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+from petcd.core.member import apply
+from petcd.core.member.member import Member
+from petcd.core.member.timeline import is_forced_removal
+from petcd.core.member.user_requests import AUTHENTICATE
+from petcd.core.raft.changes import decode_conf_change
+from petcd.core.raft.kinds import NO_LIMIT
+from petcd.core.raft.types import Entry, EntryType
+from petcd.wire.codec import DecodeError
+from petcd.wire.fast.hot import parse_internal
+
+# Logins, and the kinds of entries that a cluster also proposes without a client.
+_NO_WRITES = (
+    *(apply.CLUSTER_MEMBER_ATTR_SET, apply.CLUSTER_VERSION_SET, apply.COMPACTION, apply.ALARM),
+    *(apply.LEASE_REVOKE, apply.LEASE_CHECKPOINT, AUTHENTICATE),
+)
+
+
+def is_provisional(member: Member) -> bool:
+    """Whether the last change in the Raft log is this member's own forced recovery."""
+    last = next(_changes_backwards(member), None)
+    is_joining = member.membership.local is None
+    return last is not None and is_forced_removal(decode_conf_change(last)) and not is_joining
+
+
+def last_write(member: Member) -> tuple[int, int]:
+    """Return the term and index of the last write, or of the log's start if that is later."""
+    log = member.node.raft.log
+    writes = (entry.index for entry in _changes_backwards(member) if entry.type == EntryType.NORMAL)
+    index = next(writes, log.first_index() - 1)
+    return log.term(index), index
+
+
+def _changes_backwards(member: Member) -> Iterator[Entry]:
+    log = member.node.raft.log
+    for index in range(log.last_index(), log.first_index() - 1, -1):
+        (entry,) = log.slice(index, index + 1, NO_LIMIT)
+        with suppress(DecodeError):  # a v2 request
+            if entry.type == EntryType.NORMAL and (
+                not entry.data or parse_internal(entry.data)[1] in _NO_WRITES
+            ):
+                continue
+        yield entry
