@@ -98,6 +98,7 @@ class Host:
         self.log = logs / f"{self.name}.log"
         self.cluster_flags: list[str] = []
         self.is_forced = self.is_powered = False
+        self.was_forced = False  # at the latest start
         self.pid = 0
         self.exits = 0  # in the current step
         self.crashes = 0  # exits with a traceback, a panic or a signal
@@ -158,7 +159,7 @@ class Host:
             *(["--force-new-cluster"] if self.is_forced else []),
         ]
         self.note(" ".join(words))
-        self._log_start = self.log.stat().st_size
+        self._log_start, self.was_forced = self.log.stat().st_size, self.is_forced
         self.pid = spawn(self._binaries, words, self.log)
 
     def mount_volume(self) -> None:

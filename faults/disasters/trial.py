@@ -142,7 +142,7 @@ class Trial:
 
     def _recover(self, host: Host) -> None:
         self.clients.given_up |= self.clients.acknowledged.keys() - host.stored_values()
-        was_forced = host.is_forced
+        was_forced = host.was_forced
         if not self._restart(host, is_forced=True) and was_forced:
             # A server cannot tell this restart from a power cut with a forgotten flag. If the
             # server ignores the flag, the operator shows the intent by setting the flag again.
