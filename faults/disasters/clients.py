@@ -126,10 +126,13 @@ class Clients:
         self._destroyed |= self._unstored()
         # A cluster that is down has lost the values that it lacked when it last served.
         lost = before & ((missing if serving else self._missing) | self._erased | self._destroyed)
+        on_volumes = set().union(*(host.volume_values() for host in self.site.hosts.values()))
+        not_covered = lost & (on_volumes | self._erased | self._destroyed)
         return Outcome(
             acknowledged=self._steps(before),
             lost=self._steps(lost),
             given_up=self._steps(lost) - self._steps(lost - self.given_up - self._erased),
+            covered=self._steps(lost) - self._steps(not_covered),
             destroyed=self._steps(self._destroyed),
             is_split=bool(missing - before),
             serving=tuple(sorted(host.name for host in serving)),

@@ -182,6 +182,9 @@ class Host:
     def roll_back(self) -> None:
         _copy(self._image, self._volume)
 
+    def volume_values(self) -> set[str]:
+        return stored_values(self._volume)
+
     def stored_values(self) -> set[str]:
         """Return the values on the host's disks, including set-aside data and hidden volumes."""
-        return stored_values(self._system) | stored_values(self._volume)
+        return stored_values(self._system) | self.volume_values()

@@ -24,6 +24,9 @@ from faults.namespaces import die_with_parent, isolate, mount_memory
 BOOTSTRAP_TIMEOUT_S = 60.0
 # How long a member may take to notice that its directory was deleted or covered.
 NOTICE_S = 5.0
+# etcd notices a deleted directory only when it looks for old files, every 30 seconds. Until then it
+# serves, which must not count as the end of the run.
+PURGE_INTERVAL_S = 32.0
 # etcd rejects a membership change until the members have been connected for five seconds.
 MEMBERSHIP_TIMEOUT_S = 15.0
 # A --join member with an empty disk waits for a late volume before it replaces its old ID.
@@ -52,6 +55,7 @@ class Trial:
         self.clients = Clients(site)
         self._snapshot = site.root / "snapshot.db"
         self._before_snapshot: set[str] = set()
+        self._pids_without_data: set[int] = set()
         initial = [site.hosts[number + 1] for number in range(sequence.size)]
         for host in initial:
             host.cluster_flags = (
@@ -74,6 +78,10 @@ class Trial:
             if is_effective:
                 clients.settle()
             clients.write_everywhere()
+        site.wait(
+            lambda: self._pids_without_data.isdisjoint(host.pid for host in site.powered()),
+            PURGE_INTERVAL_S,
+        )
         site.say("the end")
         return clients.observe_end()
 
@@ -82,6 +90,7 @@ class Trial:
         hosts = [self.site.hosts[number] for number in step.hosts]
         action, was_running = step.action, any(host.is_powered for host in hosts)
         if action in (Action.WIPE, Action.DELETE, Action.ROLL_BACK):
+            self._pids_without_data.update(host.pid for host in hosts if host.pid)
             with self.clients.erasing():
                 for host in hosts:
                     (host.roll_back if action is Action.ROLL_BACK else host.wipe)()

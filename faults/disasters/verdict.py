@@ -19,6 +19,7 @@ class Outcome(NamedTuple):
     acknowledged: frozenset[int]
     lost: frozenset[int] = frozenset()  # missing from a linearizable read, or from every disk
     given_up: frozenset[int] = frozenset()  # lost only because a step erased or discarded them
+    covered: frozenset[int] = frozenset()  # lost, and stored only below a volume that mounted late
     destroyed: frozenset[int] = frozenset()  # on no disk, although no step erased the last copy
     is_split: bool = False
     serving: tuple[str, ...] = ()
@@ -40,9 +41,8 @@ class Outcome(NamedTuple):
 
 def decode_outcome(text: str) -> Outcome:
     fields = json.loads(text)
-    for name in ("acknowledged", "lost", "given_up", "destroyed"):
-        fields[name] = frozenset(fields[name])
-    return Outcome(**fields | {"serving": tuple(fields["serving"])})
+    sets = {name: frozenset(each) for name, each in fields.items() if isinstance(each, list)}
+    return Outcome(**fields | sets | {"serving": tuple(fields["serving"])})
 
 
 class Verdict(NamedTuple):
@@ -96,10 +96,16 @@ def _judge_harm(
     for name in better:
         runs = [reference(name, index) for index in range(RUNS)]
         harm = f"{_harm_beyond(outcome, runs[0])}, unlike {name}"
-        # Two histories exist, and the references choose differently: no server can match both.
-        if len(better) < len(names) and all(run.lost - outcome.lost for run in runs):
-            kept = _steps(runs[0].lost - outcome.lost)
-            verdict.notes.append(f"the references conflict: {harm}, which loses writes of {kept}")
+        # No server can keep two histories. The choice must match another reference, or prefer the
+        # data on the volumes to what the members wrote while the volumes were missing.
+        choice = f"{harm}, which loses writes of {_steps(runs[0].lost - outcome.lost)}"
+        uncovered = outcome._replace(lost=outcome.lost - outcome.covered)
+        if not all(run.lost - outcome.lost for run in runs):
+            verdict.failures.append(harm)
+        elif len(better) < len(names):
+            verdict.notes.append(f"the references conflict: {choice}")
+        elif not any(_harm_beyond(uncovered, run) for run in runs):
+            verdict.notes.append(f"prefers the late volumes: {choice}")
         else:
             verdict.failures.append(harm)
 

@@ -114,6 +114,13 @@ def test_matching_one_of_two_conflicting_references_is_accepted_and_listed() -> 
     assert not failures and "conflict" in note
 
 
+def test_writes_below_a_late_volume_may_be_lost_only_to_keep_other_writes() -> None:
+    covered = losing(5)._replace(covered=frozenset({5}))
+    failures, notes = verdict_of(covered, [losing(1)] * 3, [losing(1)] * 3)
+    assert not failures and len(notes) == 2
+    assert verdict_of(covered, [UP] * 3, [losing(5)]).failures
+
+
 def test_a_reference_that_is_better_only_in_some_runs_is_listed() -> None:
     failures, (note,) = verdict_of(losing(3), [UP, UP, losing(3)], [losing(3)])
     assert not failures and "varies" in note
