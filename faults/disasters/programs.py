@@ -1,5 +1,6 @@
 """The servers that the matrix can run, and the cache of the references' outcomes."""
 
+import fcntl
 import hashlib
 import os
 import shutil
@@ -81,6 +82,9 @@ def run_cached(program: Program, sequence: Sequence, index: int, cache: Path) ->
     """Return the outcome of a reference's run number `index`. The cache also keeps the logs."""
     text = f"{TRIAL_VERSION} {Path(program.binaries).name} {sequence.encode()}"
     logs = cache / f"{hashlib.sha256(text.encode()).hexdigest()[:16]}-{program.name}-{index}"
-    if (logs / "outcome.json").exists():
-        return decode_outcome((logs / "outcome.json").read_text())
-    return run_trial(program, sequence, logs)
+    cache.mkdir(parents=True, exist_ok=True)
+    with open(f"{logs}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Another command may need the same run.
+        if (logs / "outcome.json").exists():
+            return decode_outcome((logs / "outcome.json").read_text())
+        return run_trial(program, sequence, logs)
