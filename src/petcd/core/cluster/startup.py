@@ -18,7 +18,7 @@ that read's quorum excludes all of them. A report's `has_leader` proves less, be
 outlives the quorum by up to two election timeouts.
 
 Removal. As in etcd, one peer's report proves a removal, so a forced recovery stops the members that
-it removed. `server.start.force_flag` explains the one exception, a provisional recovery.
+it removed. `server.start.force_flag` explains the exception, a provisional recovery.
 
 These functions do no I/O. `server.peers.member_reports` fetches the reports.
 """

@@ -61,7 +61,7 @@ def test_only_a_newly_restored_member_is_rejected_if_its_id_has_run(peers, monke
 
 @pytest.mark.parametrize("responses", [[b""], [b"\xff"], [LIST, b""]])
 def test_a_join_url_that_is_no_member_is_a_configuration_error(responses):
-    link = AsyncMock(call=AsyncMock(side_effect=responses))
+    link = AsyncMock(call=AsyncMock(side_effect=responses), now_s=Mock(return_value=0))
     with pytest.raises(ConfigError, match="--join takes client URLs"):
         asyncio.run(joining.Joining(NEW, link, Mock()).add(None, Mock()))
     if LIST in responses:

@@ -56,7 +56,7 @@ class TimelineMismatch(PeerError):
 
 
 class MemberRemoved(PeerError):
-    """A peer reports that this member was removed. For `is_provisional`, see `start.force_flag`."""
+    """A peer reports that this member was removed. See also `core.member.forced_recovery`."""
 
     def __init__(self, is_provisional: bool = False) -> None:
         self.is_provisional = is_provisional
