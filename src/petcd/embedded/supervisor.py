@@ -57,6 +57,7 @@ class Supervisor:
     def __init__(self, options: ProductionOptions) -> None:
         self._options = options
         self._log = HostLog(options.config.name)
+        self._data_dir = os.path.join(options.directory, options.config.data_dir)
         self._state = State.NEW
         self._task: asyncio.Task[None] | None = None
         self._child: ChildProcess | None = None
@@ -175,6 +176,10 @@ class Supervisor:
                 break
             if ended.kind is not Kind.TEMPORARY or self._state is State.STARTING:
                 return ended
+            has_data = os.path.isdir(os.path.join(self._data_dir, "member"))
+            if not has_data and not self._options.config.join.urls:
+                # A restart would bootstrap an empty cluster, and obstruct the return of the data.
+                return Exit(Kind.PERMANENT, f"its data is missing from {self._data_dir}")
             backoff_s = next_backoff_s(backoff_s, self._served_s())
             self._log.alert("error", "restarting the member", why=ended.why, delay_s=backoff_s)
             await self._sleep(backoff_s)
@@ -208,8 +213,7 @@ class Supervisor:
 
     async def _wait_for_data_dir(self) -> None:
         """Wait up to `LOCK_WAIT_S` until no other process uses the data directory."""
-        options, loop = self._options, asyncio.get_running_loop()
-        data_dir = os.path.join(options.directory, options.config.data_dir)
+        data_dir, loop = self._data_dir, asyncio.get_running_loop()
         if not _is_locked(data_dir):
             return
         self._log.alert("warn", "waiting for another process to exit", data_dir=data_dir)

@@ -24,6 +24,12 @@ def has_old_data(path: str) -> bool:
     return bool(glob(os.path.join(escape(path), OLD_PREFIX + "*")))
 
 
+def was_just_set_aside(path: str) -> bool:
+    """Whether `etcdutl set-aside` was the last to use `path`. A member's start creates `member`."""
+    names = os.listdir(path)
+    return has_old_data(path) and "member" not in names and _UNFINISHED not in names
+
+
 def begin_setting_aside(data_dir: DataDir) -> None:
     """Move the `member` directory. Raises OSError, DirectoryLost.
 

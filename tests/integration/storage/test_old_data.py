@@ -36,6 +36,15 @@ def test_the_next_start_finishes_an_interrupted_move(tmp_path, monkeypatch, wal,
     assert sorted(os.listdir(tmp_path / "data")) == ["member", "member.old-1"]
 
 
+def test_an_error_of_the_command_names_the_real_path(tmp_path):
+    DataDir(path=str(tmp_path)).close()
+    (tmp_path / "member.old-unfinished").touch()
+    errors = io.BytesIO()
+    console = Console(io.BytesIO(), io.BytesIO(), errors)
+    assert etcdutl.run(["set-aside", f"--data-dir={tmp_path}"], {}, console) == 1
+    assert f"{tmp_path}/member.old-unfinished: " in errors.getvalue().decode()
+
+
 def test_the_command_moves_only_the_data_of_a_stopped_member(tmp_path):
     data, wal = tmp_path / "data", tmp_path / "wal"
 

@@ -3,8 +3,8 @@
 Invariants:
 
 * The `commands` of a finding never move or delete a member's data or a backup file.
-* The `fallback` may rename data, but never deletes any. It has a condition that only the operator
-  can judge, such as whether a disk is lost for good.
+* The `fallback` may rename data or compact the history, but deletes no file and no key. It has a
+  condition that only the operator can judge, such as whether a disk is lost for good.
 * A member's data is replaced only from the most recent copy that is known (`copies`). If that copy
   is in doubt, there is no fallback.
 * An exit notice may be stale or forged, so it never replaces a check or a condition.
@@ -139,6 +139,8 @@ class Adviser:
                 return [step for each in about for step in self._revive(each)]
             case "quorum_lost":
                 return self._start_unlisted() or _on(about, LOG)
+            case "member_data_missing" if "for its volume" in about[0].state.reason:
+                return _on(about, "mount -a")  # A restart would begin the wait again.
             case "member_data_missing":
                 is_idle = about[0].facts or self._is_stopped(about[0])
                 return _remount(about) if is_idle else self._revive(about[0])
@@ -213,7 +215,8 @@ class Adviser:
         if not voters:
             return Fallback()
         revision, at = max(voters, key=lambda pair: pair[0])
-        commands = (f"compaction --physical {revision}", "defrag --cluster", "alarm disarm")
+        compaction = f"compaction --physical {revision}  # continue if it is already compacted"
+        commands = (compaction, "defrag --cluster", "alarm disarm")
         steps = self._call(at, *(f"ETCDCTL_COMMAND_TIMEOUT=5m etcdctl {each}" for each in commands))
         return Fallback(f"If no client needs the key history before revision {revision}", steps)
 

@@ -37,7 +37,8 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "member_data_missing": (
         "Member {member} has started without its data.",
         "Check the member's --data-dir and --wal-dir, and mount its data volume. A member with "
-        "--join copies the data by itself once the other members have a quorum.",
+        "--join waits up to a minute for the volume, and then copies the data by itself once the "
+        "other members have a quorum.",
     ),
     "member_data_corrupt": (
         "The data of member {member} is corrupt.",

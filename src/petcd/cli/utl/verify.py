@@ -17,6 +17,7 @@ from petcd.cli.utl.snapshot import need_data_dir
 from petcd.core.lease.errors import LeaseRecordCorrupt
 from petcd.server.start.offline_checks import find_v2_content, verify
 from petcd.server.start.opening import DataUnusable
+from petcd.storage.anchors import real_paths
 from petcd.storage.datadir import has_etcd_database
 from petcd.storage.errors import (
     BackendCorrupt,
@@ -50,12 +51,12 @@ def reported(path: str) -> Iterator[None]:
     try:
         yield
     except (DataUnusable, StorageError) as error:
-        raise CommandError(ERROR, str(error)) from None
+        raise CommandError(ERROR, real_paths(str(error))) from None
     except UNREADABLE as error:
         raise CommandError(ERROR, f"corrupt data in {path}: {error}") from None
     except OSError as error:
         text = f"{error.filename}: {error.strerror}" if error.filename else str(error)
-        raise CommandError(ERROR, text) from None
+        raise CommandError(ERROR, real_paths(text)) from None
 
 
 def _loss(data_dir: str, wal_dir: str) -> str:

@@ -44,7 +44,12 @@ from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DirectoryLost
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.old_data import begin_setting_aside, finish_setting_aside, has_old_data
+from petcd.storage.old_data import (
+    begin_setting_aside,
+    finish_setting_aside,
+    has_old_data,
+    was_just_set_aside,
+)
 from petcd.storage.wal.log import Wal
 from petcd.transport.http1.client import HttpClient
 
@@ -135,7 +140,7 @@ class DataOnDisk:
                 raise self._loss
             report_progress(rows)
 
-        config, log = self._config, self._log
+        config, log, was_set_aside = self._config, self._log, was_just_set_aside(lock.path)
         if config.take_over:
             await in_thread(lambda: self._maybe_take_over(lock))
         if config.discovery.is_enabled:
@@ -144,7 +149,6 @@ class DataOnDisk:
         data_dir = self._open_directory(lock)
         config = without_used_flag(config, data_dir, log)
         peers = HttpClient(config.peer_dial_timeout_s, tls.dialing)
-        was_set_aside = has_old_data(data_dir.path) and not has_run(data_dir)
         opened: Opened | None = None
         existing: Sequence[MemberInfo] = ()
         with ExitStack() as files:

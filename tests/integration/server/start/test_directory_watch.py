@@ -253,6 +253,15 @@ def test_an_embedded_member_stops_when_its_directory_is_deleted(tmp_path, caplog
     assert not (tmp_path / "data").exists()
 
 
+def test_a_production_member_does_not_restart_empty_after_its_directory_was_moved(tmp_path):
+    urls = {f"listen_{kind}_urls": f"http://127.0.0.1:{free_port()}" for kind in ("client", "peer")}
+    with petcd.Server(data_dir=tmp_path / "data", process=False, **urls) as server:
+        (tmp_path / "data").rename(tmp_path / "moved")
+        with pytest.raises(petcd.errors.ServerError, match="its data is missing"):
+            server.wait(TIMEOUT_S)
+    assert not (tmp_path / "data").exists()
+
+
 def test_a_check_that_hangs_delays_neither_the_event_loop_nor_the_shutdown(monkeypatch):
     monkeypatch.setattr(directory_watch, "CHECK_S", 0.01)
     is_hanging, may_return = threading.Event(), threading.Event()

@@ -261,14 +261,16 @@ def test_a_member_keeps_its_vote_while_its_volume_is_late(machines, tmp_path):
     shutil.copytree(c.stop().directory / "data", tmp_path / "outdated")
     ids = c.start(*flags, has_volume=False).ready().member_ids()
     a.put(), c.put()
-    for in_mount_point in (None, tmp_path / "outdated"):
+    # At the third boot, the mount point still has the copy that the second boot has set aside.
+    for in_mount_point in (None, tmp_path / "outdated", tmp_path / "covered"):
         c.stop(), data.rename(volume)
         if in_mount_point:
             in_mount_point.rename(data)
         c.start(*flags, has_volume=False).waits("waits 60s for its volume")
         assert exchange(str(data), str(volume))
         assert c.ready().member_ids() == ids and not c.has_old_data()
-        shutil.rmtree(volume)
+        shutil.rmtree(tmp_path / "covered", ignore_errors=True)
+        volume.rename(tmp_path / "covered")
 
 
 def test_a_second_bootstrap_with_the_same_ids_never_becomes_a_voter(machines):

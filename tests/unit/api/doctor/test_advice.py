@@ -115,6 +115,14 @@ def test_a_member_that_may_be_running_is_neither_restarted_nor_replaced() -> Non
     assert not first.fallback and not hosts(first.commands, "systemctl")
 
 
+def test_a_member_that_waits_for_its_volume_is_not_restarted() -> None:
+    waiting = empty(3)
+    waiting.state.reason = "this member waits 60s for its volume before it takes a new ID"
+    first = incidents(up(1), up(2), waiting)[0]
+    assert first.code == "member_data_missing"
+    assert [step.command for step in first.commands] == ["mount -a"]
+
+
 def test_the_only_member_with_data_is_recovered() -> None:
     found = incidents(empty(1), empty(2), up(3, leader=0))
     assert [each.code for each in found[:4]] == [
@@ -324,7 +332,7 @@ def test_the_fallback_for_a_full_quota_compacts_up_to_the_latest_revision() -> N
     (alarm,) = incidents(*members)
     assert not hosts(alarm.commands, "compaction"), "the first commands must discard nothing"
     assert [step.command.partition(" etcdctl ")[2] for step in alarm.fallback] == [
-        "compaction --physical 50",
+        "compaction --physical 50  # continue if it is already compacted",
         "defrag --cluster",
         "alarm disarm",
     ]

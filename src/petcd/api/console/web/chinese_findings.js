@@ -36,7 +36,7 @@ export const FINDINGS = {
   backup_verification_failed: ["成员 {member} 的备份未通过最近一次校验,可能无法恢复。", "请立即使用 etcdctl snapshot save 保存快照,然后对备份目录运行 petcd backup verify 以找出损坏的文件。"],
   other_history: ["{members} 的数据与 {others} 的数据历史不同(修订版本:{revisions})。", "请勿移除或清空任何成员。修订版本为 1 的成员启动了一个新的空集群:请检查其 --data-dir 并挂载数据卷。如果两份历史都有写入,请先保存两者再做选择。"],
   backup_other_history: ["集群的修订版本为 {revision},但其备份目录中有另一份历史,修订版本达到 {backup_revision}(时间线 {timeline})。", "成员可能在空磁盘上启动了新集群。请停止客户端,检查 --data-dir 并挂载数据卷。如果确实需要新集群,请将该时间线移出备份目录。"],
-  member_data_missing: ["成员 {member} 启动时缺少数据。", "请检查该成员的 --data-dir 和 --wal-dir,并挂载数据卷。其他成员达到法定人数后,设置了 --join 的成员会自行复制数据。"],
+  member_data_missing: ["成员 {member} 启动时缺少数据。", "请检查该成员的 --data-dir 和 --wal-dir,并挂载数据卷。其他成员达到法定人数后,设置了 --join 的成员会自行复制数据。该成员会先等待数据卷最多一分钟。"],
   member_data_corrupt: ["成员 {member} 的数据已损坏。", "请检查该成员的磁盘。连接到完好的成员后,它会自行修复损坏的数据库。如果 WAL 损坏,它必须以新 ID 加入。"],
   member_data_outdated: ["成员 {member} 启动时使用了过时的数据副本。", "请确认已挂载当前的数据卷。否则该成员必须以新 ID 加入;其他成员达到法定人数后,设置了 --join 的成员会自行完成。"],
   member_disk_full: ["成员 {member} 因磁盘已满而退出。", "请扩容该卷,或在数据目录和 WAL 目录之外释放空间,然后启动该成员。"],
