@@ -17,9 +17,9 @@ from typing import Any, Final, TypeVar
 
 STEP_ITEMS: Final = 1024
 """For items of about a microsecond each, such as the fields of a message."""
-STEP_KEYS: Final = 350
+STEP_KEYS = 350
 """For items of 2 to 3 microseconds each, such as keys that are read or hashed."""
-STEP_ROWS: Final = 200
+STEP_ROWS = 200
 """For items of about 5 microseconds each, such as rows that are decoded, written or deleted."""
 STEP_REQUESTS: Final = 128
 """For items of 10 microseconds or more, such as requests that are served or failed."""

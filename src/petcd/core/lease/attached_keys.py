@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from typing import Final
 
 from petcd.base.untracked import untracked
 from petcd.core.mvcc.sorted_keys import SortedKeys
 
 # A lease holds up to this many keys in a plain list. Most leases have no key or one key.
-LIST_KEYS_MAX: Final = 512
+LIST_KEYS_MAX = 512
 
 
 class AttachedKeys:

@@ -64,7 +64,7 @@ from petcd.core.mvcc.row_sums import RowSums, join_sums, sum_of
 from petcd.core.mvcc.walk import walk
 
 # The maximum number of rows of a single key that compaction deletes before it checks `STEP_KEYS`.
-KEY_ROWS_MAX: Final = 64
+KEY_ROWS_MAX = 64
 # The number of compaction hashes to retain, as in etcd.
 HASHES_MAX: Final = 10
 

@@ -32,7 +32,7 @@ from petcd.wire.fast.hot import decode_kv_key_meta
 # Rows per backend read: more than a step handles, so that a step reads the backend only once.
 CHUNK_ROWS: Final = STEP_ROWS + 50
 # The most changes that a search in the index returns, which bounds its memory.
-FOUND_MAX: Final = 1024
+FOUND_MAX = 1024
 # Reading a row costs as much as looking up this many keys in the index.
 ROW_WORK: Final = 4
 

@@ -22,8 +22,8 @@ _V = TypeVar("_V")
 
 SHARDS: Final = 384
 # The first `SAMPLE_SHARDS` dicts hold one in `SAMPLE_SHARE` keys.
-SAMPLE_SHARDS: Final = 2
-SAMPLE_SHARE: Final = 128
+SAMPLE_SHARDS = 2
+SAMPLE_SHARE = 128
 # A prime, so that the choice of a dict is independent of the hash bits that the dict uses.
 _PRIME: Final = 65521
 # Keeps the arithmetic on a hash within a machine word.

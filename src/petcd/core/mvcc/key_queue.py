@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Final
 
 from petcd.base.untracked import untracked
 
 # Freeing a block takes well under a millisecond.
-BLOCK_KEYS: Final = 2048
+BLOCK_KEYS = 2048
 
 
 class KeyQueue:

@@ -27,9 +27,9 @@ from petcd.base.untracked import untracked
 from petcd.core.mvcc.revision import KEY_BUCKET
 
 # A deleted row makes the next hash read at most this many rows. A block takes about 200 bytes.
-BLOCK_ROWS: Final = 64
+BLOCK_ROWS = 64
 # Bounds a scan of adjacent blocks, because a scan does not pause within deleted rows.
-SCAN_BLOCKS: Final = 8
+SCAN_BLOCKS = 8
 # Polynomials have the coefficient of x^0 in the highest of their 32 bits.
 _POLYNOMIAL: Final = 0x82F63B78
 _ONE: Final = 1 << 31

@@ -30,12 +30,12 @@ from petcd.base.untracked import untracked
 # Keys are stored in blocks of adjacent keys, called runs, and a run that grows too large is split.
 # This is the number of keys per run after a split. Sorting a run of twice this size takes about 0.3
 # ms.
-RUN_KEYS: Final = 512
-GROUP_RUNS: Final = 32
-BATCH_RUNS: Final = 128
+RUN_KEYS = 512
+GROUP_RUNS = 32
+BATCH_RUNS = 128
 # If a block has at most this many unsorted new keys, each is inserted by binary search. That is
 # cheaper than sorting the block, which reads all of its keys.
-FEW_KEYS: Final = 32
+FEW_KEYS = 32
 # A prime multiplier that varies the size at which a block of keys is split, from block to block.
 # With a single size limit, blocks that grow at the same rate would all be split, and therefore
 # sorted, in the same event-loop iteration.

@@ -12,11 +12,10 @@ Overwrites of existing keys are not recorded, and the records are not persisted.
 """
 
 from collections import deque
-from typing import Final
 
 # The maximum number of key creations and deletions that are remembered. Scanning this many records
 # takes about a millisecond.
-RECORDS_MAX: Final = 10_000
+RECORDS_MAX = 10_000
 
 CreatedAndDeleted = tuple[set[bytes], set[bytes]]
 

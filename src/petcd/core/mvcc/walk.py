@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from typing import Final
 
 from petcd.base.steps import STEP_KEYS, StepBudget
 from petcd.base.untracked import untracked
@@ -27,7 +26,7 @@ from petcd.core.mvcc.sorted_keys import Run
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 
 # Reading this many entries is as fast as a search in a block's keys by age.
-FEW_KEYS: Final = 32
+FEW_KEYS = 32
 
 
 def walk(
