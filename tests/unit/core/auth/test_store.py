@@ -142,6 +142,26 @@ def test_an_entry_with_neither_password_nor_hash_stores_no_hash(store: AuthStore
     assert store.revision == revision + 2
 
 
+def test_a_snapshot_replaces_cached_permissions_and_password_hashes(store: AuthStore) -> None:
+    grant(store, PermissionType.READ, b"a")
+    store.add_role("guest")
+    permission = Permission(permType=PermissionType.READ, key=b"a")
+    store.grant_permission(AuthRoleGrantPermissionRequest(name="guest", perm=permission))
+    store.enable()
+
+    def cached() -> tuple[bool, bool, bytes | None]:
+        user, guest = store.permissions("ann", 1 << 30), store.guest_permissions(1 << 30)
+        return user.may_read(b"a"), guest.may_read(b"a"), store.password_hash("ann")
+
+    assert cached() == (True, True, b"hash")
+    leader = AuthStore(store._backend, str.encode)
+    leader.revoke_role("ann", "readers")
+    leader.delete_role("guest")
+    leader.change_password(AuthUserChangePasswordRequest(name="ann", password="new"))
+    store.load()
+    assert cached() == (False, False, b"new")
+
+
 def test_tokens_survive_a_snapshot_unless_it_changes_users(store: AuthStore) -> None:
     store.enable()
     token = store.log_in("ann", "abc", 1, 0.0).token
