@@ -54,6 +54,7 @@ from sim.check.durable import RecordingWal
 from sim.check.invariants import Invariants
 from sim.check.lease_rules import LeaseChecks, LeaseRecord
 from sim.check.member import MemberChecks
+from sim.check.snapshot_install import check_installs
 from sim.check.user_record import UsersRecord
 from sim.disk import Disk
 from sim.initial_hash_check import compare_with_others, counts, hash_of
@@ -242,6 +243,7 @@ class Run:
         slot, process = self.slot, self.process
         checks = MemberChecks(engine, process, slot.invariants, self._wires.confirmations)
         self.checks = port.checks = checks
+        check_installs(engine.snapshots.receiver, engine.opened.backend, self.config)
         if slot.leases is not None:
             timeout_s = self.config.election_ms / 1000
             self._lease_checks = LeaseChecks(

@@ -9,6 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from sim import cluster
 from sim.bugs import SEEDED_BUGS, SeededBug
 from sim.bugs.patching import Patch, applied
 from sim.options import Options
@@ -64,7 +65,9 @@ def saved_regressions() -> list[Options]:
 
 @cache  # bugs with the same setup share their runs without a bug
 def _patcher(patches: Callable[[], list[Patch]]) -> Patcher:
-    return lambda: applied(patches())
+    # The check of snapshot installations would report some bugs before the checkers that they test.
+    unchecked = Patch(cluster, "check_installs", lambda receiver, backend, config: None)
+    return lambda: applied([*patches(), unchecked])
 
 
 def _search(bug: SeededBug) -> BugSearch:

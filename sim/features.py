@@ -6,6 +6,7 @@
     conditions      the latency, client links and clock step of the test kit
     mixed-timeouts  members with different election timeouts, and so different minimum TTLs
     no-pre-vote     members that run with `--pre-vote=false`
+    old-credentials a client that tries a user's earlier passwords and tokens; needs `users`
     pipelining      clients that share connections, which so have several requests in flight
     priorities      members with random leader priorities, and disks that stay slow for seconds
     quota           a backend that reaches its quota, and an operator who frees space
@@ -42,6 +43,7 @@ CHANCES = {
     "conditions": 0.5,
     "mixed-timeouts": 0.2,
     "no-pre-vote": 0.15,
+    "old-credentials": 0.0,
     "pipelining": 0.4,
     "priorities": 0.1,
     "quota": 0.2,
@@ -102,6 +104,8 @@ def features_of(options: Options) -> Features:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if "users" in names and names & ANONYMOUS:
         raise ValueError(f"the features {min(names & ANONYMOUS)} and users cannot be combined")
+    if "old-credentials" in names and "users" not in names:
+        raise ValueError("the feature old-credentials needs the feature users")
     return Features(
         options.members or MEMBERS[seed % len(MEMBERS)],
         frozenset(names),

@@ -6,27 +6,33 @@ run ends with the checks of `sim.bursts`.
 
 from __future__ import annotations
 
+from dataclasses import replace
+from functools import partial
 from unittest.mock import patch
 
 from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
 from petcd.client import methods
 from petcd.core.lease.lessor import EXAMINED_MAX
+from petcd.core.member.apply import REMEMBERED_BYTES_MAX
 from petcd.core.member.unapplied_leases import ENTRIES_MAX, UnappliedLeases
 from petcd.server.cycle import pending_requests
 from petcd.server.cycle.linear_reads import LinearReads
 from petcd.server.cycle.pending_requests import PendingRequests
-from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES
+from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES, PAUSED_BYTES
 from petcd.server.durability.committer import BACKLOG_BYTES
 from petcd.storage.pending_writes import PendingWrites
 from petcd.wire import cluster, kv, lease
 from petcd.wire.codec import Message
 from sim.bursts import TTL_S, Bursts
+from sim.calls import Connection
 from sim.check.invariants import InvariantViolation
-from sim.cluster import Slot, leader_of
+from sim.cluster import CHECKPOINT_INTERVAL_S, Slot, leader_of
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
 
-TXN_OPERATIONS = 100
+TXN_OPERATIONS, NESTED_OPERATIONS = 100, 32
+LARGE_BYTES = 1 << 20
+LONG_TTL_S = 30
 # Timeouts are checked once per tick, and their responses take a few steps.
 TOLERANCE_S = 0.5
 
@@ -39,7 +45,8 @@ class Overload(Bursts):
         scenarios = (
             *(self.hung_disk, self.memory_shortage, self.shutdown),
             *(self.many_leases, self.large_lease, self.apply_backlog, self.stalled_replication),
-            self.slow_commits,
+            *(self.slow_commits, self.hung_commit, self.large_transactions),
+            *(self.leader_shutdown, self.stalled_checkpoints),
         )
         scenario = scenarios[number % len(scenarios)]
         self.counts[scenario.__name__.replace("_", " ")] += 1
@@ -79,6 +86,7 @@ class Overload(Bursts):
             (methods.DELETE_RANGE, delete, True),
             (methods.TXN, kv.TxnRequest(success=[kv.RequestOp(request_delete_range=delete)]), True),
         ]
+        self._call_v2(slot, "PUT")
         for is_short, measure in ((True, lambda: -1), (False, memory.measure_free_bytes)):
             memory.measure_free_bytes = measure
             memory.refresh()
@@ -87,6 +95,13 @@ class Overload(Bursts):
                 is_right = is_accepted == (is_essential or not is_short)
                 _require(is_right, "the wrong writes are rejected", request)
             _require(store.has(put.key) != is_short, "a rejected write was applied", put)
+            for method, action, is_essential in (
+                ("PUT", b"set", False),
+                ("DELETE", b"delete", True),
+            ):
+                is_accepted = b'"action":"%s"' % action in self._call_v2(slot, method)
+                is_right = is_accepted == (is_essential or not is_short)
+                _require(is_right, "the wrong writes are rejected", f"a v2 {method}")
 
     def shutdown(self, leader: Slot, follower: Slot) -> None:
         """A stopping member responds to its pending requests, and to those that still arrive."""
@@ -154,9 +169,7 @@ class Overload(Bursts):
         self._put(follower, ENTRIES_MAX + self.random.randint(600, 800))
         is_revoked = self._call(follower, methods.LEASE_REVOKE, lease.LeaseRevokeRequest(ID=1))
         _require(is_revoked, "a slow leader blocks its followers", follower.info.name)
-        response = self._call(leader, methods.LEASE_KEEP_ALIVE, lease.LeaseKeepAliveRequest(ID=1))
-        ttl_s = lease.LeaseKeepAliveResponse.decode(response).TTL
-        _require(not ttl_s, "a revoked lease was renewed", ttl_s)
+        self._check_revoked(leader)
 
     def stalled_replication(self, leader: Slot, follower: Slot) -> None:
         """A leader expires no lease whose ID is reused at the end of a long uncommitted tail."""
@@ -185,6 +198,109 @@ class Overload(Bursts):
             is_bounded = buffer_bytes < BACKLOG_BYTES + 2 * len(put.value)
             _require(is_bounded, "the write buffer exceeds its limit", buffer_bytes)
 
+    def hung_commit(self, leader: Slot, follower: Slot) -> None:
+        """Writes that wait for a hung database commit time out, and are never applied later."""
+        slot = self.random.choice((leader, follower))
+        assert slot.run is not None and slot.engine is not None
+        worker, queue = slot.run.backend_worker, slot.engine.requests.proposals.pending.queue
+        normal, worker._duration_s = worker._duration_s, lambda: 3 * slot.config.request_timeout_s
+        slot.engine.storage.committer.backlog_bytes_max = 0
+        while not queue.is_paused:
+            self._call(slot, methods.PUT, kv.PutRequest(key=b"a"))
+        worker._duration_s = normal
+        late = kv.PutRequest(key=b"late", value=bytes(PAUSED_BYTES))
+        for _ in range(3):
+            self._send(slot, methods.PUT, late, lambda _: None)
+        self._pause(slot.config.request_timeout_s + TOLERANCE_S)
+        _require(not self._open, "a hung commit blocks requests", len(self._open))
+        self._wait("the proposal queue stays paused", lambda: not queue.is_paused)
+        self._call(slot, methods.PUT, kv.PutRequest(key=b"a"))
+        _require(not slot.engine.member.store.has(late.key), "a dropped write was applied", "late")
+
+    def large_transactions(self, leader: Slot, follower: Slot) -> None:
+        """Each large transaction is applied once, and a revocation after them stops renewals."""
+        self._call(leader, methods.LEASE_GRANT, lease.LeaseGrantRequest(ID=1, TTL=60))
+        oversized = kv.PutRequest(key=b"oversized", value=bytes(leader.config.max_request_bytes))
+        self._send(follower, methods.TXN, _txn_of(oversized, 0), lambda _: None)
+        leader.applies_from_s = self.schedule.now_s + 2.0
+        for number in range(REMEMBERED_BYTES_MAX // LARGE_BYTES + 3):
+            put = kv.PutRequest(key=b"large %d" % number, value=bytes(LARGE_BYTES))
+            self._put_revisions[put.key] = 0
+            request = _txn_of(put, STEP_ITEMS * (number % 10 == 1))
+            self._send(follower, methods.TXN, request, partial(self._acknowledge_txn, put.key))
+        is_revoked = self._call(follower, methods.LEASE_REVOKE, lease.LeaseRevokeRequest(ID=1))
+        _require(is_revoked, "a slow leader blocks its followers", follower.info.name)
+        self._check_revoked(leader)
+        self._wait("a request has no response", self._is_settled)
+        is_stored = any(member.store.has(oversized.key) for member in self._members())
+        _require(not is_stored, "a rejected write was applied", oversized.key)
+        _require(all(self._put_revisions.values()), "a large transaction fails", leader.info.name)
+
+    def _acknowledge_txn(self, key: bytes, body: bytes) -> None:
+        header = kv.TxnResponse.decode(body).header
+        assert header is not None
+        self._put_revisions[key] = header.revision
+
+    def leader_shutdown(self, leader: Slot, follower: Slot) -> None:
+        """A leader that stops without a successor makes no member report a lease as expired."""
+        run, self._lease_ids = leader.run, range(1, 2)
+        assert run is not None
+        self._grant(leader)
+        self._wait("a request has no response", self._is_settled)
+        run.backend_worker._duration_s = lambda: TTL_S / 2  # keeps the process alive
+        self._put(leader, 1)
+        self._pause(0.5)
+        for port in self.wires.ports.values():
+            port.hold_appends(3.0)
+        self._put(leader, 1)  # no follower can take over without this entry
+        self._pause(0.1)
+        run.process.call_soon(run.stop)
+
+        def renewed(body: bytes) -> None:
+            _require(lease.LeaseKeepAliveResponse.decode(body).TTL, "a live lease is unknown", 1)
+
+        while leader.run is not None:
+            for slot in (leader, follower):
+                renewal = lease.LeaseKeepAliveRequest(ID=1)
+                self._send(slot, methods.LEASE_KEEP_ALIVE, renewal, renewed)
+            self._pause(0.2)
+        leader.start()
+
+    def stalled_checkpoints(self, leader: Slot, follower: Slot) -> None:
+        """A renewal that cannot clear its lease's checkpoint must not promise the whole TTL."""
+        for slot in self.slots:
+            slot.config = replace(slot.config, lease_checkpoint=True)
+            slot.end(power_lost=False)
+            slot.start()
+        self._wait("the cluster does not form", self._is_settled)
+        leader, timeout_s = leader_of(self.slots) or leader, leader.config.request_timeout_s
+        self._call(leader, methods.LEASE_GRANT, lease.LeaseGrantRequest(ID=1, TTL=LONG_TTL_S))
+        self._pause(LONG_TTL_S - 3 * CHECKPOINT_INTERVAL_S)
+        for port in self.wires.ports.values():
+            port.hold_appends(timeout_s + 2.0)
+        sent_s, renewal = self.schedule.now_s, lease.LeaseKeepAliveRequest(ID=1)
+        response = self._call(leader, methods.LEASE_KEEP_ALIVE, renewal)
+        self._promised_s[1] = sent_s + lease.LeaseKeepAliveResponse.decode(response).TTL
+        leader.end(power_lost=True)
+        for port in self.wires.ports.values():
+            port.held_appends.clear()
+        self._wait("leases do not expire", lambda: not any(len(m.lessor) for m in self._members()))
+        leader.start()
+
+    def _check_revoked(self, leader: Slot) -> None:
+        response = self._call(leader, methods.LEASE_KEEP_ALIVE, lease.LeaseKeepAliveRequest(ID=1))
+        ttl_s = lease.LeaseKeepAliveResponse.decode(response).TTL
+        _require(not ttl_s, "a revoked lease was renewed", ttl_s)
+
+    def _call_v2(self, slot: Slot, method: str) -> bytes:
+        """Write or delete one v2 key, and return the response."""
+        run, responses = slot.run, list[bytes]()
+        assert run is not None
+        client = Connection(0, 0, self.process, run.process, run.router, run.http, self.random)
+        client.http(method, "/v2/keys/v2", b"", responses.append)
+        self._wait("a request has no response", lambda: bool(responses))
+        return responses[0]
+
     def _call(self, slot: Slot, path: bytes, request: Message) -> bytes:
         """Wait for all open requests and this one. Return its response, or b"" after an error."""
         responses: list[bytes] = []
@@ -194,6 +310,14 @@ class Overload(Bursts):
 
     def _pause(self, duration_s: float) -> None:
         self.schedule.run(self.schedule.now_s + duration_s)
+
+
+def _txn_of(put: kv.PutRequest, reads: int) -> kv.TxnRequest:
+    """Return a transaction whose unused branch has this many reads, in nested transactions."""
+    read = kv.RequestOp(request_range=kv.RangeRequest(key=b"a"))
+    nested = kv.RequestOp(request_txn=kv.TxnRequest(success=[read] * NESTED_OPERATIONS))
+    success = [kv.RequestOp(request_put=put), read]
+    return kv.TxnRequest(success=success, failure=[nested] * (reads // NESTED_OPERATIONS))
 
 
 def _require(holds: object, invariant: str, detail: object) -> None:
@@ -219,6 +343,6 @@ BUGS = {
     "deletes need free memory": _disabled(pending_requests, "is_essential", "wrong writes", 1),
     "renewals overtake a backlog": _disabled(UnappliedLeases, "may_be_committed", "was renewed", 5),
     "large entries use up timeouts": _disabled(PendingRequests, "pause", "large entry", 4),
-    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 8),
+    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 12),
     "applying outpaces commits": _disabled(PendingWrites, "backlog_bytes", "write buffer", 7),
 }

@@ -367,6 +367,11 @@ def watch_message(body: bytes, time_s: float) -> h.Message:
     return h.Message(kind, time_s, revision, tuple(events), compact_revision, fragment)
 
 
+def watch_id_of(body: bytes) -> int:
+    """Return the watch ID of a watch response."""
+    return next((value for number, value in _fields(body) if number == 2), 0)
+
+
 @lru_cache(maxsize=4096)
 def _event(data: bytes) -> h.Event:
     kind, pair, prev = "put", None, None

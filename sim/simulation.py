@@ -27,6 +27,7 @@ from sim.faults.injector import RESTART_S
 from sim.leadership import DegradingDisks
 from sim.lease_holders import HOLDERS, TTLS_S, LeaseHolder
 from sim.loop import Process
+from sim.old_credentials import OldCredentialsClient
 from sim.options import Options
 from sim.quota_operator import QuotaOperator
 from sim.state import SimulationState
@@ -68,6 +69,7 @@ class Simulation(SimulationState):
         self.holders: list[LeaseHolder] = []
         self.quota_operator: QuotaOperator | None = None
         self.auth_admin: AuthAdmin | None = None
+        self.old_credentials: OldCredentialsClient | None = None
         self.version_operator: VersionOperator | None = None
         self.degrading_disks: DegradingDisks | None = None
         self.watch_clients: list[WatchClient] = []
@@ -145,6 +147,9 @@ class Simulation(SimulationState):
         if self.users is not None:
             random = Random(f"warden {options.seed}")
             self.auth_admin = AuthAdmin(self, options.clients + 2, random, self.users)
+            if self.features.has("old-credentials"):
+                number, random = options.clients + 3, Random(f"credentials {options.seed}")
+                self.old_credentials = OldCredentialsClient(self, number, random, self.users.record)
         if self.features.has("v2"):
             numbers = range(2001, 2001 + V2_WATCHERS)
             self.v2_watch_clients = [V2WatchClient(self, number) for number in numbers]
@@ -159,7 +164,7 @@ class Simulation(SimulationState):
         clients, watchers = self.options.clients, self.options.watchers
         for number in range(1, clients + 1):
             users.name(number, CLIENT_USERS[number % len(CLIENT_USERS)])
-        for number in (ADMIN, clients + 1, clients + 2):
+        for number in (ADMIN, clients + 1, clients + 2, clients + 3):
             users.name(number, ROOT)
         for number in range(1001, 1001 + watchers):
             users.name(number, WATCHER_USERS[number % len(WATCHER_USERS)])
@@ -349,7 +354,7 @@ class Simulation(SimulationState):
                 raise Failed(f"bucket {bucket.decode()} differs: {rows}")
 
     def _all_clients(self) -> list[Client | LeaseHolder]:
-        others = (self.quota_operator, self.auth_admin)
+        others = (self.quota_operator, self.auth_admin, self.old_credentials)
         return [*self.clients, *self.holders, *(client for client in others if client is not None)]
 
     @property

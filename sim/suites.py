@@ -47,9 +47,11 @@ def seeds(count: int, first: int = 1, **options: Any) -> list[Options]:
     return [Options(seed=seed, **options) for seed in range(first, first + count)]
 
 
-def _staged(first: int, kind: str, members: int, features: str) -> list[Options]:
+def _staged(
+    first: int, kind: str, members: int, features: str, duration_s: float = 14.0
+) -> list[Options]:
     """Return four short runs with one of the faults in `sim.faults.staged`."""
-    load = {"duration_s": 14.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 2.0}
+    load = {"duration_s": duration_s, "operations_per_s": 20.0, "watchers": 1, "interval_s": 2.0}
     return seeds(4, first, kinds=kind, members=members, features=features, **load)
 
 
@@ -66,6 +68,8 @@ SUITES = {
             *_staged(117, "deposed-during-expiry", 3, "v2"),
             *_staged(121, "one-of-two-removed", 2, "none"),
             *_staged(125, "one-of-two-removed", 2, "refused-ports"),
+            *_staged(129, "users-change-during-lag", 3, "old-credentials,small-limits,users", 24.0),
+            *_staged(133, "outdated-change-on-leader", 4, "none"),
         ),
         options=(*Options._fields, "history"),
     ),
@@ -107,6 +111,11 @@ SUITES = {
         "replicas apply a log of every kind of entry with identical results",
         ci=seeds(20),
     ),
+    "store": Suite(
+        "sim.store.suite",
+        "reads, watches and hashes of a store with many index blocks match a model",
+        ci=seeds(24),
+    ),
     "bursts": Suite(
         "sim.bursts",
         "thousands of simultaneous requests and leases during a fault",
@@ -115,7 +124,7 @@ SUITES = {
     "overload": Suite(
         "sim.overload",
         "a member with a hung disk, too little memory or a long backlog degrades safely",
-        ci=seeds(8),
+        ci=seeds(12),
     ),
     "recipes": Suite(
         "sim.recipes.suite",

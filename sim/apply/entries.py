@@ -66,7 +66,9 @@ class Entries:
         if self._prepared:
             return self._wrap(*self._prepared.pop(0))
         if (alarms := self._state.alarms.get(AlarmType.NONE)) and self._happens(0.15):
-            return self._alarm_request(AlarmAction.DEACTIVATE, alarms[0].alarm)
+            is_repeated = self._request_id % 8 == 0
+            action = AlarmAction.ACTIVATE if is_repeated else AlarmAction.DEACTIVATE
+            return self._alarm_request(action, alarms[0].alarm)
         return self._random.choices(self._kinds, self._weights)[0]()
 
     def _happens(self, probability: float) -> bool:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
+from contextlib import nullcontext
+from itertools import chain
 from random import Random
+from typing import NamedTuple
 from unittest.mock import patch
 
 from petcd.base.steps import STEP_ITEMS
@@ -12,41 +15,62 @@ from petcd.core.lease import Lessor
 from petcd.core.member import Member
 from petcd.core.member.v2 import V2View
 from petcd.core.member.v2.access import V2Access
+from petcd.core.member.v2.nodes import Event
 from petcd.core.member.v2.watch import V2Watchers
 from petcd.core.raft import ConfChange, ConfChangeType, Entry, EntryType, encode_conf_change
 from petcd.storage.memory import MemoryStore
 from petcd.wire.kv import KeyValue
 from sim.apply.entries import Entries
-from sim.apply.replica import TERM, Replica
-from sim.apply.v2_checks import check_access, check_polls, check_stream
+from sim.apply.replica import TERM, Copy, Replica, Seen
+from sim.apply.v2_checks import check_access, check_listings, check_polls, check_stream
 from sim.check.invariants import InvariantViolation
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
+from sim.small_sizes import small_sizes
 
 ENTRIES = 400
 STEP_WORK = (1, 3, 20, STEP_ITEMS)
-COMMIT_CHANCE, CRASH_CHANCE, COMPACT_CHANCE = 0.3, 0.04, 0.1  # after each entry
-CHECK_INTERVAL_ENTRIES = 10
+COMMIT_CHANCE, CRASH_CHANCE, COMPACT_CHANCE, LAG_CHANCE = 0.3, 0.04, 0.1, 0.03  # after each entry
+CHECK_INTERVAL_ENTRIES, SNAPSHOT_INTERVAL_ENTRIES = 10, 25
 _FIRST_MEMBER = ConfChange(ConfChangeType.ADD_NODE, 1, MemberInfo(1, ("http://m1:2380",)).to_json())
+
+
+class _Record(NamedTuple):
+    """The log, and what the first replica made of each entry. `copies` is by index."""
+
+    log: list[Entry]
+    results: list[object]
+    events: list[Seen]
+    copies: dict[int, Copy]
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Generate a log on one replica, and compare a second replica with it."""
-    random, counts = Random(options.seed), Counter[str]()
-    reference = Replica(1, MemoryStore(), STEP_ITEMS)
+    counts = Counter[str]()
+    with small_sizes(options.seed) if options.seed % 2 else nullcontext():
+        random, reference = Random(options.seed), Replica(1, MemoryStore(), STEP_ITEMS)
+        record = _generate(reference, random, counts)
+        replica = _replay(record, random, counts)
+        _check_leases(replica.member)
+        if different := reference.rows() ^ replica.rows():
+            raise InvariantViolation("replicas store different rows", str(sorted(different)[:4]))
+    return Outcome(options, counts=counts)
+
+
+def _generate(reference: Replica, random: Random, counts: Counter[str]) -> _Record:
     member, entries = reference.member, Entries(random, reference.member.applier)
-    log: list[Entry] = []
-    results: list[object] = []
+    record = _Record([], [], [], {})
     for index in range(1, ENTRIES + 1):
-        drawn = entries.draw() if log else _FIRST_MEMBER
+        drawn = entries.draw() if record.log else _FIRST_MEMBER
         if isinstance(drawn, bytes):
             kind, data = EntryType.NORMAL, drawn
         else:
             kind, data = encode_conf_change(drawn)
-        log.append(Entry(kind, TERM, index, data))
+        record.log.append(Entry(kind, TERM, index, data))
         before = _summary(member)
-        outcome, result = reference.apply_next(log)
-        results.append(result)
+        outcome, result, seen = reference.apply_next(record.log)
+        record.results.append(result)
+        record.events.append(seen)
         is_rejected = isinstance(outcome, Exception)
         counts["rejected entries" if is_rejected else "accepted entries"] += 1
         if is_rejected and _summary(member) != before:
@@ -57,31 +81,50 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
             _check_leases(member)
             _check_v2(reference)
         reference.compact_step()
-    replica = _replay(log, results, random, counts)
-    _check_leases(replica.member)
-    if different := reference.rows() ^ replica.rows():
-        raise InvariantViolation("replicas store different rows", str(sorted(different)[:4]))
-    return Outcome(options, counts=counts)
+        if index % SNAPSHOT_INTERVAL_ENTRIES == 0:
+            record.copies[index] = reference.copy()
+    return record
 
 
-def _replay(
-    log: list[Entry], results: list[object], random: Random, counts: Counter[str]
-) -> Replica:
-    replica = Replica(2, MemoryStore(), random.choice(STEP_WORK))
-    while (applied := replica.member.applied_index) < len(log):
-        _, result = replica.apply_next(log)
-        if result != results[applied]:
-            raise InvariantViolation(
-                "replicas return different results", f"{results[applied]} and {result}"
-            )
+def _replay(record: _Record, random: Random, counts: Counter[str]) -> Replica:
+    # Raft accepts only a snapshot whose configuration has the replica.
+    [(member_id, _)] = Counter(chain(*map(_members_of, record.copies.values()))).most_common(1)
+    replica = Replica(member_id, MemoryStore(), random.choice(STEP_WORK))
+    while (applied := replica.member.applied_index) < len(record.log):
+        index = min(index for index in record.copies if index > applied)
+        if random.random() < LAG_CHANCE and member_id in _members_of(record.copies[index]):
+            counts["snapshots"] += 1
+            _install(replica, record.copies[index], record.events[applied:index])
+            continue
+        _, *results = replica.apply_next(record.log)
+        if results != (expected := [record.results[applied], record.events[applied]]):
+            raise InvariantViolation("replicas return different results", f"{expected}, {results}")
         if random.random() < COMPACT_CHANCE:
             replica.compact_step()
         if random.random() < COMMIT_CHANCE:
             replica.backend.commit()
         if random.random() < CRASH_CHANCE:
             counts["crashes"] += 1
-            replica = Replica(2, replica.disk, random.choice(STEP_WORK))
+            replica = Replica(member_id, replica.disk, random.choice(STEP_WORK))
     return replica
+
+
+def _members_of(copy: Copy) -> list[int]:
+    state = copy.snapshot.metadata.conf_state
+    return [*state.voters, *state.learners]
+
+
+def _install(replica: Replica, copy: Copy, skipped: list[Seen]) -> None:
+    """Install a snapshot. The watches get the skipped entries' events, unless compacted."""
+    member = replica.member
+    _check_reads(replica, [])  # fills the caches
+    next_revision = member.store.revision + 1
+    for number, events in enumerate(replica.install(copy)):
+        expected = [event for seen in skipped for event in seen[number]]
+        may_end = next_revision <= member.store.compact_revision
+        if events != expected and not (may_end and events == ["None"]):
+            raise InvariantViolation("a snapshot changes a watch", f"{events}, {expected}")
+    _check_reads(replica, [])
 
 
 def _summary(member: Member) -> object:
@@ -105,10 +148,15 @@ def _check_membership(member: Member) -> None:
 def _check_v2(replica: Replica) -> None:
     events, replica.recent_events = replica.recent_events, []
     compacted = replica.member.store.compact_revision
-    check_access(replica.member.applier, events)
+    _check_reads(replica, events)
     retained = [event for event in events if event.index > compacted]
-    check_polls(replica.watchers, retained)
-    check_stream(replica.watchers, retained)
+    check_polls(replica.listeners.v2, retained)
+    check_stream(replica.listeners.v2, retained)
+
+
+def _check_reads(replica: Replica, events: list[Event]) -> None:
+    check_access(replica.member.applier, events)
+    check_listings(replica.listeners.listings, replica.member.applier.v2)
 
 
 def _check_leases(member: Member) -> None:

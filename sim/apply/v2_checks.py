@@ -2,6 +2,7 @@
 
 * The v2 API reveals a value exactly if the user could read its key with the v3 API.
 * Long polls and streams that read the history return the events that a live watcher has received.
+* A cached listing equals a new listing.
 """
 
 from __future__ import annotations
@@ -9,10 +10,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+from petcd.api.v2.listings import Listings
 from petcd.core.auth import AuthError, Identity
 from petcd.core.member.apply import Applier
+from petcd.core.member.v2 import V2View
 from petcd.core.member.v2.access import V2Access
-from petcd.core.member.v2.nodes import Event
+from petcd.core.member.v2.nodes import Event, Node
 from petcd.core.member.v2.notes import REMOVALS
 from petcd.core.member.v2.watch import V2Watchers
 from sim.apply.entries import PATHS
@@ -24,6 +27,8 @@ USER = "ann"
 POLLS_MAX = 20
 # The paths whose events also reach a watcher of all keys.
 SHOWN = [path.encode() for path in PATHS if "/_" not in path]
+# A path, and whether its listing is recursive.
+LISTED = ((b"/", True), (b"/", False), (b"/a", False), (b"/d", True))
 
 
 def check_access(state: Applier, events: Sequence[Event]) -> None:
@@ -53,6 +58,24 @@ def check_access(state: Applier, events: Sequence[Event]) -> None:
         for node, shown in ((event.node, watched.node), (event.prev, written.prev)):
             if node and shown and shown.value != (node.value if may_read(node.path) else None):
                 raise InvariantViolation("v2 ignores a permission", f"{event}: {shown}")
+
+
+def check_listings(cache: Listings, view: V2View) -> None:
+    """Compare the listings that `cache` has kept up to date with listings that start empty."""
+    for path, is_recursive in LISTED:
+        new = Listings(view, lambda: None, lambda: None)
+        kept, fresh = (_listing(listings, path, is_recursive) for listings in (cache, new))
+        if kept != fresh:
+            raise InvariantViolation("a cached listing is outdated", f"{kept!r}, {fresh!r}")
+
+
+def _listing(listings: Listings, path: bytes, is_recursive: bool) -> bytes:
+    parts: list[bytes] = []
+    node = Node(path, None, True, 0, 0)
+    listings.ask(path, is_recursive, 0, lambda _, listing: parts.extend(listing.parts(node)), None)
+    while listings.step():
+        pass
+    return b"".join(parts)
 
 
 def check_stream(watchers: V2Watchers, events: Sequence[Event]) -> None:

@@ -54,6 +54,24 @@ def deliver_entries_with_a_snapshot(faults: Injector, leader: Slot) -> bool:
     return faults.cut(between([follower.id], faults.others(follower.id)), TRIGGER_S_MAX)
 
 
+def change_users_during_a_lag(faults: Injector, leader: Slot) -> bool:
+    """Isolate a follower until it needs a snapshot in which the users and roles have changed."""
+    follower = draw_follower(faults, leader)
+    if follower is None or follower.engine is None or faults.wires.cut:
+        return False
+    users, last = follower.engine.member.applier.users, raft_of(follower).log.last_index()
+    if not users.enabled:
+        return False
+
+    def has_changed(slot: Slot) -> bool:
+        assert slot.engine is not None
+        are_users_changed = slot.engine.member.applier.users.revision > users.revision + 1
+        return slot is leader and are_users_changed and raft_of(slot).log.first_index() > last + 2
+
+    faults.when(has_changed, lambda _: faults.cut(set()))
+    return faults.cut(between([follower.id], faults.others(follower.id)), TRIGGER_S_MAX)
+
+
 def replace_entries_during_a_write(faults: Injector, leader: Slot) -> bool:
     """Let a new leader replace the second half of the entries that a follower is still writing.
 
@@ -100,6 +118,22 @@ def repeat_a_removal_on_a_lagging_member(faults: Injector, leader: Slot) -> bool
     lagging.applies_from_s = faults.sim.schedule.now_s + 1.5
     faults.after(0.2, admin.ask, leader, methods.MEMBER_REMOVE, first.encode())
     faults.after(0.6, admin.ask, lagging, methods.MEMBER_REMOVE, second.encode())
+    return True
+
+
+def repeat_a_removal_on_a_slow_leader(faults: Injector, leader: Slot) -> bool:
+    """Let the leader apply one removal between its check and its proposal of another."""
+    admin, follower, schedule = faults.admin, draw_follower(faults, leader), faults.sim.schedule
+    if admin is None or follower is None or not admin.can_spare_a_disk():
+        return False
+    others = faults.others(leader.id, follower.id)
+    first, second = (MemberRemoveRequest(ID=faults.random.choice(others)) for _ in range(2))
+    applies_s = leader.applies_from_s = schedule.now_s + 1.0
+    # A proposal waits for the running WAL write, and applying does not.
+    leader.disk.sync_s = lambda: 0.5 if applies_s - 0.3 < schedule.now_s < applies_s else 0.0
+    faults.after(0.1, admin.ask, follower, methods.MEMBER_REMOVE, first.encode())
+    faults.after(0.75, _append_entries, faults, leader, 1)
+    faults.after(0.9, admin.ask, leader, methods.MEMBER_REMOVE, second.encode())
     return True
 
 

@@ -15,7 +15,14 @@ EVIDENCE = {
         *(rf"{fault} [1-9]" for fault in FAULTS | STAGED_FAULTS),
     ),
     "raft": (r"entries \d{4}", r"elections \d{3}", r"reads \d{4}", r"compacted logs \d\d"),
-    "apply": (r"accepted entries \d{4}", r"rejected entries \d{4}", r"crashes \d{3}"),
+    "apply": (
+        r"accepted entries \d{4}",
+        r"rejected entries \d{4}",
+        r"crashes \d{3}",
+        r"snapshots \d{3}",
+    ),
+    # Without the lowered size limits, most of the suite's stores would have one block.
+    "store": (r"index blocks ([5-9]\d\d|\d{4})", r"ranges \d{4}", r"watch events \d{5}"),
     "bursts": (r"successful requests \d{5}",),
     "bit-rot": ("running: detected",),
 }

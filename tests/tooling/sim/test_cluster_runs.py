@@ -154,7 +154,7 @@ def test_snapshots_are_sent_and_received_in_the_middle_of_entries() -> None:
 def test_the_seed_draws_members_and_features() -> None:
     drawn = [features_of(Options(seed=seed)) for seed in range(1, 105)]
     assert Counter(each.members for each in drawn) == {1: 8, 2: 24, 3: 24, 4: 24, 5: 24}
-    for name in CHANCES:
+    for name in CHANCES.keys() - {"old-credentials"}:
         assert 3 < sum(each.has(name) for each in drawn) < 90, name
     plain = features_of(Options(seed=1, members=4, features="none"))
     assert plain.members == 4 and not any(plain[1:])
@@ -164,6 +164,8 @@ def test_the_seed_draws_members_and_features() -> None:
         features_of(Options(features="v2,v4"))
     with pytest.raises(ValueError, match="v2 and users cannot be combined"):
         features_of(Options(features="v2,users"))
+    with pytest.raises(ValueError, match="old-credentials needs the feature users"):
+        features_of(Options(features="old-credentials"))
 
 
 def test_a_run_with_authentication_passes_and_rejects_some_requests() -> None:
