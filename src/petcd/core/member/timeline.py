@@ -128,6 +128,11 @@ class Timeline:
         is_shared = shared != _NO_ID and row in (shared, _NO_ID) and not self._has_older()
         return f"={shared.hex()}" if shared and is_shared else ""
 
+    def has_run_before(self, claim: str) -> bool:
+        """Whether a peer's claim shows that this pending member's ID had another directory."""
+        own = self.peer_claim().partition(" ")[2]
+        return directory_ids.contradicts(own, claim.partition(" ")[2])
+
     def rejects(self, sender_id: int, claim: str) -> bool:
         """Whether this member must ignore the peer `sender_id`, which has made `claim`."""
         own, membership = self.peer_claim(), self._membership

@@ -66,6 +66,7 @@ class Raft:
         "heartbeat_timeout",
         "id",
         "is_learner",
+        "known_commit",
         "lead",
         "lead_transferee",
         "log",
@@ -111,6 +112,8 @@ class Raft:
         """Read requests that the leader delays until it has committed an entry in its current term.
         """
 
+        self.known_commit = 0
+        """The highest commit index that a voter has reported during this campaign."""
         self.lead_transferee = NONE
         self.pending_conf_index = 0
         """No configuration change may be proposed until the log is applied up to this index."""

@@ -39,6 +39,10 @@ from petcd.server.start.opening import DataUnusable, Opened
 from petcd.transport.http1.client import HttpClient
 
 CALLER_URLS_MAX = 32  # more than the peer URLs of any real cluster
+_WIPED = (
+    "member {:x} has already been bootstrapped, and a peer still has the cluster's data. Mount "
+    "this member's data volume, or replace the member. To start over, erase that peer's data"
+)
 _REMOVED_AUTOMATICALLY = "the cluster has automatically removed this member"
 
 
@@ -100,8 +104,16 @@ class IdentityReview:
             self._provisional_index = last_index if is_provisional(self._member) else 0
         return bool(self._provisional_index)
 
-    def called(self, peer_urls: Sequence[str]) -> None:
-        """Record the URLs of a peer request's sender. A forced member has no other peer URLs."""
+    def called(self, peer_urls: Sequence[str], claim: str) -> None:
+        """Handle a peer's request. A forced member has no other source of its former peers' URLs.
+
+        The request can also complete the check of `first_start`, which skips a peer that is still
+        starting. Wiped members would otherwise replace that peer's data with an empty cluster.
+        """
+        member = self._member
+        is_wiped = member.applier.timeline.has_run_before(claim) and member.store.revision == 1
+        if is_wiped and not self._is_ending:
+            self._end(Decision(Action.REFUSE, _WIPED.format(member.id)))
         if len(self._caller_urls) < CALLER_URLS_MAX and self.is_provisional():
             self._caller_urls.update(peer_urls[:CALLER_URLS_MAX])
 

@@ -273,6 +273,22 @@ def test_a_member_keeps_its_vote_while_its_volume_is_late(machines, tmp_path):
         volume.rename(tmp_path / "covered")
 
 
+def test_a_wiped_member_exits_when_a_peer_with_data_starts_after_it(machines):
+    a, b, c = members = machines("abc")
+    static = f"--initial-cluster=a={a.peer},b={b.peer},c={c.peer}"
+    for each in members:
+        each.start(static)
+    for each in members:
+        each.ready()
+    c.put()
+    for each in members:
+        each.stop()
+    shutil.rmtree(a.directory)
+    a.start(static).waits("no leader")
+    c.start(static)
+    assert "has already been bootstrapped" in a.run.result(TIMEOUT_S).why
+
+
 def test_a_second_bootstrap_with_the_same_ids_never_becomes_a_voter(machines):
     a, b, c = members = machines("abc")
     join = expecting(members)[0]

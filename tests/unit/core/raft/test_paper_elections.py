@@ -61,6 +61,30 @@ def test_5_1_a_request_with_a_stale_term_changes_nothing(make_group: Any, role: 
 # ---- 5.2 Leader election ----
 
 
+@pytest.mark.parametrize("is_rejection_late", [False, True])
+def test_a_rolled_back_majority_elects_the_voter_that_has_the_committed_entries(
+    make_group: Any, is_rejection_late: bool
+) -> None:
+    group = make_group(pre_vote=True)
+    group.elect(1)
+    group.propose(1, b"acknowledged")
+    group.settle()
+    group[1].restart()
+    for node in (2, 3):
+        group.add(node).raft.become_follower(group[1].raft.term, 0)
+    group[2].raw.campaign()
+    if is_rejection_late:
+        for receiver in (3, 2):
+            group.run()
+            group.deliver(receiver)
+        assert group[2].state == StateType.CANDIDATE
+        group.deliver(1)
+    group.settle()
+    assert group.leaders() == []
+    group.elect(1)
+    assert group[2].data == group[3].data == [b"acknowledged"]
+
+
 def test_5_2_servers_begin_as_followers(make_member: Any) -> None:
     """5.2: "When servers start up, they begin as followers." """
     assert make_member().state == FOLLOWER

@@ -143,7 +143,7 @@ async def test_a_forced_member_yields_to_a_serving_quorum_until_its_first_write(
     for peer in (2, 3):
         running.member.membership.remove(peer)
     for peer, endings in ((2, []), (4, ending)):  # The forced member has never heard of member 4.
-        running.review.called([url(peer)])
+        running.review.called([url(peer)], "")
         peers.reports[url(peer)] = report(peer, has_leader=True, lists_urls=True, voters={1, 2, 4})
         assert await running.endings() == endings
 

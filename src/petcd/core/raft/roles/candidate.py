@@ -10,7 +10,7 @@ from petcd.core.raft.errors import ProposalDropped
 from petcd.core.raft.kinds import NONE, STATE_NAMES, MessageType, StateType
 from petcd.core.raft.logger import DEBUG, INFO
 from petcd.core.raft.roles import follower
-from petcd.core.raft.roles.election import ELECTION, campaign, poll
+from petcd.core.raft.roles.election import ELECTION, campaign, note_rejection, poll
 from petcd.core.raft.roles.replication import broadcast_append
 from petcd.core.raft.tracking.quorum import VoteResult
 from petcd.core.raft.types import Message
@@ -47,8 +47,9 @@ def step(r: Raft, m: Message) -> None:
 
 
 def _count(r: Raft, m: Message) -> None:
+    note_rejection(r, m)
     result = poll(r, m.from_, m.type, not m.reject)
-    if result == VoteResult.WON:
+    if result == VoteResult.WON and r.known_commit <= r.log.last_index():
         if r.state == StateType.PRE_CANDIDATE:
             campaign(r, ELECTION)
         else:

@@ -105,9 +105,9 @@ class PortHandler:
         snap_directory: Path,
         wall: Callable[[], float] = time.time,
         audit: AuditHttp | None = None,
-        on_call: Callable[[Sequence[str]], None] = lambda peer_urls: None,
+        on_call: Callable[[Sequence[str], str], None] = lambda peer_urls, claim: None,
     ) -> None:
-        """`on_call` receives the sender's peer URLs for each Raft request of this cluster."""
+        """`on_call` receives the peer URLs and the claim of each Raft request of this cluster."""
         self._on_call = on_call
         self._audit = audit
         self._network = network
@@ -191,6 +191,8 @@ class PortHandler:
 
     def _incompatible(self, request: HttpRequest) -> tuple[int, str] | None:
         """Return the rejection of a sender that is incompatible with this member, or None."""
+        if (sender := sender_of(request)) and request.header(CLUSTER_ID) == self._cluster[1]:
+            self._on_call(sender[1], claim_of(request))
         try:
             self._context.identity.check(request)
         except PeerError as error:
@@ -202,8 +204,6 @@ class PortHandler:
                 local_member_cluster_id=format_id(self._context.identity.cluster_id),
             )
             return 412, str(error)
-        if sender := sender_of(request):
-            self._on_call(sender[1])
         return None
 
     def _record_sender(self, request: HttpRequest) -> None:
