@@ -27,7 +27,13 @@ from petcd.core.mvcc import (
 )
 
 # The values from which a run draws each limit.
-SIZES: dict[tuple[ModuleType, str], tuple[int, ...]] = {
+Sizes = dict[tuple[ModuleType, str], tuple[int, ...]]
+# A smaller sample makes a loaded index's blocks depend on the process's hash seed.
+WHOLE_SAMPLE: Sizes = {
+    (key_map, "SAMPLE_SHARDS"): (key_map.SHARDS,),
+    (key_map, "SAMPLE_SHARE"): (1,),
+}
+SIZES: Sizes = {
     (steps, "STEP_KEYS"): (3, 7, 20, 50),
     (steps, "STEP_ROWS"): (2, 5, 20, steps.STEP_ROWS),
     (sorted_keys, "RUN_KEYS"): (8, 16, 16, 32),
@@ -42,9 +48,7 @@ SIZES: dict[tuple[ModuleType, str], tuple[int, ...]] = {
     (compaction, "KEY_ROWS_MAX"): (1, 3),
     (history, "FOUND_MAX"): (2, 8, 1024),
     (attached_keys, "LIST_KEYS_MAX"): (2, 10),
-    # A smaller sample depends on the process's hash seed, and the run could not be repeated.
-    (key_map, "SAMPLE_SHARDS"): (key_map.SHARDS,),
-    (key_map, "SAMPLE_SHARE"): (1,),
+    **WHOLE_SAMPLE,
 }
 # The modules whose limits are imported by name, and the importers in which they are lowered.
 _EXPORTERS = (steps, walk, key_map)
@@ -52,12 +56,12 @@ _IMPORTERS = ("petcd.core.mvcc.", "petcd.core.member.v2.", "petcd.api.v2.listing
 
 
 @contextmanager
-def small_sizes(seed: int) -> Iterator[None]:
+def small_sizes(seed: int, sizes: Sizes = SIZES) -> Iterator[None]:
     """Lower the limits. A store must be created and used within one such context."""
     random = Random(f"sizes {seed}")
     importers = [module for name, module in sys.modules.items() if name.startswith(_IMPORTERS)]
     with ExitStack() as stack:
-        for (owner, name), values in SIZES.items():
+        for (owner, name), values in sizes.items():
             normal, small = getattr(owner, name), random.choice(values)
             holders = [] if owner is steps else [owner]  # a later import must not keep the value
             if owner in _EXPORTERS:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Generator
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from random import Random
 from typing import Any
 from unittest.mock import patch
@@ -28,7 +28,7 @@ from sim.check.model import Model
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
 from sim.requests import answer, encoded, key_value
-from sim.small_sizes import small_sizes
+from sim.small_sizes import SIZES, WHOLE_SAMPLE, small_sizes
 from sim.store.requests import LEASES, Requests, expected_range
 from sim.store.streams import Stream, abridged
 
@@ -297,7 +297,7 @@ def _compare(subject: str, request: object, found: object, expected: object) -> 
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Compare one store with the model."""
     is_small = SHAPES[options.seed % len(SHAPES)][0] <= SMALL_KEYS_MAX
-    with small_sizes(options.seed) if is_small else nullcontext():
+    with small_sizes(options.seed, SIZES if is_small else WHOLE_SAMPLE):
         run = StoreRun(options.seed)
         run.run()
     return Outcome(options, counts=run.counts)
