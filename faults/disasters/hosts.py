@@ -23,10 +23,10 @@ VALUE = re.compile(rb"value-\d+-end")
 # The supervisor's delays after the first, second and later exits within one step.
 RESTART_DELAYS_S = (0.5, 2.0, 4.0)
 # petcd reports a broken invariant in one line, like a deliberate stop. The deliberate stops name
-# the data's path, the history, the log or the force flag.
+# the data's path, the history, the log, the force flag or an earlier bootstrap.
 _CRASH = re.compile(
     rb'Traceback \(most recent|\npanic: |"level":"panic"'
-    rb"|etcd: fatal error: (?!.*(its path|histor|raft log|WAL|--force))"
+    rb"|etcd: fatal error: (?!.*(its path|histor|raft log|WAL|--force|bootstrapped))"
 )
 
 
