@@ -21,7 +21,7 @@ from faults.disasters.programs import (
     run_cached,
     run_trial,
 )
-from faults.disasters.steps import FIXED, Sequence
+from faults.disasters.steps import FIXED, Action, Sequence
 from faults.disasters.verdict import Outcome, Verdict, judge
 from testkit.etcd_releases import Unavailable
 from testkit.releases import ROOT, MissingCommit
@@ -87,7 +87,8 @@ def _examine(name: str, program: Program, given: argparse.Namespace) -> Result:
     others = [other for other in REFERENCES if other != program.name]
     try:
         outcome = run_trial(program, sequence, logs)
-        verdict = judge(outcome, others, reference)
+        erases = any(step.action in (Action.WIPE, Action.DELETE) for step in sequence.steps)
+        verdict = judge(outcome, others, reference, has_wiped_half=erases and sequence.size == 2)
     except TrialFailed as error:
         return Result(name, "no verdict", Verdict([str(error)], []), runs)
     if not (verdict.failures or verdict.notes or given.keep_logs):

@@ -111,10 +111,12 @@ class Clients:
             self.site.pause(END_SOME_S)  # One of two clusters may still stop.
         before, started_s = set(self.acknowledged), self.site.now_s
         missing: set[str] = set()
+        served: set[str] = set()
         serving: set[Host] = set()
         duration_s = END_NONE_S
         while self.site.now_s < started_s + duration_s:
             missing.update(*(views := self.read()).values())
+            served.update(*(before - lacking for lacking in views.values()))
             writers = self.write(views)
             if writers and not serving:
                 started_s = self.site.now_s
@@ -133,6 +135,7 @@ class Clients:
             lost=self._steps(lost),
             given_up=self._steps(lost) - self._steps(lost - self.given_up - self._erased),
             covered=self._steps(lost) - self._steps(not_covered),
+            elsewhere=self._steps(lost) - self._steps(lost - served),
             destroyed=self._steps(self._destroyed),
             is_split=bool(missing - before),
             serving=tuple(sorted(host.name for host in serving)),

@@ -20,6 +20,7 @@ class Outcome(NamedTuple):
     lost: frozenset[int] = frozenset()  # missing from a linearizable read, or from every disk
     given_up: frozenset[int] = frozenset()  # lost only because a step erased or discarded them
     covered: frozenset[int] = frozenset()  # lost, and stored only below a volume that mounted late
+    elsewhere: frozenset[int] = frozenset()  # lost, but served by the other of two clusters
     destroyed: frozenset[int] = frozenset()  # on no disk, although no step erased the last copy
     is_split: bool = False
     serving: tuple[str, ...] = ()
@@ -67,8 +68,13 @@ def _harm_beyond(outcome: Outcome, other: Outcome) -> str:
     return " and ".join([*split, *([f"loses writes of {_steps(lost)}"] if lost else [])])
 
 
-def judge(outcome: Outcome, names: Sequence[str], reference: Reference) -> Verdict:
-    """Judge `outcome` against the references `names`, which run only if they are needed."""
+def judge(
+    outcome: Outcome, names: Sequence[str], reference: Reference, *, has_wiped_half: bool = False
+) -> Verdict:
+    """Judge `outcome` against the references `names`, which run only if they are needed.
+
+    `has_wiped_half` is whether the sequence erases a disk of a two-member cluster.
+    """
     verdict = Verdict([], [])
     if outcome.destroyed:
         verdict.failures.append(f"no copy is left of writes of {_steps(outcome.destroyed)}")
@@ -79,7 +85,7 @@ def judge(outcome: Outcome, names: Sequence[str], reference: Reference) -> Verdi
     if outcome.lost or outcome.is_split:
         _judge_harm(outcome, names, reference, verdict)
     if not outcome.serving and ETCD in names:
-        _judge_outage(outcome, reference, verdict)
+        _judge_outage(outcome, reference, verdict, has_wiped_half)
     return verdict
 
 
@@ -100,7 +106,10 @@ def _judge_harm(
         # data on the volumes to what the members wrote while the volumes were missing.
         choice = f"{harm}, which loses writes of {_steps(runs[0].lost - outcome.lost)}"
         uncovered = outcome._replace(lost=outcome.lost - outcome.covered)
-        if not all(run.lost - outcome.lost for run in runs):
+        served = outcome._replace(lost=outcome.lost - outcome.elsewhere)
+        if all(run.is_split and not _harm_beyond(served, run) for run in runs):
+            verdict.notes.append(f"runs two clusters as {name} does, but one of them {harm}")
+        elif not all(run.lost - outcome.lost for run in runs):
             verdict.failures.append(harm)
         elif len(better) < len(names):
             verdict.notes.append(f"the references conflict: {choice}")
@@ -110,7 +119,9 @@ def _judge_harm(
             verdict.failures.append(harm)
 
 
-def _judge_outage(outcome: Outcome, reference: Reference, verdict: Verdict) -> None:
+def _judge_outage(
+    outcome: Outcome, reference: Reference, verdict: Verdict, has_wiped_half: bool
+) -> None:
     runs = []
     for index in range(RUNS):
         runs.append(reference(ETCD, index))
@@ -120,5 +131,9 @@ def _judge_outage(outcome: Outcome, reference: Reference, verdict: Verdict) -> N
             return
     if harm := next(filter(None, (_harm_beyond(run, outcome) for run in runs)), ""):
         verdict.notes.append(f"is down, while {ETCD} serves but {harm}")
+    elif has_wiped_half:
+        # The members cannot tell this case from a late volume next to a rolled-back peer, in which
+        # the vote of the empty member loses writes.
+        verdict.notes.append(f"is down, while {ETCD} lets one of two members vote without its disk")
     else:
         verdict.failures.append(f"is down, while {ETCD} serves and loses no more")

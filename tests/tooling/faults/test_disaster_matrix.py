@@ -26,6 +26,18 @@ def verdict_of(outcome: Outcome, etcd: list[Outcome], old: list[Outcome]) -> Ver
     return judge(outcome, list(runs), lambda name, index: runs[name][index])
 
 
+def test_a_write_that_one_of_two_clusters_serves_is_kept_only_if_the_reference_splits_too() -> None:
+    outcome = SPLIT._replace(lost=frozenset({4}), elsewhere=frozenset({4}))
+    assert not verdict_of(outcome, [SPLIT] * 3, [outcome]).failures
+    assert verdict_of(outcome._replace(elsewhere=frozenset()), [SPLIT] * 3, [outcome]).failures
+    assert verdict_of(outcome, [UP] * 3, [outcome]).failures
+
+
+def test_an_outage_is_listed_if_one_of_two_members_has_lost_its_disk() -> None:
+    verdict = judge(DOWN, [ETCD], lambda name, index: UP, has_wiped_half=True)
+    assert verdict.notes and not verdict.failures
+
+
 def test_a_seed_always_draws_the_same_sequence() -> None:
     assert [draw_sequence(seed) for seed in range(1, 151)] == DRAWN
     assert len(set(DRAWN)) > 145

@@ -82,7 +82,8 @@ class Report(NamedTuple):
         lists_urls: The member list contains a peer URL of the requester.
         acknowledged: On a leader, the last log index that the requester's ID has acknowledged.
         last_term: The term of the member's last log entry. On a leader, this is the current term.
-        forced_after: During a provisional recovery, the term and index of the member's last write.
+        is_provisional: The member was forced, and has accepted no write since.
+        last_write: The term and index of the member's last write. Empty before petcd 0.5.0.
         process_id: Identifies the member's process. Empty for petcd 0.3.0.
         voters: The IDs of the voters in the member list. Empty for petcd 0.3.0.
     """
@@ -99,7 +100,8 @@ class Report(NamedTuple):
     lists_urls: bool = False
     acknowledged: int = 0
     last_term: int = 0
-    forced_after: tuple[int, ...] = ()
+    is_provisional: bool = False
+    last_write: tuple[int, ...] = ()
     process_id: str = ""
     voters: frozenset[int] = frozenset()
 
@@ -361,7 +363,7 @@ def reported_removal(
     found = {stored.standing} | {
         report.standing
         for report in ours
-        if not report.forced_after or (report.forced_after >= stored.last_write and not is_in_use)
+        if not report.is_provisional or (report.last_write >= stored.last_write and not is_in_use)
     }
     return next((standing for standing in REMOVALS if standing in found), None)
 
@@ -384,8 +386,11 @@ def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> st
 
 
 def is_split_off(stored: Stored, reports: Sequence[Report]) -> bool:
-    """Whether a quorum that lists this forced member serves clients. Its own lists count."""
-    working = [r for r in reports if r.cluster_id == stored.cluster_id and r.lists_urls]
-    senders = {report.member_id for report in working if report.is_ready and report.has_leader}
-    senders.discard(stored.member_id)
-    return any(len(senders & each.voters) >= quorum(len(each.voters)) for each in working)
+    """Whether a quorum that lists this forced member serves clients, or has later writes.
+
+    The quorum's own lists count. None of its members stops for a provisional recovery.
+    """
+    listing = [r for r in reports if r.cluster_id == stored.cluster_id and r.lists_urls]
+    kept = [r for r in listing if (r.is_ready and r.has_leader) or r.last_write > stored.last_write]
+    senders = {report.member_id for report in kept} - {stored.member_id}
+    return any(len(senders & each.voters) >= quorum(len(each.voters)) for each in kept)

@@ -23,6 +23,8 @@ _NO_WRITES = (
     *(apply.CLUSTER_MEMBER_ATTR_SET, apply.CLUSTER_VERSION_SET, apply.COMPACTION, apply.ALARM),
     *(apply.LEASE_REVOKE, apply.LEASE_CHECKPOINT, AUTHENTICATE),
 )
+# Bounds the work per state request. The entry at this distance counts as a write.
+_SEARCHED_ENTRIES_MAX = 10_000
 
 
 def is_provisional(member: Member) -> bool:
@@ -44,9 +46,12 @@ def _changes_backwards(member: Member) -> Iterator[Entry]:
     log = member.node.raft.log
     for index in range(log.last_index(), log.first_index() - 1, -1):
         (entry,) = log.slice(index, index + 1, NO_LIMIT)
-        with suppress(DecodeError):  # a v2 request
-            if entry.type == EntryType.NORMAL and (
-                not entry.data or parse_internal(entry.data)[1] in _NO_WRITES
-            ):
-                continue
-        yield entry
+        if not _is_no_change(entry) or log.last_index() - index >= _SEARCHED_ENTRIES_MAX:
+            yield entry
+
+
+def _is_no_change(entry: Entry) -> bool:
+    with suppress(DecodeError):  # a v2 request
+        if entry.type == EntryType.NORMAL:
+            return not entry.data or parse_internal(entry.data)[1] in _NO_WRITES
+    return False

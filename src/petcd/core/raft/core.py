@@ -57,6 +57,7 @@ class Raft:
     """The state of one node. Fields may be read freely, but only this package modifies them."""
 
     __slots__ = (
+        "campaigns",
         "check_quorum",
         "disable_conf_change_validation",
         "disable_proposal_forwarding",
@@ -113,7 +114,9 @@ class Raft:
         """
 
         self.known_commit = 0
-        """The highest commit index that a voter has reported during this campaign."""
+        """The highest commit index that a voter has reported (`RawNode.report_commit`)."""
+        self.campaigns = 0
+        """How many elections this node has started since it was created."""
         self.lead_transferee = NONE
         self.pending_conf_index = 0
         """No configuration change may be proposed until the log is applied up to this index."""

@@ -139,6 +139,14 @@ class RawNode:
         """Start an election, if this node is eligible."""
         step(self.raft, Message(MessageType.HUP))
 
+    def report_commit(self, index: int) -> None:
+        """Report a voter's commit index. A node that lacks that entry yields its first elections.
+
+        Such a node can win only if a majority of the disks was rolled back, so a healthy cluster
+        loses no time. After a rollback, the voter wins instead, and its committed entries survive.
+        """
+        self.raft.known_commit = max(self.raft.known_commit, index)
+
     def propose(self, data: bytes) -> None:
         """Propose one payload. May raise `ProposalDropped`. Even if no exception is raised, the
         proposal can be lost and never committed."""

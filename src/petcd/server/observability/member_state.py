@@ -172,7 +172,8 @@ def _about_requester(
         standing = Standing.OTHER_HISTORY
     return {
         "standing": standing,
-        "forced_after": last_write(member) if is_provisional else (),
+        "provisional": is_provisional,
+        "last_write": last_write(member),
         "shares_timeline": standing in REMOVALS and not is_provisional,  # makes petcd 0.4.0 stop
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": 0 if progress is None else progress.match,

@@ -93,7 +93,8 @@ def _report(body: Any) -> Report:
         lists_urls=body.get("lists_urls") is True,
         acknowledged=int(body.get("acknowledged", 0)),
         last_term=int(body.get("last_term", 0)),
-        forced_after=tuple(map(int, body.get("forced_after", ()))),
+        is_provisional=body.get("provisional") is True,
+        last_write=tuple(map(int, body.get("last_write", ()))),
         process_id=str(body.get("process_id", "")),
         voters=frozenset(parse_id(str(each)) for each in body.get("voters", ())),
     )

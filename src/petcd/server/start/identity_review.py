@@ -9,14 +9,14 @@ until a quorum has accepted the member and its recovery, and then once per reque
 | No quorum has accepted the member since its start. | a removal, or another history |
 | The member list has other peer URLs than the flags. | the original, of which this is a copy |
 | The member has --join, but no peers. | a cluster with another history |
-| Its recovery is provisional (`force_flag`). | a serving quorum of the removed peers |
+| Its recovery is provisional (`force_flag`). | a quorum of the removed peers |
 
 The review never sets data aside. A member that needs a new ID restarts, and `identity` then obtains
 a confirmation to which the member itself cannot contribute.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 
 from petcd.core.cluster.kinds import RECONCILER_LEVEL
@@ -33,6 +33,7 @@ from petcd.core.raft.errors import AcknowledgedEntriesLost, OtherHistory
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState
+from petcd.server.peers.rafthttp.identity import Caller
 from petcd.server.start.force_flag import abandon
 from petcd.server.start.identity import IdentityCheck, MustRejoin
 from petcd.server.start.opening import DataUnusable, Opened
@@ -72,7 +73,7 @@ class IdentityReview:
         self._joins = bool(config.join.urls)
         self._check = IdentityCheck(config, opened.member, peers)
         self._provisional_index = -1  # the last index if the recovery was provisional then, or 0
-        self._caller_urls: set[str] = set()
+        self._caller_urls: set[str] = set()  # A forced member has no other peer URLs.
         state.is_provisional = self.is_provisional
         self._is_rejected = False
         self._has_news = asyncio.Event()
@@ -104,18 +105,24 @@ class IdentityReview:
             self._provisional_index = last_index if is_provisional(self._member) else 0
         return bool(self._provisional_index)
 
-    def called(self, peer_urls: Sequence[str], claim: str) -> None:
-        """Handle a peer's request. A forced member has no other source of its former peers' URLs.
+    def called(self, caller: Caller) -> None:
+        """Use what a peer's request says about that peer.
 
-        The request can also complete the check of `first_start`, which skips a peer that is still
-        starting. Wiped members would otherwise replace that peer's data with an empty cluster.
+        A request can complete the check of `first_start`, which skips a peer that is starting.
+        Wiped members would otherwise replace that peer's data with an empty cluster.
         """
-        member = self._member
-        is_wiped = member.applier.timeline.has_run_before(claim) and member.store.revision == 1
+        member, timeline = self._member, self._member.applier.timeline
+        is_peer = member.membership.get(caller.member_id) is not None
+        is_wiped = timeline.has_run_before(caller.claim) and member.store.revision == 1
         if is_wiped and not self._is_ending:
             self._end(Decision(Action.REFUSE, _WIPED.format(member.id)))
-        if len(self._caller_urls) < CALLER_URLS_MAX and self.is_provisional():
-            self._caller_urls.update(peer_urls[:CALLER_URLS_MAX])
+        elif self.is_provisional():
+            urls = self._caller_urls.union(caller.peer_urls)
+            if len(self._caller_urls) < len(urls) <= CALLER_URLS_MAX:
+                self._caller_urls = urls
+                self._has_news.set()
+        elif is_peer and not timeline.rejects(caller.member_id, caller.claim):
+            member.node.report_commit(caller.committed_index)
 
     def rejected(self, provisionally: bool) -> None:
         """Handle a peer's report of this member's removal. Peers repeat that report."""

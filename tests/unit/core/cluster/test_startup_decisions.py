@@ -184,7 +184,7 @@ def test_one_report_of_the_same_cluster_proves_a_removal():
 
 
 def test_a_provisional_recovery_stops_no_member_that_serves_clients_or_has_later_writes():
-    forced = FORCED._replace(forced_after=(3, 40))
+    forced = FORCED._replace(is_provisional=True, last_write=(3, 40))
     for written, expected in (((3, 40), True), ((2, 50), True), ((3, 41), False), ((4, 9), False)):
         assert bool(reported_removal(OWN._replace(last_write=written), [forced])) == expected
     serving = LED._replace(member_id=3, standing=Standing.MEMBER)
@@ -215,6 +215,9 @@ def test_a_forced_member_yields_only_to_a_working_quorum_that_lists_it():
     working = LED._replace(lists_urls=True, voters=frozenset({1, 2, 3}))
     own, two, three = (working._replace(member_id=n) for n in (1, 2, 3))
     assert is_split_off(OWN, [two, three])
+    starting = [each._replace(is_ready=False, last_write=(3, 41)) for each in (two, three)]
+    assert is_split_off(OWN._replace(last_write=(3, 40)), starting)
+    assert not is_split_off(OWN._replace(last_write=(3, 41)), starting)
     changes = ({"has_leader": False}, {"lists_urls": False}, {"cluster_id": 8}, {"member_id": 9})
     changes += ({"is_ready": False},)
     replaced = [working._replace(member_id=n, voters=frozenset({1, 2, 4})) for n in (2, 4)]

@@ -61,9 +61,9 @@ def test_5_1_a_request_with_a_stale_term_changes_nothing(make_group: Any, role: 
 # ---- 5.2 Leader election ----
 
 
-@pytest.mark.parametrize("is_rejection_late", [False, True])
-def test_a_rolled_back_majority_elects_the_voter_that_has_the_committed_entries(
-    make_group: Any, is_rejection_late: bool
+@pytest.mark.parametrize("does_voter_campaign", [False, True])
+def test_a_rolled_back_majority_yields_to_the_voter_that_has_the_committed_entries(
+    make_group: Any, does_voter_campaign: bool
 ) -> None:
     group = make_group(pre_vote=True)
     group.elect(1)
@@ -72,17 +72,17 @@ def test_a_rolled_back_majority_elects_the_voter_that_has_the_committed_entries(
     group[1].restart()
     for node in (2, 3):
         group.add(node).raft.become_follower(group[1].raft.term, 0)
-    group[2].raw.campaign()
-    if is_rejection_late:
-        for receiver in (3, 2):
-            group.run()
-            group.deliver(receiver)
-        assert group[2].state == StateType.CANDIDATE
-        group.deliver(1)
-    group.settle()
-    assert group.leaders() == []
-    group.elect(1)
-    assert group[2].data == group[3].data == [b"acknowledged"]
+    group[2].raw.report_commit(group[1].raft.log.committed)
+    for _ in range(2):
+        group[2].raw.campaign()
+        group.settle()
+        assert group.leaders() == []
+    if does_voter_campaign:
+        group.elect(1)
+        assert group[2].data == group[3].data == [b"acknowledged"]
+    else:
+        group.isolate(1)
+        group.elect(2)
 
 
 def test_5_2_servers_begin_as_followers(make_member: Any) -> None:

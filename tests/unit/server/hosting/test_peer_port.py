@@ -48,7 +48,7 @@ def test_only_the_leader_of_this_cluster_can_report_a_lease_as_missing(
             executor=executor,
             snap_directory=str(tmp_path),
             on_removed=pytest.fail,
-            on_call=lambda peer_urls, claim: None,
+            on_call=lambda caller: None,
             is_provisional=lambda: False,
             audit=None,
         )

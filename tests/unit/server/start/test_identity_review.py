@@ -12,6 +12,7 @@ from startup_fakes import JOIN_URL, Peers, StoredMember, config_of, report, url
 from petcd.core.cluster.startup import Standing
 from petcd.core.raft.errors import AcknowledgedEntriesLost, OtherHistory
 from petcd.server.observability.member_state import MemberState
+from petcd.server.peers.rafthttp.identity import Caller
 from petcd.server.start import identity, identity_review
 from petcd.server.start.identity import MemberRemoved, MustRejoin
 from petcd.server.start.identity_review import IdentityReview
@@ -67,7 +68,7 @@ async def test_a_stopped_review_does_nothing(peers):
 
 @in_virtual_time
 async def test_a_provisional_rejection_stops_only_a_member_that_is_starting(peers):
-    peers.reports[url(2)] = report(2, Standing.REMOVED, forced_after=(2, 9))
+    peers.reports[url(2)] = report(2, Standing.REMOVED, is_provisional=True, last_write=(2, 9))
     serving, starting = Running(joins=False), Running(joins=False, is_accepted=False)
     for each in (serving, starting):
         each.review.rejected(True)
@@ -121,6 +122,16 @@ async def test_of_two_processes_with_one_id_the_one_at_the_listed_url_keeps_runn
     assert (await original.endings(1), await copy.endings(1)) == ([], [DataUnusable])
 
 
+@in_virtual_time
+async def test_only_a_member_of_the_same_history_reports_its_commit_index(peers):
+    running = Running()
+    node = running.member.node = Mock(raft=running.member.node.raft)
+    running.member.applier.timeline.rejects = lambda member_id, claim: claim == "other"
+    for caller in (Caller(2, [], "", 20), Caller(3, [], "other", 30), Caller(4, [], "", 40)):
+        running.review.called(caller)
+    node.report_commit.assert_called_once_with(20)
+
+
 def disk_is_full(*arguments):
     raise OSError("No space left on device")
 
@@ -143,7 +154,7 @@ async def test_a_forced_member_yields_to_a_serving_quorum_until_its_first_write(
     for peer in (2, 3):
         running.member.membership.remove(peer)
     for peer, endings in ((2, []), (4, ending)):  # The forced member has never heard of member 4.
-        running.review.called([url(peer)], "")
+        running.review.called(Caller(peer, [url(peer)]))
         peers.reports[url(peer)] = report(peer, has_leader=True, lists_urls=True, voters={1, 2, 4})
         assert await running.endings() == endings
 

@@ -5,15 +5,20 @@ Source: Raft section 5.2, dissertation section 9.6 (pre-vote).
 
 from __future__ import annotations
 
+from typing import Final
+
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import ProposalDropped
 from petcd.core.raft.kinds import NONE, STATE_NAMES, MessageType, StateType
 from petcd.core.raft.logger import DEBUG, INFO
 from petcd.core.raft.roles import follower
-from petcd.core.raft.roles.election import ELECTION, campaign, note_rejection, poll
+from petcd.core.raft.roles.election import ELECTION, campaign, poll
 from petcd.core.raft.roles.replication import broadcast_append
 from petcd.core.raft.tracking.quorum import VoteResult
 from petcd.core.raft.types import Message
+
+# The third campaign starts after two election timeouts, by which time every voter has campaigned.
+_YIELDED_CAMPAIGNS: Final = 2
 
 
 def step(r: Raft, m: Message) -> None:
@@ -47,9 +52,10 @@ def step(r: Raft, m: Message) -> None:
 
 
 def _count(r: Raft, m: Message) -> None:
-    note_rejection(r, m)
     result = poll(r, m.from_, m.type, not m.reject)
-    if result == VoteResult.WON and r.known_commit <= r.log.last_index():
+    if result == VoteResult.WON:
+        if r.known_commit > r.log.last_index() and r.campaigns <= _YIELDED_CAMPAIGNS:
+            return
         if r.state == StateType.PRE_CANDIDATE:
             campaign(r, ELECTION)
         else:

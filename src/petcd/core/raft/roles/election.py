@@ -47,7 +47,7 @@ def start_election(r: Raft, kind: bytes) -> None:
                 "pending configuration changes to apply"
             )
         return
-    r.known_commit = 0
+    r.campaigns += 1
     if r.logger.level <= INFO:
         r.logger.info(f"{r.id:x} is starting a new election at term {r.term}")
     campaign(r, kind)
@@ -91,15 +91,6 @@ def poll(r: Raft, voter: int, kind: int, granted: bool) -> int:
     return result
 
 
-def note_rejection(r: Raft, m: Message) -> None:
-    """Record the commit index that a rejecting voter reports if this node's log ends before it.
-
-    Such a node must not win. It cannot, unless a majority of the disks was rolled back. The voter
-    then wins a later election, and the committed entries survive. etcd ignores the context.
-    """
-    r.known_commit = max(r.known_commit, int.from_bytes(m.context[:8], "big"))
-
-
 def handle_vote_request(r: Raft, m: Message) -> None:
     """Grant or reject a VOTE of the current term, or a PRE_VOTE of the current or a higher term.
 
@@ -122,9 +113,7 @@ def handle_vote_request(r: Raft, m: Message) -> None:
     real = m.type == MessageType.VOTE
     response = MessageType.VOTE_RESP if real else MessageType.PRE_VOTE_RESP
     if not grant:
-        is_behind = m.index < r.log.committed and not r.log.is_up_to_date(m.index, m.log_term)
-        context = r.log.committed.to_bytes(8, "big") if is_behind else b""
-        r.send(Message(response, m.from_, term=r.term, reject=True, context=context))
+        r.send(Message(response, m.from_, term=r.term, reject=True))
         return
     r.send(Message(response, m.from_, term=m.term))
     if real:

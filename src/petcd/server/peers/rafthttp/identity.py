@@ -9,6 +9,7 @@
     X-Petcd-Restored       the checksum of the restored data; must be equal if both members have one
     X-Petcd-Timeline       must not conflict with the receiver's claim (`core.member.timeline`)
     X-Petcd-Directories    the rest of that claim, which petcd 0.3.0 ignores
+    X-Petcd-Committed      the sender's commit index, in hexadecimal
 
 IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp package.
 """
@@ -17,7 +18,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
@@ -40,6 +41,7 @@ PROVISIONAL = b"x-petcd-provisional"
 _RESTORED = b"x-petcd-restored"
 _TIMELINE = b"x-petcd-timeline"
 _DIRECTORIES = b"x-petcd-directories"
+_COMMITTED = b"x-petcd-committed"
 _DEFAULT_VERSION = b"2.0.0"
 _VERSION = re.compile(rb"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 
@@ -48,6 +50,15 @@ class Headers(Protocol):
     """The headers of a request or response."""
 
     def header(self, name: bytes) -> bytes | None: ...
+
+
+class Caller(NamedTuple):
+    """What the sender of a request says about itself."""
+
+    member_id: int
+    peer_urls: Sequence[str]
+    claim: str = ""
+    committed_index: int = 0
 
 
 class Identity(Frozen):
@@ -63,6 +74,7 @@ class Identity(Frozen):
     restored_checksum: int | None = None
     timeline: Timeline | None = None
     is_provisional: Callable[[], bool] = lambda: False
+    committed_index: Callable[[], int] = lambda: 0
 
     def headers(self, to: int | None = None) -> list[Header]:
         """Return the headers that identify this member in a request to a peer.
@@ -81,6 +93,8 @@ class Identity(Frozen):
             headers.append((b"x-peerurls", ",".join(self.peer_urls).encode()))
         if self.restored_checksum is not None:
             headers.append((_RESTORED, b"%x" % self.restored_checksum))
+        if committed_index := self.committed_index():
+            headers.append((_COMMITTED, b"%x" % committed_index))
         return headers + timeline_headers(self.timeline)
 
     def removal_headers(self) -> list[Header]:
@@ -133,13 +147,15 @@ def names_other_cluster(headers: Headers, cluster_id: int) -> bool:
     return headers.header(CLUSTER_ID) not in (None, format_id(cluster_id).encode())
 
 
-def sender_of(other: Headers) -> tuple[int, list[str]] | None:
-    """Return the member ID and peer URLs of a request's sender, or None if either is missing."""
-    urls = (other.header(b"x-peerurls") or b"").decode("latin-1")
-    sender = parse_member_id((other.header(b"x-server-from") or b"").decode("latin-1"))
-    if sender is None or not urls:
+def sender_of(other: Headers) -> Caller | None:
+    """Describe a request's sender. Return None if its member ID or its peer URLs are missing."""
+    urls, sender, committed = (
+        (other.header(name) or b"").decode("latin-1")
+        for name in (b"x-peerurls", b"x-server-from", _COMMITTED)
+    )
+    if (member_id := parse_member_id(sender)) is None or not urls:
         return None
-    return sender, urls.split(",")
+    return Caller(member_id, urls.split(","), claim_of(other), parse_member_id(committed) or 0)
 
 
 def parse_member_id(text: str) -> int | None:

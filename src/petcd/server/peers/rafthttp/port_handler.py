@@ -24,7 +24,7 @@ comes from a web page and is rejected. Source: etcd's rafthttp/http.go and etcdh
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import unquote
@@ -42,6 +42,7 @@ from petcd.server.peers.rafthttp.errors import (
 from petcd.server.peers.rafthttp.http_errors import send_error, send_method_not_allowed
 from petcd.server.peers.rafthttp.identity import (
     CLUSTER_ID,
+    Caller,
     claim_of,
     names_other_cluster,
     parse_member_id,
@@ -105,9 +106,9 @@ class PortHandler:
         snap_directory: Path,
         wall: Callable[[], float] = time.time,
         audit: AuditHttp | None = None,
-        on_call: Callable[[Sequence[str], str], None] = lambda peer_urls, claim: None,
+        on_call: Callable[[Caller], None] = lambda caller: None,
     ) -> None:
-        """`on_call` receives the peer URLs and the claim of each Raft request of this cluster."""
+        """`on_call` receives the sender of each Raft request of this cluster."""
         self._on_call = on_call
         self._audit = audit
         self._network = network
@@ -192,7 +193,7 @@ class PortHandler:
     def _incompatible(self, request: HttpRequest) -> tuple[int, str] | None:
         """Return the rejection of a sender that is incompatible with this member, or None."""
         if (sender := sender_of(request)) and request.header(CLUSTER_ID) == self._cluster[1]:
-            self._on_call(sender[1], claim_of(request))
+            self._on_call(sender)
         try:
             self._context.identity.check(request)
         except PeerError as error:
@@ -210,8 +211,8 @@ class PortHandler:
         """If the request comes from a member that this member does not know yet, record the
         sender's peer URLs so that messages can be sent to it."""
         sender = sender_of(request)
-        if sender is not None and not self._context.events.is_removed(sender[0]):
-            self._network.add_remote(*sender)
+        if sender is not None and not self._context.events.is_removed(sender.member_id):
+            self._network.add_remote(sender.member_id, sender.peer_urls)
 
     # -- requests ----------------------------------------------------------------------------------
 

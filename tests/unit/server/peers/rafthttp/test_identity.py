@@ -78,7 +78,7 @@ def test_ids_are_hexadecimal_digits_and_nothing_else(text: str, number: int | No
 
 
 def test_a_sender_is_known_by_id_and_urls_together() -> None:
-    assert sender_of(Said(x_server_from=b"b2", x_peerurls=b"http://a:1,http://b:2")) == (
+    assert sender_of(Said(x_server_from=b"b2", x_peerurls=b"http://a:1,http://b:2"))[:2] == (
         0xB2,
         ["http://a:1", "http://b:2"],
     )
