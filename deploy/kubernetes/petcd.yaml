@@ -95,7 +95,7 @@ metadata:
   labels:
     app.kubernetes.io/name: petcd
   annotations:
-    petcd/rollout-checksum: "f95e64667291d695"
+    petcd/rollout-checksum: "43fd76c09979bacc"
 spec:
   replicas: 3
   serviceName: petcd-members

@@ -1,6 +1,7 @@
 """`petcd recover` between real processes that were killed."""
 
 import asyncio
+import contextlib
 import http.client
 import json
 import shutil
@@ -9,6 +10,8 @@ import sys
 from collections.abc import Callable, Iterator
 
 import pytest
+from external_tools import etcd_kind
+from released import extract_release
 from v2_calls import Call, Player, put
 
 from testkit.clusters import Cluster, fresh_members
@@ -63,6 +66,24 @@ def start() -> Iterator[Callable[..., Cluster]]:
     yield start
     for cluster in clusters:
         cluster.close()
+
+
+@pytest.mark.parametrize("release", ["0.4.0", "etcd 3.7"])
+def test_lost_members_of_another_release_exit_when_they_return_after_a_forced_recovery(release):
+    kind = etcd_kind("3.7") if release.startswith("etcd") else "petcd"
+    survivor, *lost = members = fresh_members(["petcd", kind, kind])
+    for member in lost if kind == "petcd" else ():
+        path = f"PYTHONPATH={extract_release('src', version=release)}/src"
+        member.program = ["env", path, sys.executable, "-m", "petcd.cli.etcd"]
+    with contextlib.closing(Cluster(members)) as cluster:
+        asyncio.run(cluster.start())
+        for member in members:
+            member.kill()
+        survivor.flags = ("--force-new-cluster",)
+        asyncio.run(survivor.start())
+        ctl(survivor, "put", "key", "recovered")
+        assert [process.wait(TIMEOUT_S) for process in [m.spawn() for m in lost]] == [0, 0]
+        assert ctl(survivor, "get", "key", "--print-value-only") == "recovered\n"
 
 
 def test_a_write_after_the_stored_commit_index_survives_both_kinds_of_recovery(start):

@@ -95,7 +95,7 @@ metadata:
   labels:
     app.kubernetes.io/name: petcd
   annotations:
-    petcd/rollout-checksum: "9889e032dc4e62d0"
+    petcd/rollout-checksum: "cf3d64c0eacd28d4"
 spec:
   replicas: 3
   serviceName: petcd-members

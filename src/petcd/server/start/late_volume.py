@@ -12,8 +12,8 @@ import os
 from contextlib import suppress
 
 # Longer than network and cloud volumes usually take to attach during a boot. Their speed is
-# unrelated to the election timeout. Each process waits anew: a time stored in the mount point would
-# already have passed at a later boot.
+# unrelated to the election timeout. Each process waits again: a time stored in the mount point
+# would already have passed at a later boot.
 VOLUME_WAIT_S = 60.0
 _LOST_AND_FOUND = "lost+found"
 
