@@ -23,7 +23,7 @@ from petcd.server.start.opening import DataUnusable, wal_start
 from petcd.server.start.salvage import with_losses
 from petcd.storage.backend import verify_buckets
 from petcd.storage.bbolt.reader import BoltFile
-from petcd.storage.datadir import stopped_member
+from petcd.storage.datadir import DataDir, stopped_member
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database
@@ -75,32 +75,34 @@ def _load(backend: LmdbBackend) -> Store:
 
 def verify(data_dir: str, wal_dir: str) -> Verified:
     """Read and check all files of a stopped member. Raises DataUnusable, StorageError, OSError."""
-    try:
-        with (
-            stopped_member(data_dir, wal_dir) as directory,
-            closing(LmdbBackend(directory.db_path)) as backend,
-        ):
-            verify_buckets(backend)
-            start = wal_start(backend, directory.wal_path)
-            replay = read_wal(directory.wal_path, start)
-            applied, _ = load_applied(backend)
-            last_index = start[0] + len(replay.entries)
-            if last_index < applied:
-                raise DataUnusable(
-                    f"the database has applied index {applied}, but the WAL in "
-                    f"{directory.wal_path} ends at index {last_index}; check --wal-dir, and if it "
-                    "is correct, replace the member with `etcdctl member replace`"
-                )
-            if backend.bookkeeping_fault:
-                raise DataUnusable(
-                    f"{backend.path} is corrupt, but has lost no data: {backend.bookkeeping_fault}"
-                    "; start the member or run `etcdutl defrag`, which both repair the file"
-                )
-            store = _load(backend)
-            member_id = format_id(Metadata.decode(replay.metadata).NodeID)
-            return Verified(member_id, len(store), applied, last_index, store.hash_kv(0)[0])
-    except BackendCorrupt as error:
-        raise with_losses(error) from None
+    with stopped_member(data_dir, wal_dir) as directory:
+        try:
+            with closing(LmdbBackend(directory.db_path)) as backend:
+                return _verify(directory, backend)
+        except BackendCorrupt as error:
+            raise with_losses(error) from None  # The error's path is valid only under the lock.
+
+
+def _verify(directory: DataDir, backend: LmdbBackend) -> Verified:
+    verify_buckets(backend)
+    start = wal_start(backend, directory.wal_path)
+    replay = read_wal(directory.wal_path, start)
+    applied, _ = load_applied(backend)
+    last_index = start[0] + len(replay.entries)
+    if last_index < applied:
+        raise DataUnusable(
+            f"the database has applied index {applied}, but the WAL in "
+            f"{directory.wal_path} ends at index {last_index}; check --wal-dir, and if it "
+            "is correct, replace the member with `etcdctl member replace`"
+        )
+    if backend.bookkeeping_fault:
+        raise DataUnusable(
+            f"{backend.path} is corrupt, but has lost no data: {backend.bookkeeping_fault}"
+            "; start the member or run `etcdutl defrag`, which both repair the file"
+        )
+    store = _load(backend)
+    member_id = format_id(Metadata.decode(replay.metadata).NodeID)
+    return Verified(member_id, len(store), applied, last_index, store.hash_kv(0)[0])
 
 
 def find_v2_content(data_dir: str, wal_dir: str) -> tuple[bool, bool]:
