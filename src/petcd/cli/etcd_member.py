@@ -201,9 +201,10 @@ class Member:
 
     def _end(self, removed: "asyncio.Future[None]") -> None:
         """Send SIGTERM to this process after the member has been removed from the cluster. The
-        signal is delayed so that the member can still send its last messages."""
+        signal is delayed if the member still has to send its last messages."""
         self.is_removed = True
-        removed.get_loop().call_later(REMOVAL_GRACE_S, signal.raise_signal, signal.SIGTERM)
+        delay_s = REMOVAL_GRACE_S if self._server.has_last_messages else 0
+        removed.get_loop().call_later(delay_s, signal.raise_signal, signal.SIGTERM)
 
     async def stop(self) -> None:
         """Stop the server gracefully."""

@@ -67,7 +67,7 @@ async def run(config: ServerConfig, ready: Callable[[], None], stop: asyncio.Eve
             ready()
             await _first_of(server.removed, stopping, host.died)
             if server.removed.done():
-                await asyncio.sleep(LAST_MESSAGES_S)
+                await asyncio.sleep(LAST_MESSAGES_S if server.has_last_messages else 0)
                 return REMOVED
         return Exit(Kind.TEMPORARY, host.died.result()) if host.died.done() else STOPPED
     finally:

@@ -481,11 +481,14 @@ def test_an_unused_recovery_yields_to_returning_members_that_have_later_writes(m
     assert b.has_value()
 
 
-def test_a_recovered_member_stops_the_lost_members_although_they_started_first(machines):
+def test_a_recovered_member_stops_the_lost_members_although_they_started_first(
+    machines, monkeypatch
+):
     a, b, c = members = machines("abc")
     flags = recovered(members)
     a.put(), a.stop()
     b.start(*flags), c.start(*flags).ready(), b.ready()
+    monkeypatch.setattr(in_process, "LAST_MESSAGES_S", 3600)  # They must accept no more writes.
     a.start(*flags).ready()
     wait_until(lambda: b.run.done() and c.run.done())
     assert a.has_value() and not a.run.done()
