@@ -71,7 +71,7 @@ def start() -> Iterator[Callable[..., Cluster]]:
 @pytest.mark.parametrize("release", ["0.4.0", "etcd 3.7"])
 def test_lost_members_of_another_release_exit_when_they_return_after_a_forced_recovery(release):
     kind = etcd_kind("3.7") if release.startswith("etcd") else "petcd"
-    survivor, *lost = members = fresh_members(["petcd", kind, kind])
+    survivor, *lost = members = fresh_members(["petcd", kind, kind], "--log-level", "warn")
     for member in lost if kind == "petcd" else ():
         path = f"PYTHONPATH={extract_release('src', version=release)}/src"
         member.program = ["env", path, sys.executable, "-m", "petcd.cli.etcd"]
@@ -82,7 +82,9 @@ def test_lost_members_of_another_release_exit_when_they_return_after_a_forced_re
         survivor.flags = ("--force-new-cluster",)
         asyncio.run(survivor.start())
         ctl(survivor, "put", "key", "recovered")
-        assert [process.wait(TIMEOUT_S) for process in [m.spawn() for m in lost]] == [0, 0]
+        for member, process in [(member, member.spawn()) for member in lost]:
+            process.wait(TIMEOUT_S)  # etcd's exit code varies if it stops during its startup.
+            assert "permanently removed" in (member.folder / "log").read_text()
         assert ctl(survivor, "get", "key", "--print-value-only") == "recovered\n"
 
 
