@@ -57,9 +57,11 @@ plugins:
 nav:
   - Home: README.md
   - Getting started:
+      - Should I use petcd?: getting-started/evaluation.md
       - Installation: getting-started/installation.md
       - Quickstart: getting-started/quickstart.md
-      - Concepts: getting-started/concepts.md
+      - How petcd works: getting-started/how-it-works.md
+      - Data model: getting-started/concepts.md
       - etcdctl: getting-started/etcdctl.md
       - HTTP and JSON: getting-started/curl.md
       - Web console: getting-started/console.md
