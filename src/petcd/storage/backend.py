@@ -20,7 +20,7 @@ interpret the contents of the buckets.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 
 from petcd.base.buckets import Buckets, Rows
@@ -138,16 +138,20 @@ class Backend(Buckets, Protocol):
         Raises BackendBusy if a commit or a defragmentation is in progress.
         """
 
-    def write_defragment(self) -> None:
-        """Write and sync the compacted copy, on any thread.
+    def write_defragment(self, is_stopped: Callable[[], bool] = ...) -> None:
+        """Write and sync a dense copy, on any thread. Fails soon after `is_stopped` returns True.
 
         Raises CopyFailed or BackendCorrupt, after which the caller must call `cancel_defragment`.
         """
 
-    def end_defragment(self) -> None:
-        """Replace the database file with the compacted copy and resume commits.
+    def move_defragmented(self) -> None:
+        """Durably give the copy the database's name, on any thread. Raises StorageError."""
 
-        Views that are already open continue to read the old file. Raises StorageFailed.
+    def end_defragment(self) -> Callable[[], None]:
+        """Use the copy that `move_defragmented` has moved, and resume commits.
+
+        Views that are already open continue to read the old file. Returns a function that frees the
+        old file, which is slow and can run on any thread.
         """
 
     def cancel_defragment(self) -> None:

@@ -6,7 +6,7 @@ create a new one on the same store.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
 
 from sortedcontainers import SortedDict
@@ -157,12 +157,16 @@ class MemoryBackend(PendingWrites):
             raise BackendBusy("a commit or a defragmentation is in progress")
         self._held = True
 
-    def write_defragment(self) -> None:
+    def write_defragment(self, is_stopped: Callable[[], bool] = lambda: False) -> None:
         """Do nothing, since memory has no free pages to reclaim."""
 
-    def end_defragment(self) -> None:
+    def move_defragmented(self) -> None:
+        """Do nothing, since there is no copy."""
+
+    def end_defragment(self) -> Callable[[], None]:
         """Resume commits."""
         self._held = False
+        return lambda: None
 
     def cancel_defragment(self) -> None:
         """Resume commits."""

@@ -57,7 +57,9 @@ class Files:
         sent = store.save(self.backend.snapshot_view()).body
         incoming = IncomingFile(sent.parent)
         incoming.write(sent.read_bytes())
-        store.install(store.stage(incoming.commit("1.snap.db"), lambda staged: None))()
+        staged = store.stage(incoming.commit("1.snap.db"), lambda staged: None)
+        store.move_in(staged)
+        store.install(staged)()
         store.discard(sent)
         incoming.discard()
 

@@ -230,6 +230,8 @@ def test_commits_wait_for_a_defragmentation(backend: Both) -> None:
     assert backend.begin_commit() is None
     backend.write_defragment()
     assert backend.get(b"meta", b"b") == b"2"
+    backend.move_defragmented()
+    assert backend.get(b"meta", b"a") == b"1"
     backend.end_defragment()
     assert [value for _, value in backend.scan(b"meta", b"", None)] == [b"1", b"2"]
     assert backend.begin_commit() is not None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import closing
 
 from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import ERROR, CommandError
@@ -16,7 +17,6 @@ from petcd.storage.anchors import real_paths
 from petcd.storage.datadir import DataDir, stopped_member
 from petcd.storage.errors import NoMemberData, StorageError
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.conversion import rewrite
 
 CALLER = "utl/defrag.py"
 FLAGS = (Flag("data-dir", STRING, "", "data directory of a stopped member (required)", guard=None),)
@@ -44,7 +44,8 @@ def _defragment_and_log(session: Session, directory: DataDir) -> None:
     log, before, started_s = session.log(), os.path.getsize(path), time.monotonic()
     sizes: dict[str, str | int] = {"path": real_paths(path), "current-db-size-bytes": before}
     log("info", CALLER, "defragmenting", {**sizes, "current-db-size": format_size(before)})
-    _defragment(directory)
+    with closing(LmdbBackend(path)) as backend:
+        backend.defragment()
     after = os.path.getsize(path)
     sizes = {
         "path": real_paths(path),
@@ -54,19 +55,6 @@ def _defragment_and_log(session: Session, directory: DataDir) -> None:
         "took": f"{time.monotonic() - started_s:.3f}s",
     }
     log("info", CALLER, "finished defragmenting directory", sizes)
-
-
-def _defragment(directory: DataDir) -> None:
-    backend = LmdbBackend(directory.db_path)
-    try:
-        if backend.bookkeeping_fault:
-            rewrite(directory, backend)
-            return
-        backend.begin_defragment()
-        backend.write_defragment()
-        backend.end_defragment()
-    finally:
-        backend.close()
 
 
 DEFRAG = Command(

@@ -15,12 +15,11 @@ directory that this release opens, and that older releases either reject or read
 import os
 from contextlib import closing
 
-from petcd.storage.backend import BUCKETS
 from petcd.storage.data_format import write_format
 from petcd.storage.datadir import DataDir
-from petcd.storage.errors import CopyFailed, StorageFailed
+from petcd.storage.errors import CopyFailed
 from petcd.storage.lmdb.backend import CONVERTED, LmdbBackend
-from petcd.storage.lmdb.database_file import write_database
+from petcd.storage.lmdb.database_file import write_copy
 
 
 def add_checksums(directory: DataDir, backend: LmdbBackend) -> None:
@@ -53,10 +52,9 @@ def rewrite(directory: DataDir, backend: LmdbBackend) -> None:
 def _write_copy(backend: LmdbBackend, *, checksums: bool) -> str:
     path = backend.path + CONVERTED
     with closing(backend.snapshot_view()) as view:
-        buckets = ((name, view.scan_chunks(name, b"", None)) for name in BUCKETS)
         try:
-            write_database(path, buckets, checksums=checksums)
-        except StorageFailed as error:
+            write_copy(view, path, checksums=checksums, planned_bytes=backend.size())
+        except CopyFailed as error:
             advice = f"rewriting the database needs space for a copy in {os.path.dirname(path)}"
             raise CopyFailed(path, f"{error.why}; {advice}") from error
     return path

@@ -1,14 +1,16 @@
 """Opens, creates and replaces LMDB files. `backend` explains the options.
 
 A new database file is written under a temporary name, synced and then renamed, so a file with the
-final name is always complete. Defragmentation writes its copy in the same way.
+final name is always complete. Rows are appended in key order, so LMDB fills each page before it
+starts the next. LMDB's own compacting copy is not used: it drops free pages, but keeps sparse pages
+as they are, and LMDB merges a page only when it is less than a quarter full.
 """
 
 from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from typing import Any, Final
 
@@ -16,10 +18,11 @@ import lmdb
 
 from petcd.base.buckets import Row
 from petcd.storage.anchors import confirm
-from petcd.storage.backend import NAMED
+from petcd.storage.backend import BUCKETS, NAMED, View
 from petcd.storage.checksums import Verifier
 from petcd.storage.errors import (
     BackendCorrupt,
+    CopyFailed,
     DataDirUnusable,
     StorageFailed,
 )
@@ -39,8 +42,11 @@ READERS_MAX: Final = 126
 # The size of LMDB's lock file: one 64-byte cache line per reader, plus a header.
 _LOCK_BYTES: Final = 64 * (READERS_MAX + 8)
 SLEEP_S: Final = 0.0001
-# ``write_database`` commits its transaction each time it has written this many bytes.
-_TRANSACTION_BYTES: Final = 16 << 20
+# ``write_database`` commits and syncs its transaction each time it has written this many bytes. A
+# single sync of a large file would delay the WAL's syncs on the same disk.
+_TRANSACTION_BYTES: Final = 8 << 20
+# A copy reads and writes this many rows between two sleeps, which takes about a millisecond.
+_COPY_ROWS: Final = 250
 
 # LMDB errors that indicate a corrupt or incompatible file.
 CORRUPTION_ERRORS: Final = (
@@ -68,15 +74,18 @@ def rows_bytes(rows: list[Row]) -> int:
     return sum([ROW_BYTES + len(value) for _, value in rows])
 
 
-def open_environment(path: str, sync: bool = True, read_only: bool = False) -> Any:
+def open_environment(
+    path: str, sync: bool = True, read_only: bool = False, planned_bytes: int = 0
+) -> Any:
     """Open the LMDB environment at `path`.
 
-    `sync` controls whether commits are synced. Raises BackendCorrupt for a corrupt file and
-    DataDirUnusable for other failures.
+    `sync` controls whether commits are synced. `planned_bytes` is the size that a new file will
+    reach. Raises BackendCorrupt for a corrupt file and DataDirUnusable for other failures.
     """
     if not read_only:
         _make_lock_file(path + LOCK)
-    for map_bytes in address_space.map_sizes(os.path.getsize(path) if os.path.exists(path) else 0):
+    file_bytes = os.path.getsize(path) if os.path.exists(path) else planned_bytes
+    for map_bytes in address_space.map_sizes(file_bytes):
         try:
             return lmdb.open(
                 path,
@@ -148,13 +157,19 @@ def extend_to_last_page(path: str, env: Any) -> None:
 
 
 def write_database(
-    path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]]], *, checksums: bool = True
+    path: str,
+    buckets: Iterable[tuple[bytes, Iterator[list[Row]]]],
+    *,
+    checksums: bool = True,
+    planned_bytes: int = 0,
+    expect: Callable[[int], None] | None = None,
 ) -> None:
     """Atomically and durably create a database at `path`, replacing any existing file.
 
     `buckets` yields each bucket's rows in chunks, sorted by key. Omitted buckets are empty. The
     function sleeps between chunks, so that it does not starve the event loop of the GIL when it
-    runs in a worker thread.
+    runs in a worker thread. `planned_bytes` sizes the memory map. `expect` receives the number of
+    bytes that the file is about to grow by, and raises OSError to abort.
 
     Raises StorageFailed, DataDirUnusable if the file cannot be created, and any error from
     iterating `buckets`.
@@ -163,7 +178,7 @@ def write_database(
     try:
         for leftover in (temporary, temporary + LOCK):
             remove(leftover)
-        env = open_environment(temporary, sync=False)
+        env = open_environment(temporary, sync=False, planned_bytes=planned_bytes)
         try:
             with env.begin(write=True) as txn:
                 if checksums:
@@ -171,7 +186,7 @@ def write_database(
                 tables = open_tables(env, txn, Verifier(path), create=True)
             for name, chunks in buckets:
                 rows = long_keys.shortened_chunks(chunks) if name in NAMED else chunks
-                _write_rows(env, tables[name], rows)
+                _write_rows(env, tables[name], rows, expect)
             if checksums:
                 with env.begin(write=True) as txn:
                     write_commits(txn, 1)  # The counter of every earlier, incomplete commit is 0.
@@ -189,20 +204,48 @@ def write_database(
             remove(temporary)
 
 
-def _write_rows(env: Any, table: Table, chunks: Iterator[list[Row]]) -> None:
+def _write_rows(
+    env: Any, table: Table, chunks: Iterator[list[Row]], expect: Callable[[int], None] | None
+) -> None:
     """Append rows in bounded transactions, because LMDB keeps uncommitted pages in memory."""
-    more = True
-    while more:
-        more = False
+    while True:
         with env.begin(write=True) as txn:
-            left = _TRANSACTION_BYTES
+            left, before_bytes = _TRANSACTION_BYTES, table.pages_bytes(txn)
             for rows in chunks:
                 table.put(txn, rows)
                 rest()
                 left -= rows_bytes(rows)
                 if left <= 0:
-                    more = True
                     break
+            if expect is not None:
+                expect(table.pages_bytes(txn) - before_bytes)
+        if left > 0:
+            return
+        env.sync(True)
+
+
+def write_copy(
+    view: View,
+    path: str,
+    *,
+    checksums: bool,
+    planned_bytes: int,
+    expect: Callable[[int], None] | None = None,
+) -> None:
+    """Verify the rows of `view` and write them to a new database, as `write_database` does.
+
+    Raises BackendCorrupt and CopyFailed, which both leave no file behind.
+    """
+    buckets = ((name, view.scan_chunks(name, b"", None, _COPY_ROWS)) for name in BUCKETS)
+    try:
+        write_database(
+            path, buckets, checksums=checksums, planned_bytes=planned_bytes, expect=expect
+        )
+        address_space.check_mappable(os.path.getsize(path))
+    except (StorageFailed, DataDirUnusable, OSError) as error:
+        with suppress(OSError):
+            remove(path)
+        raise CopyFailed(path, str(error) if isinstance(error, OSError) else error.why) from error
 
 
 def replace_database(new: str, path: str) -> None:

@@ -144,6 +144,11 @@ class Table:
         manifest = list(islice(_rows_from(txn, self.manifest, start), count))
         return self._verifier.rows(self._name, rows, manifest), has_more
 
+    def pages_bytes(self, txn: Any) -> int:
+        """Return the size of the pages that hold the rows and the manifest."""
+        stats = [txn.stat(tree) for tree in (self.tree, self.manifest) if tree is not None]
+        return sum([pages_of(stat) * stat["psize"] for stat in stats])
+
     def put(self, txn: Any, rows: list[Row]) -> None:
         """Write rows that are sorted by their LMDB keys."""
         if self.manifest is None:
@@ -166,6 +171,11 @@ class Table:
             existed = txn.delete(key, b"", self.tree)
             if self.manifest is not None and txn.delete(key, b"", self.manifest) != existed:
                 raise self._verifier.mismatch(self._name)
+
+
+def pages_of(stat: dict[str, int]) -> int:
+    """Return the number of pages of a tree, given its statistics."""
+    return stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]
 
 
 def _rows_from(txn: Any, tree: Any, start: bytes) -> Iterator[Row]:

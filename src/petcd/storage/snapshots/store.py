@@ -5,16 +5,18 @@
     sender      view --save--> body ............ network ............ body
     receiver    body --stage--> staged backend (durable, next to the live one) --install--> backend
 
-The caller writes a snapshot record to the WAL between `stage` and `install`. The state after a
-crash depends on when the crash happened:
+The caller writes a snapshot record to the WAL between `stage` and `move_in`, and then calls
+`install`. The state after a crash depends on when the crash happened:
 
     before the record                 the old state; the next start drops the staged backend
-    after the record, before install  the new state; the next start installs it (`settle`)
-    after install                     the new state
+    after the record, before move_in  the new state; the next start installs it (`settle`)
+    after move_in                     the new state
 
 All operations except ``install`` run in a worker thread, because they can be slow. Even deleting a
-snapshot is slow if its file is large. ``install`` takes milliseconds on the thread that owns the
-backend. A body is the snapshot's data: the path of a bbolt file for the LMDB backend, or the rows
+snapshot is slow if its file is large. ``install`` runs on the thread that owns the backend, and
+does not wait for the disk.
+
+A body is the snapshot's data: the path of a bbolt file for the LMDB backend, or the rows
 themselves for the memory backend. A member without enough disk space for the file generates the
 snapshot while sending it (`SnapshotStream`). This needs no file, but keeps the backend's read view
 open until the transfer ends.
@@ -140,11 +142,16 @@ class SnapshotStore(Protocol):
         error that `edit` raises.
         """
 
-    def install(self, staged: Backend) -> Callable[[], None]:
-        """Replace the live backend's contents with the staged backend, discarding pending writes.
+    def move_in(self, staged: Backend) -> None:
+        """Close the staged backend and give its file the database's name, on any thread.
 
-        The caller must ensure that no commit is in progress. Returns a function that frees the old
-        contents and can run on any thread. Raises StorageFailed.
+        No commit may run from now until `install`. Raises StorageError.
+        """
+
+    def install(self, staged: Backend) -> Callable[[], None]:
+        """Make the live backend serve the contents that were moved in, discarding pending writes.
+
+        Returns a function that frees the old contents and can run on any thread.
         """
 
     def unstage(self, staged: Backend) -> None:
@@ -246,10 +253,15 @@ class SnapshotFiles:
             raise
         return staged
 
-    def install(self, staged: Backend) -> Callable[[], None]:
+    def move_in(self, staged: Backend) -> None:
         """Rename the staged file over the database."""
         staged.close()
-        return self._backend.replace(os.path.join(self._directory, STAGED))
+        self._backend.move_in(os.path.join(self._directory, STAGED))
+
+    def install(self, staged: Backend) -> Callable[[], None]:
+        """Switch the backend to the renamed file."""
+        self._backend.drop_pending()
+        return self._backend.switch()
 
     def unstage(self, staged: Backend) -> None:
         """Close and remove the staged file."""
@@ -313,6 +325,9 @@ class MemorySnapshots:
         staged.commit()
         self._backend.store.staged = staged.store
         return staged
+
+    def move_in(self, staged: Backend) -> None:
+        """Do nothing, because `settle_memory` finds the staged rows after a simulated crash."""
 
     def install(self, staged: Backend) -> Callable[[], None]:
         """Replace the live store's rows with the staged rows."""

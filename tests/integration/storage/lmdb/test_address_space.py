@@ -26,7 +26,9 @@ DEFRAGMENT = "for _ in range(5): backend.defragment()"
 INSTALL_SNAPSHOT = """
 files = SnapshotFiles(".", backend)
 saved = files.save(backend.snapshot_view())
-files.install(files.stage(saved.body, lambda staged: None))()
+staged = files.stage(saved.body, lambda staged: None)
+files.move_in(staged)
+files.install(staged)()
 """
 # Replaying a backup has three databases open.
 OPEN_THREE = "others = [LmdbBackend('./second'), LmdbBackend('./third')]"

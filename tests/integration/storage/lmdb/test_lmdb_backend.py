@@ -71,7 +71,7 @@ def test_leftovers_of_a_crash_are_removed(path: str) -> None:
     backend = LmdbBackend(path)
     fill(backend, 1, 10)
     backend.close()
-    for leftover in (".new", ".new-lock", ".defrag.tmp", "-lock"):
+    for leftover in (".new", ".new-lock", ".defrag.tmp", ".defrag.tmp.new", "-lock"):
         Path(path + leftover).write_bytes(b"half of something")
     backend = LmdbBackend(path)
     assert len(list(backend.scan(b"key", b"", None))) == 9
@@ -126,7 +126,7 @@ def test_a_replaced_file_is_released_when_its_last_view_closes(
         backend.defragment()
     else:
         write_database(path + ".other", ())
-        backend.replace(path + ".other")()
+        backend.switch_to(path + ".other")()
     fill(backend, 1000, 1010)
     for view in views:
         assert is_held(path)
@@ -154,7 +154,7 @@ def test_closing_a_backend_closes_its_replaced_files(backend: LmdbBackend, path:
     ("version", "allowed"), [("1.4.0", True), ("2.0.0", False), ("2.3.0", False), ("3.0.0", True)]
 )
 def test_versions_that_open_no_file_twice_are_not_installed(version: str, allowed: bool) -> None:
-    """lmdb 2.x ended the member at a defragmentation: see `LmdbBackend.replace`."""
+    """lmdb 2.x ended the member at a defragmentation: see `LmdbBackend.move_in`."""
     with open(Path(__file__).parents[4] / "pyproject.toml", "rb") as file:
         requirements = map(Requirement, tomllib.load(file)["project"]["dependencies"])
     lmdb = next(found for found in requirements if found.name == "lmdb")
@@ -180,7 +180,7 @@ def test_a_copy_that_fails_leaves_everything_as_it_was(backend: LmdbBackend, pat
             backend.begin_defragment()
             backend.write_defragment()
         finally:
-            backend.cancel_defragment()  # cannot remove the directory
+            backend.cancel_defragment()
     fill(backend, 100, 200)
     assert len(list(backend.scan(b"key", b"", None))) == 199
 
@@ -476,7 +476,7 @@ def test_the_inodes_of_a_replaced_database_stay_in_use_until_lmdb_has_closed_it(
     environment, in_use = backend._env, set()
     write_database(path + ".next", ())
     backend._env = SimpleNamespace(close=close)
-    backend.replace(path + ".next")()
+    backend.switch_to(path + ".next")()
     assert in_use == {f"{path} (deleted)", f"{path}-lock (deleted)"}
     assert not deleted_files()
 
@@ -494,6 +494,6 @@ def test_a_switch_without_free_descriptors_reports_no_corruption_and_leaks_no_fi
     real_open = os.open
     monkeypatch.setattr(os, "open", open_file)
     with pytest.raises(DataDirUnusable, match="Too many open files"):
-        backend.replace(path + ".next")
+        backend.switch_to(path + ".next")
     backend.close()
     assert not [name for name in open_files().values() if path in name]

@@ -90,7 +90,7 @@ class Backend:
         setattr(self, call, self._fail)
         self._error = error
 
-    def _fail(self) -> None:
+    def _fail(self, *arguments: object) -> None:
         raise self._error
 
     def __getattr__(self, name: str) -> Any:
@@ -100,11 +100,11 @@ class Backend:
 def test_a_defragmentation_that_cannot_swap_the_files_ends_the_member(alone: Any) -> None:
     operations = alone["a"].engine.storage.maintenance
     failure = StorageFailed("db", "Input/output error")
-    operations._backend = Backend(operations._backend, "end_defragment", failure)
+    operations._backend = Backend(operations._backend, "move_defragmented", failure)
     defragment(alone)
     with pytest.raises(StorageFailed):
         alone.run(1.0)
-    assert alone["a"].deaths == [failure]
+    assert [death.__cause__ for death in alone["a"].deaths] == [failure]
 
 
 def test_a_defragmentation_that_has_no_space_for_its_copy_changes_nothing(alone: Any) -> None:

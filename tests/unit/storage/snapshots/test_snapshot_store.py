@@ -99,6 +99,7 @@ def test_a_staged_snapshot_replaces_the_backend(disk: Disk, tmp_path: Path) -> N
     assert content(backend) == before
     view = backend.snapshot_view()
     backend.put(b"key", b"pending", b"is dropped")
+    snapshots.move_in(staged)
     snapshots.install(staged)
     rows[b"members"] = [(b"1", b"new")]
     assert content(backend) == rows and backend.pending == 0
@@ -148,7 +149,9 @@ def test_staging_again_replaces_what_was_staged(disk: Disk, tmp_path: Path) -> N
     body, rows = body_of(disk, tmp_path)
     backend, snapshots = disk.open()
     snapshots.unstage(snapshots.stage(body, edit))
-    snapshots.install(snapshots.stage(body, lambda staged: None))
+    staged = snapshots.stage(body, lambda staged: None)
+    snapshots.move_in(staged)
+    snapshots.install(staged)
     assert content(backend) == rows
     backend.close()
 
