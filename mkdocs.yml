@@ -106,6 +106,7 @@ nav:
       - Compatibility: reference/compatibility.md
       - Differences from etcd: reference/differences.md
       - v2 API: reference/v2.md
+      - Membership rules: reference/membership.md
       - Data directory: reference/data-directory.md
       - Backup format: reference/backup-format.md
       - Performance: reference/performance.md
