@@ -82,7 +82,7 @@ class Buckets(Lookup, Rows, Protocol):
         ...
 
     def put_run(self, bucket: bytes, run: RowRun) -> None:
-        """Add rows whose keys are above all keys of the bucket.
+        """Add tombstones whose keys are above all keys of the bucket.
 
         No later `put` may write a key between the first and the last key of the run.
         """
@@ -107,5 +107,8 @@ class Buckets(Lookup, Rows, Protocol):
         ...
 
     def size_in_use(self) -> int:
-        """Return the bytes in use at the last commit, plus an estimate for pending writes."""
+        """Return the size of the data, which the quota limits (see `petcd.storage.data_size`).
+
+        A put counts at once. A row that is deleted or replaced counts until the next commit ends.
+        """
         ...

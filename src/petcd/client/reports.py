@@ -43,7 +43,8 @@ class Status:
         raft_index: The index of the last Raft entry that the member knows to be committed.
         applied_index: The index of the last Raft entry that the member has applied.
         database_bytes: The size of the database in bytes, including free space.
-        database_bytes_in_use: The bytes in use. Defragmentation reclaims the rest.
+        database_bytes_in_use: The bytes in use, which petcd compares with its quota.
+            Defragmentation reclaims the rest.
         quota_bytes: The storage quota in bytes. 0 before etcd 3.6.
         storage_version: The version of the storage schema. Empty before etcd 3.6.
         errors: Active alarms and other problems, as the member describes them.

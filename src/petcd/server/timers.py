@@ -53,6 +53,7 @@ CHECKPOINTS_MAX = 1_000
 # The delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find
 # an alarm to disarm.
 ALARM_PAUSE_S = 10.0
+DISK_WARNING_INTERVAL_S = 600.0
 
 # The minimum interval between watch progress notifications, and the random jitter (up to 10%) added
 # to the interval so that members do not all notify at once. Both are as in etcd.
@@ -112,6 +113,7 @@ class Timers:
         self._confirming = False
         self._revokes_left = 0  # in the current `LEASE_INTERVAL_S`
         self._headroom_since_s: float | None = None
+        self._disk_warning_due_s = self._loop.time()
         self._handles: dict[str, Handle] = {}
 
     def start(self) -> None:
@@ -182,6 +184,7 @@ class Timers:
 
     def _run_periodic_checks(self) -> None:
         self._revokes_left = REVOKES_MAX
+        self._watch_disk()
         self._clear_alarms()
         self._cluster_version.maybe_decide()
         self._begin_expiry()
@@ -269,6 +272,22 @@ class Timers:
         runtime = self._runtime
         who = runtime.member.applier.users.as_root()
         return internal_request(runtime.next_request_id(), field_number, request.encode(), *who)
+
+    def _watch_disk(self) -> None:
+        """Log that the disk limits the quota, and notice free space even if nothing is written."""
+        quota = self._quota
+        is_lowered = quota.bytes_max < quota.configured_bytes
+        if is_lowered:
+            self._runtime.maintenance.measure_disk()
+        if is_lowered and self._loop.time() >= self._disk_warning_due_s:
+            self._disk_warning_due_s = self._loop.time() + DISK_WARNING_INTERVAL_S
+            self._log.warn(
+                "lowered the space quota, because the disk has little room for the database file",
+                quota_bytes=quota.bytes_max,
+                configured_quota_bytes=quota.configured_bytes,
+                file_bytes=self._runtime.maintenance.file_bytes(),
+                advice="enlarge the disk (or ulimit -v), or delete keys, compact and defragment",
+            )
 
     def _clear_alarms(self) -> None:
         """Clear this member's NOSPACE alarm once the database has shrunk enough.

@@ -53,12 +53,13 @@ NAMED: Final = frozenset((b"authUsers", b"authRoles"))
 class Batch:
     """The writes of one commit, by bucket. Created by ``begin_commit`` and opaque to callers."""
 
-    __slots__ = ("operations", "overlays", "progress_bytes", "written")
+    __slots__ = ("growth_bytes", "operations", "overlays", "progress_bytes", "written")
 
     def __init__(self, overlays: dict[bytes, Overlay], operations: int) -> None:
         self.overlays = overlays
         self.operations = operations
         self.progress_bytes = 0  # the size of the rows that `write_commit` has processed so far
+        self.growth_bytes = 0  # what those rows have added to the size of the data
         self.written = False
 
 
@@ -126,8 +127,14 @@ class Backend(Buckets, Protocol):
     def size(self) -> int:
         """Return the file size in bytes as of the last commit."""
 
-    def manifest_bytes(self) -> int:
-        """Return the size of the checksum manifests, which `size_in_use` and the quota exclude."""
+    def size_reusable(self) -> int:
+        """Estimate how much more data fits into the file's free pages, in the unit of the quota."""
+
+    def usable_quota(self, quota_bytes: int) -> int:
+        """Return `quota_bytes`, or less if the disk is nearly full (see `lmdb.file_space`)."""
+
+    def measure_disk(self) -> None:
+        """Update the disk space that `usable_quota` uses, as each commit does. Any thread."""
 
     def snapshot_view(self) -> View:
         """Return a view of the last commit that later writes do not affect."""

@@ -25,6 +25,11 @@ RESERVE_BYTES_MAX: Final = 256 << 20
 RESERVE_PART: Final = 10
 
 
+def reserve_bytes(disk_bytes: int) -> int:
+    """Return the reserve of a disk of this size."""
+    return min(RESERVE_BYTES_MAX, disk_bytes // RESERVE_PART)
+
+
 class DiskSpace:
     """Free-space checks for one snapshot transfer on the disk of `directory`.
 
@@ -37,7 +42,7 @@ class DiskSpace:
     def __init__(self, directory: str) -> None:
         disk = shutil.disk_usage(directory)
         self._directory = directory
-        self._reserve_bytes = min(RESERVE_BYTES_MAX, disk.total // RESERVE_PART)
+        self._reserve_bytes = reserve_bytes(disk.total)
         # The transfer is aborted when free space falls below half of the reserve. If less than the
         # reserve is free at the start, the threshold is half of that initial free space.
         self._least_bytes = min(self._reserve_bytes, disk.free) // 2

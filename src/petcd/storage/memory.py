@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import islice
+from typing import Final
 
 from sortedcontainers import SortedDict
 
@@ -15,21 +16,25 @@ from petcd.base.buckets import CHUNK_ROWS, Row
 from petcd.base.steps import take_rows
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.checksums import CHECKSUM_BYTES, Verifier, seal
+from petcd.storage.data_size import counted_bytes
 from petcd.storage.errors import BackendBusy
-from petcd.storage.overlay import ROW_BYTES, RowBatch, written_rows
+from petcd.storage.overlay import RowBatch, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
+
+# The size of a store without data. Clients divide by the size, so it must not be 0.
+EMPTY_BYTES: Final = 256
 
 
 class MemoryStore:
-    """The simulated disk: each bucket's sealed rows and manifest, and the rows' estimated size."""
+    """The simulated disk: each bucket's sealed rows and manifest, and the size of the data."""
 
-    __slots__ = ("buckets", "commits", "manifests", "row_bytes", "staged")
+    __slots__ = ("buckets", "commits", "data_bytes", "manifests", "staged")
 
     def __init__(self) -> None:
         self.buckets: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.manifests: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.commits = 0
-        self.row_bytes = 0
+        self.data_bytes = 0
         self.staged: MemoryStore | None = None  # A snapshot that is waiting to be installed.
 
     def apply(self, batch: Batch) -> None:
@@ -37,18 +42,18 @@ class MemoryStore:
         for bucket, overlay in batch.overlays.items():
             rows, manifest = self.buckets[bucket], self.manifests[bucket]
             for key in overlay.deletes:
-                self._forget(rows.pop(key, None))
+                self.data_bytes -= _counted(bucket, key, rows.pop(key, None))
                 manifest.pop(key, None)
             for chunk in written_rows(overlay, CHUNK_ROWS):
                 for key, value in seal(chunk)[0]:
-                    self._forget(rows.get(key))
+                    self.data_bytes -= _counted(bucket, key, rows.get(key))
                     rows[key], manifest[key] = value, value[-CHECKSUM_BYTES:]
-                    self.row_bytes += len(value) - CHECKSUM_BYTES + ROW_BYTES
+                    self.data_bytes += _counted(bucket, key, value)
         self.commits += 1
 
-    def _forget(self, value: bytes | None) -> None:
-        if value is not None:
-            self.row_bytes -= len(value) - CHECKSUM_BYTES + ROW_BYTES
+
+def _counted(bucket: bytes, key: bytes, sealed: bytes | None) -> int:
+    return 0 if sealed is None else counted_bytes(bucket, len(key), len(sealed) - CHECKSUM_BYTES)
 
 
 def _verified_rows(
@@ -133,19 +138,27 @@ class MemoryBackend(PendingWrites):
     def write_commit(self, batch: Batch) -> None:
         """Apply the batch to the store."""
         self.store.apply(batch)
+        self._batch_data_bytes = 0  # The store's size includes the batch now.
         batch.written = True
 
     def size(self) -> int:
-        """Return the estimated size of the committed rows in bytes."""
-        return self.store.row_bytes
+        """Return the size of the committed data in bytes."""
+        return EMPTY_BYTES + self.store.data_bytes
 
     def size_in_use(self) -> int:
-        """Return the estimated size of the committed rows and the pending writes."""
-        return self.size() + self.pending_bytes()
+        """Return the size of the committed data and the pending puts."""
+        return self.size() + self.pending_data_bytes()
 
-    def manifest_bytes(self) -> int:
-        """Return 0, since `size` does not count the manifests."""
+    def size_reusable(self) -> int:
+        """Return 0, since memory has no free pages."""
         return 0
+
+    def usable_quota(self, quota_bytes: int) -> int:
+        """Return `quota_bytes`, since no disk can fill up."""
+        return quota_bytes
+
+    def measure_disk(self) -> None:
+        """Do nothing, since there is no disk."""
 
     def snapshot_view(self) -> MemoryView:
         """Return a copy of the committed rows."""

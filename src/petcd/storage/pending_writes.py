@@ -15,6 +15,7 @@ from petcd.base.buckets import CHUNK_ROWS, Row, RowRun
 from petcd.base.steps import STEP_BYTES
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.checksums import Verifier
+from petcd.storage.data_size import counted_bytes
 from petcd.storage.journal import Journal
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowBatch, merge
 
@@ -35,8 +36,8 @@ class PendingWrites:
     `end_commit`."""
 
     __slots__ = (
-        "_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "is_entry_open", "journal",
-        "pending", "verifier",
+        "_active", "_active_bytes", "_active_data_bytes", "_batch", "_batch_bytes",
+        "_batch_data_bytes", "_held", "is_entry_open", "journal", "pending", "verifier",
     )  # fmt: skip
 
     def __init__(self, verifier: Verifier) -> None:
@@ -46,6 +47,8 @@ class PendingWrites:
         self._batch: Batch | None = None
         # The estimated file space needed by the puts in `_active` and by the puts in `_batch`.
         self._active_bytes = self._batch_bytes = 0
+        # What the same puts add to the size of the data, if they replace no rows.
+        self._active_data_bytes = self._batch_data_bytes = 0
         self._held = False  # Whether commits are suspended.
         self.is_entry_open = False
         self.journal: Journal | None = None
@@ -109,12 +112,13 @@ class PendingWrites:
         size = len(value) + ROW_BYTES
         overlay.row_bytes += size
         self._active_bytes += size
+        self._active_data_bytes += counted_bytes(bucket, len(key), len(value))
         self.pending += 1
         if self.journal is not None:
             self.journal.put(bucket, key, value)
 
     def put_run(self, bucket: bytes, run: RowRun) -> None:
-        """Buffer rows whose keys are above all keys of the bucket, without building the rows."""
+        """Buffer tombstones whose keys are above all keys of the bucket, without building them."""
         self._active[bucket].add_run(run)
         self._active_bytes += run.value_bytes() + ROW_BYTES * len(run)
         self.pending += len(run)
@@ -164,6 +168,7 @@ class PendingWrites:
             self._active[name] = Overlay()
         self._batch = Batch(used, self.pending)
         self._batch_bytes, self._active_bytes = self._active_bytes, 0
+        self._batch_data_bytes, self._active_data_bytes = self._active_data_bytes, 0
         self.pending = 0
         return self._batch
 
@@ -186,6 +191,10 @@ class PendingWrites:
         """Estimate the file space needed by pending writes, including a commit in progress."""
         return self._active_bytes + (0 if self._batch is None else self._batch_bytes)
 
+    def pending_data_bytes(self) -> int:
+        """Return the most that pending writes, including a commit in progress, add to the data."""
+        return self._active_data_bytes + (0 if self._batch is None else self._batch_data_bytes)
+
     def backlog_bytes(self) -> int:
         """Return how far new puts are ahead of the running commit, or 0 if no commit runs."""
         return 0 if self._batch is None else self._active_bytes - self._batch.progress_bytes // 2
@@ -195,7 +204,7 @@ class PendingWrites:
         self._active = {name: Overlay() for name in BUCKETS}
         self._batch = None
         self.is_entry_open = False
-        self.pending = self._active_bytes = 0
+        self.pending = self._active_bytes = self._active_data_bytes = 0
         if self.journal is not None:
             self.journal.is_broken = True
 

@@ -147,6 +147,21 @@ def test_any_history_reads_like_a_dictionary(make: Make, seed: int) -> None:
     model.backend.close()
 
 
+@pytest.mark.parametrize("seed", range(4))
+def test_the_size_after_any_history_equals_that_of_a_restart(make: Make, seed: int) -> None:
+    model = Model(make, seed)
+    for _ in range(10):
+        for step in model.random.choices([model.append, model.put, model.delete], k=40):
+            step()
+        upper_bound = model.backend.size_in_use()
+        model.backend.commit()
+        size = model.backend.size_in_use()
+        model.backend.close()
+        model.backend = make()
+        assert model.backend.size_in_use() == size < upper_bound + 1000  # long names are packed
+    model.backend.close()
+
+
 def test_a_scan_may_be_held_over_writes_and_commits(backend: Both) -> None:
     for main in range(1, 5001):
         backend.put(b"key", revision(main), b"%d" % main)
@@ -196,15 +211,27 @@ def test_a_deleted_and_written_key_holds_the_last_of_both(backend: Both) -> None
     assert list(backend.scan(b"meta", b"", None)) == []
 
 
-def test_size_in_use_counts_what_is_pending(backend: Both) -> None:
-    before = backend.size_in_use()
+def test_a_put_counts_at_once_and_a_delete_with_its_commit(backend: Both) -> None:
+    empty = backend.size_in_use()
     for main in range(1, 101):
-        backend.put(b"key", revision(main), bytes(10_000))
-    pending = backend.size_in_use()
-    assert before + 1_000_000 <= pending < before + 1_100_000
+        backend.put(b"key", revision(main), bytes(4100))
+    batch = backend.begin_commit()
+    for step in (backend.write_commit, backend.end_commit):
+        step(batch)
+        assert backend.size_in_use() == empty + 100 * (4100 + 31)
+    for main in range(1, 101):
+        backend.delete(b"key", revision(main))
     backend.commit()
-    assert abs(backend.size_in_use() - pending) < 300_000
-    assert backend.size() >= backend.size_in_use()
+    assert backend.size_in_use() == empty > 0
+
+
+def test_tombstones_and_the_rows_about_the_cluster_count_nothing(backend: Both) -> None:
+    empty = backend.size_in_use()
+    backend.put(b"key", revision(1) + b"t", bytes(500))
+    backend.put(b"meta", b"term", bytes(8))
+    assert backend.size_in_use() == empty
+    backend.commit()
+    assert backend.size_in_use() == empty
 
 
 def test_bytes_are_pending_until_their_commit_has_ended(backend: Both) -> None:

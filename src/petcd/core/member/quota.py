@@ -1,8 +1,8 @@
 """The cost of requests against the backend quota.
 
 etcd charges a put 256 bytes plus its key and value, a lease 64 bytes, and a transaction the cost of
-its more expensive branch. petcd compares the quota with the bytes in use rather than the file size,
-so pages freed by compaction count as free without a defragmentation.
+its more expensive branch. petcd compares the quota with the size of the data (see
+`petcd.storage.data_size`), so a compaction makes room without a defragmentation.
 """
 
 from collections.abc import Generator
@@ -63,12 +63,18 @@ class Quota:
     """The backend quota.
 
     A negative `bytes_max` means no limit. A `bytes_max` of 0 selects the default of 2 GiB.
+
+    Attributes:
+        configured_bytes: The quota that the operator has set, or the default.
+        bytes_max: The quota in force, which the server lowers while its disk is nearly full.
     """
 
-    __slots__ = ("bytes_max",)
+    __slots__ = ("bytes_max", "configured_bytes")
 
     def __init__(self, bytes_max: int) -> None:
-        self.bytes_max = QUOTA_BYTES_DEFAULT if bytes_max == 0 else bytes_max
+        self.configured_bytes = self.bytes_max = (
+            QUOTA_BYTES_DEFAULT if bytes_max == 0 else bytes_max
+        )
 
     def headroom_bytes(self, in_use_bytes: int) -> int:
         """Return the bytes left under the quota, or NO_LIMIT_BYTES if there is no limit."""

@@ -116,7 +116,7 @@ MEMBER = (
         "quota-backend-bytes",
         N,
         "0",
-        "Database size in use, in bytes, at which the NOSPACE alarm is raised and writes are "
+        "Size of the stored data, in bytes, at which the NOSPACE alarm is raised and writes are "
         "rejected (0: 2 GiB, negative: unlimited).",
         guard=None,
     ),

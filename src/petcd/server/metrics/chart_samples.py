@@ -66,7 +66,7 @@ def start_sampling(
             reads=max(0, now.reads - before.reads),
             wal_sync_us=now.wal_syncs.mean_us(before.wal_syncs),
             round_trip_us=now.round_trips.mean_us(before.round_trips),
-            db_bytes=engine.storage.maintenance.file_bytes(),
+            db_bytes=engine.storage.maintenance.in_use_bytes(),
             watchers=engine.watches.hub.watcher_count,
         )
         samples.add(sample)

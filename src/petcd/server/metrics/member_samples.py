@@ -84,6 +84,11 @@ def disk_gauges(engine: Engine) -> list[Family]:
         gauge(
             "etcd_mvcc_db_total_size_in_bytes",
             "Total size of the underlying database physically allocated in bytes.",
+            maintenance.total_bytes(),
+        ),
+        gauge(
+            "petcd_db_file_size_bytes",
+            "Size of the database file on the disk.",
             maintenance.file_bytes(),
         ),
         gauge(

@@ -96,8 +96,7 @@ def write_state(
     `wal_start` is (index, term) of the snapshot record from which to read the WAL. It defaults to
     `position`.
     """
-    write_database(path, buckets)
-    with closing(LmdbBackend(path, is_fresh=True)) as backend:
+    with closing(LmdbBackend(path, data_bytes=write_database(path, buckets))) as backend:
         records.write(backend)
         save_applied(backend, position.index, position.term)
         save_conf_state(backend, position.conf_state)

@@ -163,7 +163,7 @@ def write_database(
     checksums: bool = True,
     planned_bytes: int = 0,
     expect: Callable[[int], None] | None = None,
-) -> None:
+) -> int:
     """Atomically and durably create a database at `path`, replacing any existing file.
 
     `buckets` yields each bucket's rows in chunks, sorted by key. Omitted buckets are empty. The
@@ -171,10 +171,10 @@ def write_database(
     runs in a worker thread. `planned_bytes` sizes the memory map. `expect` receives the number of
     bytes that the file is about to grow by, and raises OSError to abort.
 
-    Raises StorageFailed, DataDirUnusable if the file cannot be created, and any error from
-    iterating `buckets`.
+    Returns the size of the data (see `data_size`). Raises StorageFailed, DataDirUnusable if the
+    file cannot be created, and any error from iterating `buckets`.
     """
-    temporary = path + NEW
+    temporary, data_bytes = path + NEW, 0
     try:
         for leftover in (temporary, temporary + LOCK):
             remove(leftover)
@@ -186,7 +186,7 @@ def write_database(
                 tables = open_tables(env, txn, Verifier(path), create=True)
             for name, chunks in buckets:
                 rows = long_keys.shortened_chunks(chunks) if name in NAMED else chunks
-                _write_rows(env, tables[name], rows, expect)
+                data_bytes += _write_rows(env, tables[name], rows, expect)
             if checksums:
                 with env.begin(write=True) as txn:
                     write_commits(txn, 1)  # The counter of every earlier, incomplete commit is 0.
@@ -202,17 +202,19 @@ def write_database(
         # Free the space of a partly written file, which may have filled the disk.
         with suppress(OSError):
             remove(temporary)
+    return data_bytes
 
 
 def _write_rows(
     env: Any, table: Table, chunks: Iterator[list[Row]], expect: Callable[[int], None] | None
-) -> None:
+) -> int:
     """Append rows in bounded transactions, because LMDB keeps uncommitted pages in memory."""
+    data_bytes = 0
     while True:
         with env.begin(write=True) as txn:
             left, before_bytes = _TRANSACTION_BYTES, table.pages_bytes(txn)
             for rows in chunks:
-                table.put(txn, rows)
+                data_bytes += table.put(txn, rows)
                 rest()
                 left -= rows_bytes(rows)
                 if left <= 0:
@@ -220,7 +222,7 @@ def _write_rows(
             if expect is not None:
                 expect(table.pages_bytes(txn) - before_bytes)
         if left > 0:
-            return
+            return data_bytes
         env.sync(True)
 
 

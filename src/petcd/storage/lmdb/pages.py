@@ -39,8 +39,10 @@ from __future__ import annotations
 import mmap
 import os
 from struct import Struct, error, unpack_from
-from typing import Final
+from typing import Final, NamedTuple
 
+from petcd.storage.checksums import CHECKSUM_BYTES
+from petcd.storage.data_size import counted_bytes
 from petcd.storage.errors import BackendCorrupt, CommitsOutOfOrder
 
 # Page header: page number, page type, start and end of free space.
@@ -75,6 +77,22 @@ _SUBTREE: Final = 2
 _INTEGER_KEYS: Final = 8
 # The row of the main tree that counts the commits.
 COMMITS_KEY: Final = b"key"
+# In a file with checksums, the names of a bucket's two trees end with these suffixes.
+ROWS: Final = b".rows"
+MANIFEST: Final = b".manifest"
+
+
+class Checked(NamedTuple):
+    """The result of `check_pages`.
+
+    Attributes:
+        fault: "", or what is corrupt if that is only LMDB's bookkeeping. The file can then be read,
+            but must not be written.
+        data_bytes: The size of the data (see `data_size`).
+    """
+
+    fault: str
+    data_bytes: int
 
 
 def is_lmdb(path: str) -> bool:
@@ -83,11 +101,10 @@ def is_lmdb(path: str) -> bool:
         return file.read(HEAD_BYTES + 4)[HEAD_BYTES:] == MAGIC.to_bytes(4, "little")
 
 
-def check_pages(path: str) -> str:
-    """Validate the file's structure. No process may have the file open for writing.
+def check_pages(path: str) -> Checked:
+    """Validate the file's structure, and count its rows. Raises BackendCorrupt, OSError.
 
-    Returns "", or what is corrupt if that is only LMDB's bookkeeping. The file can then be read,
-    but must not be written. Raises BackendCorrupt, OSError.
+    No process may have the file open for writing.
     """
     with open(path, "rb") as file:
         try:
@@ -95,7 +112,9 @@ def check_pages(path: str) -> str:
         except ValueError:
             raise BackendCorrupt(path, "the file is empty") from None
         with pages:
-            return _Walk(path, pages).run()
+            walk = _Walk(path, pages)
+            fault = walk.run()
+            return Checked(fault, walk.data_bytes)
 
 
 def reorder_commits(found: CommitsOutOfOrder) -> None:
@@ -122,7 +141,10 @@ def _uint16(page: bytes, at: int) -> int:
 class _Walk:
     """One pass over the pages reachable from the newest commit. `_seen` marks visited pages."""
 
-    __slots__ = ("_length", "_page_bytes", "_pages", "_path", "_seen", "_subtrees")
+    __slots__ = (
+        "_bucket", "_checksum_bytes", "_length", "_page_bytes", "_pages", "_path", "_seen",
+        "_subtrees", "data_bytes",
+    )  # fmt: skip
 
     def __init__(self, path: str, pages: mmap.mmap) -> None:
         self._path = path
@@ -130,8 +152,10 @@ class _Walk:
         self._length = len(pages)
         self._page_bytes = 0
         self._seen = bytearray()
-        # The file offset of each bucket's tree record, which holds its root page and page counts.
-        self._subtrees: list[int] = []
+        # Each named tree, with the file offset of its record of the root page and the page counts.
+        self._subtrees: list[tuple[bytes, int]] = []
+        self._bucket = b""  # The bucket whose rows the current tree holds, if any.
+        self._checksum_bytes = self.data_bytes = 0
 
     def run(self) -> str:
         meta = self._newest_meta()
@@ -144,8 +168,11 @@ class _Walk:
         self._seen = bytearray(last + 1)
         self._seen[0] = self._seen[1] = 1
         self._tree(meta + MAIN_AT)
-        for record in self._subtrees:
+        for name, record in self._subtrees:
+            self._checksum_bytes = CHECKSUM_BYTES if name.endswith(ROWS) else 0
+            self._bucket = b"" if name.endswith(MANIFEST) else name.removesuffix(ROWS)
             self._tree(record)
+        self._bucket = b""
         try:
             newest_key = self._free_list(meta)
         except BackendCorrupt as corruption:
@@ -304,14 +331,19 @@ class _Walk:
         last = self._page_bytes - _ROW_BYTES
         # The row headers are decoded by hand, which is faster than `struct` when compiled.
         page = self._pages[offset : offset + self._page_bytes]
+        bucket = self._bucket
         for row_at in row_offsets:
             if not upper <= row_at <= last:
                 raise self._corrupt(offset, f"invalid row offset {row_at}")
             size = _uint16(page, row_at) + 0x10000 * _uint16(page, row_at + 2)
             kind, key_bytes = _uint16(page, row_at + 4), _uint16(page, row_at + 6)
             value = offset + row_at + _ROW_BYTES + key_bytes
+            if bucket:
+                self.data_bytes += counted_bytes(bucket, key_bytes, size - self._checksum_bytes)
             if kind:
                 size = self._special(offset, value, size, kind, found)
+                if kind == _SUBTREE:
+                    self._subtrees.append((self._key(offset + row_at), value))
             taken = _ROW_BYTES + key_bytes + size
             filled += taken + (taken & 1)
             if free is not None:
@@ -329,11 +361,9 @@ class _Walk:
         inside = _NUMBER.size if kind == LARGE_VALUE else TREE.size
         if value + inside > offset + self._page_bytes:
             raise self._corrupt(offset, "a row extends past the end of the page")
-        if kind == _SUBTREE and size == TREE.size:
-            self._subtrees.append(value)
-        elif kind == LARGE_VALUE:
+        if kind == LARGE_VALUE:
             found[2] += self._overflow(offset, _NUMBER.unpack_from(self._pages, value)[0], size)
-        else:
+        elif kind != _SUBTREE or size != TREE.size:
             raise self._corrupt(offset, f"invalid row of type {kind:#x} and {size} bytes")
         return inside
 

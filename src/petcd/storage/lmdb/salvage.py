@@ -19,7 +19,7 @@ from petcd.storage.backend import BUCKETS, NAMED
 from petcd.storage.checksums import CHECKSUM_BYTES, is_intact
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb import long_keys, pages
-from petcd.storage.lmdb.tables import MANIFEST, ROWS
+from petcd.storage.lmdb.pages import MANIFEST, ROWS
 
 _TREE_NAMES: Final = frozenset(name + part for name in BUCKETS for part in (ROWS, MANIFEST))
 # The errors of reading at a corrupt offset.

@@ -24,12 +24,11 @@ from petcd.base.buckets import Row
 from petcd.base.steps import STEP_BYTES, take_rows
 from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED
 from petcd.storage.checksums import CHECKSUM_BYTES, Verifier, is_intact, seal
+from petcd.storage.data_size import counted_bytes
 from petcd.storage.lmdb import long_keys
-from petcd.storage.lmdb.pages import COMMITS_KEY
+from petcd.storage.lmdb.pages import COMMITS_KEY, MANIFEST, ROWS
 from petcd.storage.overlay import RowBatch
 
-ROWS: Final = b".rows"
-MANIFEST: Final = b".manifest"
 TREES_MAX: Final = 2 * len(BUCKETS)
 _COMMITS_BYTES: Final = 8
 
@@ -149,28 +148,54 @@ class Table:
         stats = [txn.stat(tree) for tree in (self.tree, self.manifest) if tree is not None]
         return sum([pages_of(stat) * stat["psize"] for stat in stats])
 
-    def put(self, txn: Any, rows: list[Row]) -> None:
-        """Write rows that are sorted by their LMDB keys."""
+    def put(self, txn: Any, rows: list[Row]) -> int:
+        """Write rows that are sorted by their LMDB keys. Return by how much the data has grown."""
+        if not rows:
+            return 0
+        name, cursor = self._name, txn.cursor(self.tree)
+        is_append = _ends_before(cursor, rows[0][0])
+        growth_bytes = 0
+        for key, value in rows:
+            growth_bytes += counted_bytes(name, len(key), len(value))
+            if not is_append:
+                growth_bytes -= self._counted(key, cursor.get(key))
         if self.manifest is None:
-            self._put(txn.cursor(self.tree), rows)
+            self._put(cursor, rows, is_append)
         else:
             sealed, manifest = seal(rows)
-            self._put(txn.cursor(self.tree), sealed)
-            self._put(txn.cursor(self.manifest), manifest)
+            self._put(cursor, sealed, is_append)
+            cursor = txn.cursor(self.manifest)
+            self._put(cursor, manifest, _ends_before(cursor, rows[0][0]))
+        return growth_bytes
 
-    def _put(self, cursor: Any, rows: list[Row]) -> None:
-        if rows:
-            last = cursor.key() if cursor.last() else b""
-            _, added = cursor.putmulti(rows, append=last < rows[0][0])
-            if added != len(rows):
-                raise self._verifier.mismatch(self._name)
+    def _put(self, cursor: Any, rows: list[Row], is_append: bool) -> None:
+        _, added = cursor.putmulti(rows, append=is_append)
+        if added != len(rows):
+            raise self._verifier.mismatch(self._name)
 
-    def delete(self, txn: Any, keys: list[bytes]) -> None:
-        """Delete the rows with these LMDB keys, if they exist."""
+    def delete(self, txn: Any, keys: list[bytes]) -> int:
+        """Delete the rows with these LMDB keys, if they exist. Return the size of their data."""
+        pop = txn.cursor(self.tree).pop
+        freed_bytes = 0
         for key in keys:
-            existed = txn.delete(key, b"", self.tree)
+            stored: bytes | None = pop(key)
+            freed_bytes += self._counted(key, stored)
+            existed = stored is not None
             if self.manifest is not None and txn.delete(key, b"", self.manifest) != existed:
                 raise self._verifier.mismatch(self._name)
+        return freed_bytes
+
+    def _counted(self, key: bytes, stored: bytes | None) -> int:
+        if stored is None:
+            return 0
+        checksum_bytes = 0 if self.manifest is None else CHECKSUM_BYTES
+        return counted_bytes(self._name, len(key), len(stored) - checksum_bytes)
+
+
+def _ends_before(cursor: Any, key: bytes) -> bool:
+    """Return whether all keys of the cursor's tree are below `key`."""
+    last: bytes = cursor.key() if cursor.last() else b""
+    return last < key
 
 
 def pages_of(stat: dict[str, int]) -> int:

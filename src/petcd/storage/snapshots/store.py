@@ -242,8 +242,9 @@ class SnapshotFiles:
         path = os.path.join(self._directory, STAGED)
         with BoltFile(str(body)) as file:
             buckets = read_checked_buckets(file)
-            write_database(path, ((name, self._until_stopped(rows)) for name, rows in buckets))
-        staged = LmdbBackend(path, is_fresh=True)
+            stoppable = ((name, self._until_stopped(rows)) for name, rows in buckets)
+            data_bytes = write_database(path, stoppable)
+        staged = LmdbBackend(path, data_bytes=data_bytes)
         try:
             edit(staged)
             staged.commit()
@@ -260,7 +261,9 @@ class SnapshotFiles:
 
     def install(self, staged: Backend) -> Callable[[], None]:
         """Switch the backend to the renamed file."""
+        assert isinstance(staged, LmdbBackend), staged
         self._backend.drop_pending()
+        self._backend.space.data_bytes = staged.space.data_bytes
         return self._backend.switch()
 
     def unstage(self, staged: Backend) -> None:
@@ -358,7 +361,7 @@ def take_staged(store: MemoryStore) -> None:
     """Replace the store's contents with its staged snapshot."""
     staged = store.staged
     assert staged is not None, "nothing is staged"
-    store.buckets, store.row_bytes = staged.buckets, staged.row_bytes
+    store.buckets, store.data_bytes = staged.buckets, staged.data_bytes
     store.manifests = staged.manifests
     store.staged = None
 

@@ -109,7 +109,8 @@ class SurvivorDirectory:
     def check_space(self, survivor: Survivor) -> None:
         """Raise RecoveryRejected if the new files do not fit next to the originals."""
         backend = survivor.backend
-        needed = backend.size_in_use() + backend.manifest_bytes() + FIRST_SEGMENT_BYTES
+        assert isinstance(backend, LmdbBackend), backend
+        needed = backend.space.live_bytes + FIRST_SEGMENT_BYTES
         if self._is_wal_separate:
             needed += sum(path.stat().st_size for path in self._wal.glob("*.wal"))
         leftovers = sum(path.lstat().st_size for path in self._staging.rglob("*"))

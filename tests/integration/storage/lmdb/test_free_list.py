@@ -119,7 +119,7 @@ def check_usable(backend, rows):
             size = backend.size()
         backend.put(b"key", b"0000", b"value")
         backend.commit()
-    assert backend.size() == size and not check_pages(backend.path)
+    assert backend.size() == size and not check_pages(backend.path).fault
     backend.defragment()
     assert rows_of(backend) == rows
 
@@ -199,7 +199,7 @@ def test_a_commit_during_the_check_is_no_corruption(intact, directory, monkeypat
             return free_list(walk, meta)
 
         monkeypatch.setattr(pages._Walk, "_free_list", commit_first)
-        assert check_pages(backend.path) == ""
+        assert check_pages(backend.path).fault == ""
 
 
 def test_verify_reports_a_corrupt_free_list_and_defrag_repairs_it(tmp_path):
@@ -236,4 +236,4 @@ def test_no_history_of_commits_looks_corrupt(tmp_path, seed):
                 views.pop(0).close()
             if chance.random() < 0.02:
                 backend.defragment()
-            assert check_pages(backend.path) == ""
+            assert check_pages(backend.path).fault == ""

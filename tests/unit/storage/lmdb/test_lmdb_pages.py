@@ -81,7 +81,7 @@ def structure(data: bytes) -> list[int]:
 def test_an_intact_file_passes(database: Path) -> None:
     kinds = {kind for kind, _ in live_pages(database.read_bytes())}
     assert kinds == {BRANCH, LEAF, OVERFLOW, META}
-    assert not check_pages(str(database))
+    assert not check_pages(str(database)).fault
 
 
 def test_a_flipped_bit_in_the_structure_is_found(database: Path, tmp_path: Path) -> None:
@@ -93,7 +93,7 @@ def test_a_flipped_bit_in_the_structure_is_found(database: Path, tmp_path: Path)
         data[place] ^= bit
         damaged.write_bytes(data)
         with suppress(BackendCorrupt):
-            assert check_pages(str(damaged)), (*divmod(place, PAGE_BYTES), bit)
+            assert check_pages(str(damaged)).fault, (*divmod(place, PAGE_BYTES), bit)
         data[place] ^= bit
 
 
@@ -110,7 +110,7 @@ def test_a_flipped_bit_in_the_lists_of_free_pages_is_found(database: Path, tmp_p
         for bit in (0, 3, 7):
             data[at] ^= 1 << bit
             damaged.write_bytes(data)
-            assert "the free list" in check_pages(str(damaged))
+            assert "the free list" in check_pages(str(damaged)).fault
             data[at] ^= 1 << bit
 
 
@@ -123,7 +123,7 @@ def test_a_lost_page_is_reported_but_leaves_the_file_readable(
     struct.pack_into("<Q", data, meta + 136, last + 1)
     leaking = tmp_path / "db"
     leaking.write_bytes(data + bytes(PAGE_BYTES))
-    assert check_pages(str(leaking)) == "the free list lacks 1 unused pages"
+    assert check_pages(str(leaking)).fault == "the free list lacks 1 unused pages"
 
 
 @pytest.mark.parametrize("size", [0, 100, PAGE_BYTES, 3 * PAGE_BYTES])
@@ -140,4 +140,4 @@ def test_a_defragmented_file_passes(database: Path, tmp_path: Path) -> None:
     backend = LmdbBackend(str(path))
     backend.defragment()
     backend.close()
-    assert not check_pages(str(path))
+    assert not check_pages(str(path)).fault

@@ -107,8 +107,10 @@ def test_a_staged_snapshot_replaces_the_backend(disk: Disk, tmp_path: Path) -> N
     view.close()
     backend.put(b"key", b"later", b"1")
     backend.commit()
+    size = backend.size_in_use()
     backend.close()
     backend, _ = disk.open()
+    assert backend.size_in_use() == size
     rows[b"key"].append((b"later", b"1"))
     assert content(backend) == rows
     backend.close()
