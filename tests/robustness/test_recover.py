@@ -68,13 +68,41 @@ def start() -> Iterator[Callable[..., Cluster]]:
         cluster.close()
 
 
+def members_of(*releases: str) -> list[Server]:
+    """Return a member of each release. An empty name selects this checkout."""
+    kinds = [etcd_kind("3.7") if release.startswith("etcd") else "petcd" for release in releases]
+    members = fresh_members(kinds, "--log-level", "warn")
+    for member, release in zip(members, releases, strict=True):
+        if release[:1].isdigit():
+            path = f"PYTHONPATH={extract_release('src', version=release)}/src"
+            member.program = ["env", path, sys.executable, "-m", "petcd.cli.etcd"]
+    return members
+
+
 @pytest.mark.parametrize("release", ["0.4.0", "etcd 3.7"])
-def test_lost_members_of_another_release_exit_when_they_return_after_a_forced_recovery(release):
-    kind = etcd_kind("3.7") if release.startswith("etcd") else "petcd"
-    survivor, *lost = members = fresh_members(["petcd", kind, kind], "--log-level", "warn")
-    for member in lost if kind == "petcd" else ():
-        path = f"PYTHONPATH={extract_release('src', version=release)}/src"
-        member.program = ["env", path, sys.executable, "-m", "petcd.cli.etcd"]
+def test_a_leftover_flag_on_a_member_of_another_release_does_not_stop_the_majority(release):
+    stale, *majority = members = members_of(release, "", "")
+    with contextlib.closing(Cluster(members)) as cluster:
+        asyncio.run(cluster.start())
+        stale.kill()
+        ctl(majority[0], "get", "key")  # waits for an election, unlike a write
+        ctl(majority[0], "put", "key", "acknowledged")
+        stale.flags = ("--force-new-cluster",)
+        for member in majority:  # 0.4.0 rejects the flag while a quorum responds.
+            cluster.pause(member)
+        asyncio.run(stale.start())
+        for member in majority:
+            cluster.resume(member)
+        wait_until(lambda: all("permanently removed" in each.log() for each in majority))
+        majority[0].kill()
+        asyncio.run(majority[0].start())
+        for member in majority:
+            assert ctl(member, "get", "key", "--print-value-only") == "acknowledged\n"
+
+
+@pytest.mark.parametrize(("forced", "other"), [("", "0.4.0"), ("", "etcd 3.7"), ("etcd 3.7", "")])
+def test_lost_members_of_another_release_exit_when_they_return_after_a_recovery(forced, other):
+    survivor, *lost = members = members_of(forced, other, other)
     with contextlib.closing(Cluster(members)) as cluster:
         asyncio.run(cluster.start())
         for member in members:

@@ -126,7 +126,7 @@ class Endpoint:
     def _handle(self, request: Any, respond: Any) -> None:
         self.port_handler.handle(request, respond)
 
-    def _removed(self, is_provisional: bool) -> None:
+    def _removed(self, peer_id: int, is_provisional: bool | None) -> None:
         self.told_removed += 1
         self.news.unreachable(0)
 

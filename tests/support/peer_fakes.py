@@ -181,5 +181,5 @@ class Bench:
             lambda url, error: None,
         )
 
-    def _removed(self, peer_id: int) -> None:
+    def _removed(self, peer_id: int, is_provisional: bool | None) -> None:
         self.told_removed += 1

@@ -82,7 +82,7 @@ class Report(NamedTuple):
         lists_urls: The member list contains a peer URL of the requester.
         acknowledged: On a leader, the last log index that the requester's ID has acknowledged.
         last_term: The term of the member's last log entry. On a leader, this is the current term.
-        is_provisional: The member was forced, and has accepted no write since.
+        is_provisional: The member was forced, and has accepted no write since. None before 0.5.0.
         last_write: The term and index of the member's last write. Empty before petcd 0.5.0.
         process_id: Identifies the member's process. Empty for petcd 0.3.0.
         voters: The IDs of the voters in the member list. Empty for petcd 0.3.0.
@@ -100,7 +100,7 @@ class Report(NamedTuple):
     lists_urls: bool = False
     acknowledged: int = 0
     last_term: int = 0
-    is_provisional: bool = False
+    is_provisional: bool | None = False
     last_write: tuple[int, ...] = ()
     process_id: str = ""
     voters: frozenset[int] = frozenset()
@@ -356,15 +356,21 @@ def reported_removal(
     """Return how the member was removed, according to its data or a peer, or None.
 
     A provisional recovery does not count if it lacks a write of this member, or while this member
-    (`is_ready`) or a peer serves clients.
+    (`is_ready`) or a peer serves clients. etcd and older petcd act on a forgotten force flag, and
+    do not say so. Their reports therefore count only while no member serves clients, or if the
+    other voters are no quorum, which holds after each removal that a working cluster has applied.
     """
     ours = [report for report in reports if _is_ours(stored, report)]
     is_in_use = is_ready or any(r.is_ready and r.standing is Standing.MEMBER for r in ours)
-    found = {stored.standing} | {
-        report.standing
-        for report in ours
-        if not report.is_provisional or (report.last_write >= stored.last_write and not is_in_use)
-    }
+    others = stored.voters - {report.member_id for report in ours if report.standing in REMOVALS}
+
+    def counts(report: Report) -> bool:
+        if report.is_provisional is None:
+            return not is_in_use or len(others) < quorum(len(stored.voters))
+        is_behind = report.last_write < stored.last_write
+        return not (report.is_provisional and (is_in_use or is_behind))
+
+    found = {stored.standing} | {report.standing for report in ours if counts(report)}
     return next((standing for standing in REMOVALS if standing in found), None)
 
 

@@ -93,7 +93,7 @@ def _report(body: Any) -> Report:
         lists_urls=body.get("lists_urls") is True,
         acknowledged=int(body.get("acknowledged", 0)),
         last_term=int(body.get("last_term", 0)),
-        is_provisional=body.get("provisional") is True,
+        is_provisional=bool(body["provisional"]) if "provisional" in body else None,
         last_write=tuple(map(int, body.get("last_write", ()))),
         process_id=str(body.get("process_id", "")),
         voters=frozenset(parse_id(str(each)) for each in body.get("voters", ())),

@@ -7,6 +7,7 @@ until a quorum has accepted the member and its recovery, and then once per reque
 | Doubt | What can turn up |
 | --- | --- |
 | No quorum has accepted the member since its start. | a removal, or another history |
+| A peer reports a removal that may not count. | more such reports |
 | The member list has other peer URLs than the flags. | the original, of which this is a copy |
 | The member has --join, but no peers. | a cluster with another history |
 | Its recovery is provisional (`force_flag`). | a quorum of the removed peers |
@@ -75,7 +76,7 @@ class IdentityReview:
         self._provisional_index = -1  # the last index if the recovery was provisional then, or 0
         self._caller_urls: set[str] = set()  # A forced member has no other peer URLs.
         state.is_provisional = self.is_provisional
-        self._is_rejected = False
+        self._rejections: dict[int, tuple[bool | None, float]] = {}  # by peer, with the time
         self._has_news = asyncio.Event()
         self._is_ending = False
         self._task = self._loop.create_task(self._review())
@@ -124,13 +125,13 @@ class IdentityReview:
         elif is_peer and not timeline.rejects(caller.member_id, caller.claim):
             member.node.report_commit(caller.committed_index)
 
-    def rejected(self, provisionally: bool) -> None:
+    def rejected(self, peer_id: int, is_provisional: bool | None) -> None:
         """Handle a peer's report of this member's removal. Peers repeat that report."""
-        if not provisionally:
+        if is_provisional is False:
             self.end_removed()
-        elif not self._is_rejected:
-            self._is_rejected = True
+        elif peer_id not in self._rejections:
             self._has_news.set()
+        self._rejections[peer_id] = is_provisional, self._loop.time()
 
     def end_removed(self) -> None:
         """End the run, because this member or a peer has applied this member's removal."""
@@ -160,7 +161,7 @@ class IdentityReview:
             self._has_news.clear()
             if self.is_provisional():
                 await self._yield_to_quorum()
-            elif not self.is_accepted or self._has_doubt():
+            elif not self.is_accepted or self._rejections or self._has_doubt():
                 reports = await self._ask()
                 decision = self._removal(reports) or await self._check.decide(reports)
                 if decision.action not in (Action.RUN, Action.WAIT):
@@ -183,7 +184,7 @@ class IdentityReview:
     async def _ask(self) -> dict[str, Report]:
         """Return the reports that count for a running member."""
         check, own_id = self._check, self._member.id
-        reports = await check.ask(check.other_urls(of_peers=self._joins or self._is_rejected))
+        reports = await check.ask(check.other_urls(of_peers=self._joins or bool(self._rejections)))
         # Of two processes with one ID, the process at the listed peer URL keeps running.
         listed_urls = check.other_urls(of_peers=False)
         return {
@@ -195,8 +196,15 @@ class IdentityReview:
         }
 
     def _removal(self, reports: dict[str, Report]) -> Decision | None:
-        found = list(reports.values())
-        removal = reported_removal(self._check.stored(), found, is_ready=self.is_accepted)
+        stored, since_s = self._check.stored(), self._loop.time() - self._config.request_timeout_s
+        self._rejections = {i: each for i, each in self._rejections.items() if each[1] > since_s}
+        rejection = Report(cluster_id=stored.cluster_id, standing=Standing.REMOVED)
+        found = [*reports.values()] + [  # etcd has no other way to report.
+            rejection._replace(member_id=peer_id, is_provisional=None)
+            for peer_id, (is_provisional, _) in self._rejections.items()
+            if is_provisional is None
+        ]
+        removal = reported_removal(stored, found, is_ready=self.is_accepted)
         if removal is Standing.REMOVED_AUTOMATICALLY and self._joins:
             return Decision(Action.REJOIN, _REMOVED_AUTOMATICALLY)
         return None if removal is None else Decision(Action.REMOVED)

@@ -62,7 +62,7 @@ async def test_only_a_member_in_doubt_asks_the_others(peers, settings, rounds):
 async def test_a_stopped_review_does_nothing(peers):
     running = Running(2, is_accepted=False)
     running.review.stop()
-    running.review.rejected(False)
+    running.review.rejected(2, False)
     assert await running.endings() == peers.asked == []
 
 
@@ -71,9 +71,41 @@ async def test_a_provisional_rejection_stops_only_a_member_that_is_starting(peer
     peers.reports[url(2)] = report(2, Standing.REMOVED, is_provisional=True, last_write=(2, 9))
     serving, starting = Running(joins=False), Running(joins=False, is_accepted=False)
     for each in (serving, starting):
-        each.review.rejected(True)
+        each.review.rejected(2, True)
     assert await starting.endings(0.1) == [MemberRemoved]
     assert await serving.endings() == []
+
+
+@pytest.mark.parametrize(
+    ("size", "is_accepted", "serving", "rejecting", "stops"),
+    [
+        (3, True, (), (2,), False),  # The other member of the majority may be restarting.
+        (3, False, (3,), (2,), False),
+        (3, False, (), (2,), True),
+        (3, True, (), (2, 3), True),
+        (2, True, (), (2,), True),
+        (5, True, (4,), (2, 3), False),
+        (5, True, (5,), (2, 3, 4), True),
+    ],
+)
+@in_virtual_time
+async def test_rejections_by_etcd_or_older_petcd_stop_no_majority_that_serves_clients(
+    peers, size, is_accepted, serving, rejecting, stops
+):
+    running = Running(size, joins=False, is_accepted=is_accepted)
+    peers.reports.update({url(peer): report(peer) for peer in serving})
+    for peer in rejecting:
+        running.review.rejected(peer, None)
+        await asyncio.sleep(0.1)
+    assert await running.endings(0.1) == await running.endings() == [MemberRemoved] * stops
+
+
+@in_virtual_time
+async def test_a_rejection_that_is_not_repeated_expires(peers):
+    running = Running(joins=False)
+    for peer in (2, 3):
+        running.review.rejected(peer, None)
+        assert await running.endings() == []
 
 
 @pytest.mark.parametrize(
@@ -87,8 +119,8 @@ async def test_a_provisional_rejection_stops_only_a_member_that_is_starting(peer
 @in_virtual_time
 async def test_a_final_rejection_ends_the_member_once(peers, standing, joins, ending):
     running, peers.reports[url(2)] = Running(joins=joins), report(2, standing)
-    running.review.rejected(False)
-    running.review.rejected(False)
+    running.review.rejected(2, False)
+    running.review.rejected(2, False)
     assert await running.endings() == [ending]
     assert bool(peers.asked) == joins
 
@@ -118,7 +150,7 @@ async def test_of_two_processes_with_one_id_the_one_at_the_listed_url_keeps_runn
     assert await copy.endings() == []
     peers.reports[url(1)] = report(1, process_id=original.state.process_id)
     assert await copy.endings() == [DataUnusable]
-    copy.review.rejected(False)
+    copy.review.rejected(2, False)
     assert (await original.endings(1), await copy.endings(1)) == ([], [DataUnusable])
 
 

@@ -55,8 +55,8 @@ class Context:
     events: PeerEvents
     log: LogLines
     counters: NetworkCounters
-    removed: Callable[[bool], None]
-    """Called when a peer reports this member's removal, with whether that is provisional."""
+    removed: Callable[[int, bool | None], None]
+    """Called when a peer reports this member's removal, with the peer's ID and `is_provisional`."""
     audit_snapshot: Callable[[str, str], None]
     """Called after each snapshot upload with the peer URL, and with the error or ""."""
     timeouts: Timeouts = DEFAULT_TIMEOUTS

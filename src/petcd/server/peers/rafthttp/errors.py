@@ -56,9 +56,12 @@ class TimelineMismatch(PeerError):
 
 
 class MemberRemoved(PeerError):
-    """A peer reports that this member was removed. See also `core.member.forced_recovery`."""
+    """A peer reports that this member was removed. See also `core.member.forced_recovery`.
 
-    def __init__(self, is_provisional: bool = False) -> None:
+    `is_provisional` is None for etcd and petcd before 0.5.0, which do not say.
+    """
+
+    def __init__(self, is_provisional: bool | None = None) -> None:
         self.is_provisional = is_provisional
         super().__init__(
             "the peer has just removed this member with --force-new-cluster"

@@ -37,7 +37,7 @@ CLUSTER_ID = b"x-etcd-cluster-id"
 MIN_CLUSTER_VERSION = "3.0.0"
 """The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
 PROVISIONAL = b"x-petcd-provisional"
-"""The header that marks the rejection of a removed member as provisional."""
+"""The header that says whether the rejection of a removed member is provisional."""
 _RESTORED = b"x-petcd-restored"
 _TIMELINE = b"x-petcd-timeline"
 _DIRECTORIES = b"x-petcd-directories"
@@ -99,7 +99,7 @@ class Identity(Frozen):
 
     def removal_headers(self) -> list[Header]:
         """Return the additional headers of a response that reports the requester's removal."""
-        return [(PROVISIONAL, b"true")] if self.is_provisional() else []
+        return [(PROVISIONAL, b"true" if self.is_provisional() else b"false")]
 
     def rejects(self, sender_id: int, claim: str) -> bool:
         """Whether a peer's claim shows that the peer has another history than this member."""

@@ -57,7 +57,7 @@ class PeerNetwork:
         executor: Executor,
         client: HttpClient,
         flush_writes: Callable[[], None],
-        on_removed: Callable[[bool], None],
+        on_removed: Callable[[int, bool | None], None],
         audit_snapshot: Callable[[str, str], None],
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
         wall: Callable[[], float] = time.time,

@@ -88,4 +88,4 @@ class Pipeline:
         self._counters.sent_failures += 1
         self._context.events.unreachable(self._peer_id)
         if isinstance(error, MemberRemoved):
-            self._context.removed(error.is_provisional)
+            self._context.removed(self._peer_id, error.is_provisional)

@@ -38,7 +38,8 @@ def response_error(
     status = response.status
     text = body[:200].decode("utf-8", "replace").rstrip("\n")
     if status == removed_status and response.header(CLUSTER_ID) == format_id(cluster_id).encode():
-        return MemberRemoved(response.header(PROVISIONAL) is not None)
+        stated = response.header(PROVISIONAL)
+        return MemberRemoved(None if stated is None else stated != b"false")
     if status == 412:
         for known in (IncompatibleVersion(), ClusterIdMismatch()):
             if text == str(known):

@@ -144,7 +144,7 @@ class SnapshotUploader:
         self._context.events.unreachable(self._peer_id)
         self._context.events.snapshot_sent(self._peer_id, False)
         if isinstance(error, MemberRemoved):
-            self._context.removed(error.is_provisional)
+            self._context.removed(self._peer_id, error.is_provisional)
 
     def _log(self, what: str, message: Message, size_bytes: int, **fields: object) -> None:
         assert message.snapshot is not None

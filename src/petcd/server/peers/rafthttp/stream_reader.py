@@ -175,7 +175,7 @@ class StreamReader:
         if is_refused:
             self._refused()
         elif isinstance(error, MemberRemoved):
-            self._context.removed(error.is_provisional)
+            self._context.removed(self._peer_id, error.is_provisional)
 
     def _close(self) -> None:
         if self._stream is not None:
