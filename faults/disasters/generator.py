@@ -22,7 +22,7 @@ def draw_sequence(seed: int) -> Sequence:
     if plan.is_intact and plan.survivor and plan.chance(0.6):  # A recovery leaves traces.
         plan.add_episode()
     plan.finish()
-    return Sequence(size, joins, tuple(plan.steps))
+    return Sequence(size, joins, tuple(plan.steps), is_secure=seed % 2 == 0)
 
 
 class _Plan:

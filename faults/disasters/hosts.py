@@ -17,6 +17,7 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 
+from faults.disasters.security import member_flags
 from faults.namespaces import bind, fork, mount_memory, unmount
 
 VALUE = re.compile(rb"value-\d+-end")
@@ -92,11 +93,12 @@ def _copy(source: Path, target: Path) -> None:
 class Host:
     """A machine whose supervisor restarts the member after every exit, while the power is on."""
 
-    def __init__(self, number: int, root: Path, logs: Path, binaries: str) -> None:
+    def __init__(self, number: int, root: Path, logs: Path, binaries: str, scheme: str) -> None:
         self.name, self.port = f"m{number}", 2379 + 100 * number
-        self.url, self.peer_url = (f"http://127.0.0.1:{self.port + n}" for n in (0, 1))
+        self.url, self.peer_url = (f"{scheme}://127.0.0.1:{self.port + n}" for n in (0, 1))
         self.log = logs / f"{self.name}.log"
         self.cluster_flags: list[str] = []
+        self._security_flags = member_flags(logs) if scheme == "https" else []
         self.is_forced = self.is_powered = False
         self.was_forced = False  # at the latest start
         self.pid = 0
@@ -157,6 +159,7 @@ class Host:
             *(f"--listen-client-urls={self.url}", f"--advertise-client-urls={self.url}"),
             *("--heartbeat-interval=100", "--election-timeout=500", *self.cluster_flags),
             *(["--force-new-cluster"] if self.is_forced else []),
+            *self._security_flags,
         ]
         self.note(" ".join(words))
         self._log_start, self.was_forced = self.log.stat().st_size, self.is_forced

@@ -3,14 +3,19 @@
 import fcntl
 import hashlib
 import os
+import secrets
 import shutil
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple
 
+from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
+
 from faults.disasters.steps import Sequence
 from faults.disasters.verdict import ETCD, Outcome, decode_outcome
+from petcd.tools.cluster_files.authority import Authority
 from testkit import etcd_releases
 from testkit.releases import ROOT, extract_commit
 
@@ -52,10 +57,21 @@ def find_program(name: str) -> Program:
     raise TrialFailed(f"{name} is neither a reference nor a directory with an installed petcd")
 
 
+def _write_keys(folder: Path) -> None:
+    """Write the files that `security` names. The trial may run a petcd that cannot do that."""
+    now, uses = datetime.now(UTC), (Usage.SERVER_AUTH, Usage.CLIENT_AUTH)
+    ca = Authority.make("disasters", now)
+    member = ca.sign("member", hosts=["127.0.0.1"], uses=uses, lifetime=timedelta(1), now=now)
+    (folder / "ca.pem").write_bytes(ca.trusted())
+    (folder / "member.pem").write_bytes(member.pem())
+    (folder / "token.key").write_text(secrets.token_hex(32))
+
+
 def run_trial(program: Program, sequence: Sequence, logs: Path) -> Outcome:
     """Run a sequence once, and leave the transcript and the members' logs in `logs`."""
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
+    _write_keys(logs)
     hidden = ("ETCD_", "ETCDCTL_", "PYTHONDONTWRITEBYTECODE")
     env = {name: value for name, value in os.environ.items() if not name.startswith(hidden)}
     env["PYTHONPATH"] = os.pathsep.join(filter(None, [program.import_path, str(ROOT)]))

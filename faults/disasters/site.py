@@ -9,6 +9,7 @@ import os
 import select
 import signal
 import socket
+import ssl
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -27,24 +28,36 @@ Json = dict[str, Any]
 class Call:
     """A request in progress. `response` stays None if the request fails or times out."""
 
-    def __init__(self, host: Host, path: str, body: Json, deadline_s: float) -> None:
+    def __init__(
+        self, host: Host, request: bytes, deadline_s: float, tls: ssl.SSLContext | None
+    ) -> None:
         self.response: Json | None = None
         self.deadline_s, self.is_done = deadline_s, False
-        self.socket, self._received = socket.socket(), b""
-        text = json.dumps(body)
-        headers = f"POST /v3/{path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: {len(text)}"
+        self.socket, self._unsent, self._received = socket.socket(), request, b""
         try:
             self.socket.settimeout(1.0)
             self.socket.connect(("127.0.0.1", host.port))
-            self.socket.sendall(f"{headers}\r\n\r\n{text}".encode())
+            self.socket.setblocking(False)
+            if tls:
+                self.socket = tls.wrap_socket(
+                    self.socket, server_hostname="127.0.0.1", do_handshake_on_connect=False
+                )
         except OSError:
             self.close()
+        else:
+            self.receive()
 
     def receive(self) -> None:
-        with suppress(OSError):
-            if chunk := self.socket.recv(1 << 20):
+        """Continue the handshake, the request and the response as far as possible."""
+        try:
+            while self._unsent:
+                self._unsent = self._unsent[self.socket.send(self._unsent) :]
+            while chunk := self.socket.recv(1 << 20):
                 self._received += chunk
-                return
+        except (BlockingIOError, ssl.SSLWantReadError):
+            return
+        except OSError:
+            pass
         headers, _, body = self._received.partition(b"\r\n\r\n")
         if headers.split()[1:2] == [b"200"]:
             with suppress(ValueError):
@@ -60,10 +73,12 @@ class Site:
     """`now_s` excludes the time in which a process of the run waited for a CPU, so a busy machine
     extends every timeout."""
 
-    def __init__(self, root: Path, logs: Path, binaries: str, count: int) -> None:
-        self.root, self.now_s = root, 0.0
-        self.hosts = {n: Host(n, root, logs, binaries) for n in range(1, count + 1)}
-        self._logs, self._binaries = logs, binaries
+    def __init__(self, root: Path, logs: Path, binaries: str, count: int, is_secure: bool) -> None:
+        self.root, self.logs, self.now_s, self.token = root, logs, 0.0, ""
+        scheme = "https" if is_secure else "http"
+        self.hosts = {n: Host(n, root, logs, binaries, scheme) for n in range(1, count + 1)}
+        self._tls = ssl.create_default_context(cafile=logs / "ca.pem") if is_secure else None
+        self._binaries = binaries
         self._calls: list[Call] = []
         self._command_pid = 0
         self._real_s = time.monotonic()
@@ -109,7 +124,11 @@ class Site:
         self.wait(lambda: False, duration_s)
 
     def send(self, host: Host, path: str, timeout_s: float, **body: object) -> Call:
-        self._calls.append(Call(host, path, body, self.now_s + timeout_s))
+        text = json.dumps(body)
+        lines = [f"POST /v3/{path} HTTP/1.0", "Host: 127.0.0.1", f"Content-Length: {len(text)}"]
+        lines += [f"Authorization: {self.token}"] if self.token else []
+        request = "\r\n".join([*lines, "", text]).encode()
+        self._calls.append(Call(host, request, self.now_s + timeout_s, self._tls))
         return self._calls[-1]
 
     def finish(self, *calls: Call) -> None:
@@ -122,7 +141,7 @@ class Site:
 
     def run(self, *words: str) -> bool:
         """Run `etcdctl` or `etcdutl`, and return whether the command succeeded."""
-        pid = self._command_pid = spawn(self._binaries, list(words), self._logs / "commands.log")
+        pid = self._command_pid = spawn(self._binaries, list(words), self.logs / "commands.log")
         has_exited = os.WEXITED | os.WNOHANG | os.WNOWAIT
         if not self.wait(lambda: os.waitid(os.P_PID, pid, has_exited), COMMAND_TIMEOUT_S):
             os.kill(pid, signal.SIGKILL)

@@ -48,21 +48,23 @@ class Sequence(NamedTuple):
     size: int
     joins: bool  # petcd gets --join and --bootstrap-expect. etcd always gets --initial-cluster.
     steps: tuple[Step, ...]
+    is_secure: bool = False  # TLS and authentication
 
     def __str__(self) -> str:
         flags = "--join and --bootstrap-expect" if self.joins else "--initial-cluster"
         lines = (f"{number:4}. {step}" for number, step in enumerate(self.steps))
-        return "\n".join([f"{self.size} members with {flags}", *lines])
+        security = ", TLS and authentication" * self.is_secure
+        return "\n".join([f"{self.size} members with {flags}{security}", *lines])
 
     def encode(self) -> str:
         steps = [(step.action.name, step.hosts, step.peers) for step in self.steps]
-        return json.dumps([self.size, self.joins, steps])
+        return json.dumps([self.size, self.joins, steps, self.is_secure])
 
 
 def decode_sequence(text: str) -> Sequence:
-    size, joins, rows = json.loads(text)
+    size, joins, rows, is_secure = json.loads(text)
     steps = (Step(Action[name], tuple(hosts), tuple(peers)) for name, hosts, peers in rows)
-    return Sequence(size, joins, tuple(steps))
+    return Sequence(size, joins, tuple(steps), is_secure)
 
 
 def parse_steps(text: str) -> tuple[Step, ...]:
@@ -74,8 +76,9 @@ def parse_steps(text: str) -> tuple[Step, ...]:
     )
 
 
-def _fixed(text: str, *, joins: bool = False) -> Sequence:
-    return Sequence(3, joins, parse_steps(f"boot 123, lead 1, {text}"))
+def _fixed(text: str, *, joins: bool = False, size: int = 3) -> Sequence:
+    steps = parse_steps(f"boot {'123'[:size]}, lead 1, {text}")
+    return Sequence(size, joins, steps, is_secure=True)
 
 
 FIXED = {
@@ -91,4 +94,11 @@ FIXED = {
         "cut 3, unmount 3, boot 3, cut 23, mount 3, boot 3", joins=True
     ),
     "late-volumes-appear": _fixed("cut 123, unmount 23, boot 123, mount 23", joins=True),
+    # To the members, this looks like one of two disks that is lost for good.
+    "one-of-two-is-late": _fixed(
+        "image 1, write 12, cut 12, roll_back 1, unmount 2, boot 2, boot 1, cut 12, mount 2, "
+        "boot 12",
+        joins=True,
+        size=2,
+    ),
 }

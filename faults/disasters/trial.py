@@ -14,6 +14,7 @@ from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 
+from faults.disasters import security
 from faults.disasters.clients import SETTLE_S, Clients
 from faults.disasters.hosts import Host
 from faults.disasters.site import Site
@@ -43,10 +44,6 @@ def _initial_cluster(hosts: list[Host]) -> str:
     return "--initial-cluster=" + ",".join(f"{host.name}={host.peer_url}" for host in hosts)
 
 
-def _join(hosts: list[Host]) -> str:
-    return "--join=" + ",".join(host.url for host in hosts)
-
-
 class Trial:
     """The operator and the disasters. A step that cannot succeed is logged and skipped."""
 
@@ -59,10 +56,27 @@ class Trial:
         initial = [site.hosts[number + 1] for number in range(sequence.size)]
         for host in initial:
             host.cluster_flags = (
-                [_join(initial), f"--bootstrap-expect={len(initial)}"]
+                [*self._join(initial), f"--bootstrap-expect={len(initial)}"]
                 if joins
                 else [_initial_cluster(initial), f"--initial-cluster-token={_TOKEN}"]
             )
+
+    def _join(self, hosts: list[Host]) -> list[str]:
+        login = security.join_flags() if self.sequence.is_secure else []
+        return ["--join=" + ",".join(host.url for host in hosts), *login]
+
+    def _enable_authentication(self) -> None:
+        """Retry each call, because a new cluster can still change its leader."""
+        site, host, root = self.site, self.site.hosts[1], {"name": "root"}
+        for _ in range(5):
+            site.call(host, "auth/user/add", **root, password=security.PASSWORD)
+            site.call(host, "auth/role/add", **root)
+            site.call(host, "auth/user/grant", user="root", role="root")
+            site.call(host, "auth/enable")
+            if login := site.call(host, "auth/authenticate", **root, password=security.PASSWORD):
+                site.token = login["token"]
+                return
+        raise SetupFailed("authentication could not be enabled")
 
     def run(self) -> Outcome:
         site, clients = self.site, self.clients
@@ -75,6 +89,8 @@ class Trial:
             is_effective = self._perform(step)
             if number == 0 and len(clients.settle(BOOTSTRAP_TIMEOUT_S)) < self.sequence.size:
                 raise SetupFailed("the initial members did not form a cluster")
+            if number == 0 and self.sequence.is_secure:
+                self._enable_authentication()
             if is_effective:
                 clients.settle()
             clients.write_everywhere()
@@ -167,7 +183,7 @@ class Trial:
             return
         if self.joins:
             if not any(peer.url in flag for peer in serving for flag in host.cluster_flags):
-                host.cluster_flags = [_join([*peers, host])]
+                host.cluster_flags = self._join([*peers, host])
         elif listed := self._register(host, serving[0]):
             host.cluster_flags = [_initial_cluster(listed), "--initial-cluster-state=existing"]
         else:
@@ -200,7 +216,8 @@ class Trial:
 
     def _save_snapshot(self, host: Host) -> None:
         words = ("etcdctl", f"--endpoints={host.url}", "snapshot", "save", str(self._snapshot))
-        if host in self.clients.read() and self.site.run(*words):
+        login = security.etcdctl_flags(self.site.logs) if self.sequence.is_secure else []
+        if host in self.clients.read() and self.site.run(*words, *login):
             self._before_snapshot = set(self.clients.acknowledged)
         else:
             self.site.say("  the snapshot failed")
@@ -241,7 +258,8 @@ def main(logs: Path, binaries: str) -> None:
     if not binaries:
         print("testing", import_module("petcd.cli.etcd_member").__file__)
         gc.freeze()
-    site = Site(root, logs, binaries, max(max(step.hosts) for step in sequence.steps))
+    count = max(max(step.hosts) for step in sequence.steps)
+    site = Site(root, logs, binaries, count, sequence.is_secure)
     try:
         outcome = Trial(site, sequence, joins=sequence.joins and not binaries).run()
     finally:

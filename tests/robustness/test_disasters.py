@@ -22,6 +22,7 @@ EXPECTED = {
     "late-volumes": "served by m1, m2, m3; lost writes of step 5",
     "late-volume-keeps-vote": "served by m1, m3",
     "late-volumes-appear": "served by m1, m2, m3",
+    "one-of-two-is-late": "served by m1, m2",
 }
 
 
