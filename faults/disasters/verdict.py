@@ -132,8 +132,8 @@ def _judge_outage(
     if harm := next(filter(None, (_harm_beyond(run, outcome) for run in runs)), ""):
         verdict.notes.append(f"is down, while {ETCD} serves but {harm}")
     elif has_wiped_half:
-        # The members cannot tell this case from a late volume next to a rolled-back peer, in which
-        # the vote of the empty member loses writes.
+        # The members cannot tell this case from the sequence `one-of-two-is-late`, in which the
+        # vote of the empty member loses writes.
         verdict.notes.append(f"is down, while {ETCD} lets one of two members vote without its disk")
     else:
         verdict.failures.append(f"is down, while {ETCD} serves and loses no more")
