@@ -7,7 +7,7 @@ every 500 ms        clear this member's NOSPACE alarm once its database has stay
                     leader: revoke expired leases, checkpoint long leases, and, if a v2 key
                     has expired, propose the current time so that all members delete the key
 every 10 s          retry the watches that wait for memory
-every interval      leader: automatic compaction
+every second        automatic compaction (see `retention`)
 
 Expiry cannot be undone, so each expiry pass has three steps:
 
@@ -28,17 +28,17 @@ from typing import NamedTuple
 from petcd.base.prometheus import LATENCY_BOUNDS_S, Histogram
 from petcd.base.steps import STEP_ROWS
 from petcd.core.cluster import format_id, kinds
-from petcd.core.member.apply import ALARM, COMPACTION, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
+from petcd.core.member.apply import ALARM, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.config.settings import ServerConfig
-from petcd.server.durability.auto_compaction import auto_compaction
 from petcd.server.membership.cluster_version import ClusterVersion
 from petcd.server.observability.log import LogLines
 from petcd.server.process.loop_and_clocks import Environment, Handle
+from petcd.server.retention import Retention
 from petcd.server.runtime import Runtime
 from petcd.wire.codec import Message
 from petcd.wire.fast.hot import internal_request
-from petcd.wire.kv import CompactionRequest, TxnRequest
+from petcd.wire.kv import TxnRequest
 from petcd.wire.lease import LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from petcd.wire.v2request import Request
@@ -89,6 +89,7 @@ class Timers:
         log: LogLines,
         commit: Callable[[], None],
         hub: WatchHub,
+        retention: Retention,
     ) -> None:
         self.leases_expired = 0
         self.latest_s = 0.0  # The longest time by which a Raft tick has run late since startup.
@@ -101,9 +102,7 @@ class Timers:
         self._cluster_version = cluster_version
         self._quota = runtime.member.applier.quota
         self._config = config
-        self._compaction = auto_compaction(
-            config.auto_compaction_mode, config.auto_compaction_retention
-        )
+        self._retention = retention
         self._log = log
         self._commit = commit
         self._progress_interval_s = progress_interval_s(
@@ -123,14 +122,14 @@ class Timers:
         self._every("progress", self._progress_interval_s, self._hub.progress_tick)
         self._every("watch memory", WATCH_MEMORY_INTERVAL_S, self._hub.retry_postponed)
         self._every("leases", LEASE_INTERVAL_S, self._run_periodic_checks)
-        if self._compaction is not None:
-            self._every("compaction", self._compaction.interval_s, self._compact)
+        self._every("compaction", self._retention.interval_s, self._retention.check)
 
     def stop(self) -> None:
         """Stop all timers."""
         for handle in self._handles.values():
             handle.cancel()
         self._handles.clear()
+        self._retention.stop()
 
     def skip(self, span_s: float) -> None:
         """Age leases, auth tokens and revision history by `span_s` seconds, as after a clock jump.
@@ -138,15 +137,10 @@ class Timers:
         Revision history is aged for the purpose of automatic compaction. Raft timing and request
         timeouts are unaffected. v2 keys are not aged here, because they expire by the wall clock.
         """
-        # Automatic compaction records which revision was current at which time. Run it before the
-        # jump, so that the current revision is recorded with the old time and ages too.
-        self._compact()
         applier = self._runtime.member.applier
         applier.lessor.skip(span_s)
         applier.users.tokens.skip(span_s)
-        if self._compaction is not None:
-            self._compaction.skip(span_s)
-            self._compact()
+        self._retention.skip(span_s)
         self._run_periodic_checks()
 
     @property
@@ -317,18 +311,6 @@ class Timers:
                     action=AlarmAction.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm
                 )
                 self._propose(ALARM, request.encode())
-
-    def _compact(self) -> None:
-        if self._compaction is None:
-            return
-        member, now_s = self._runtime.member, self._loop.time()
-        if not self._config.is_retention_given and member.applier.migration.keeps_etcd_defaults:
-            return
-        store = member.store
-        revision = self._compaction.revision_due(now_s, store.revision, member.is_leader)
-        if revision is not None and revision > store.compact_revision:
-            self._log.info("automatic compaction", revision=revision)
-            self._propose(COMPACTION, CompactionRequest(revision=revision).encode())
 
     def _propose(self, field_number: int, body: bytes) -> None:
         request_id = self._runtime.next_request_id()

@@ -197,6 +197,7 @@ PEERS: Final = (
     Route(["/petcd/confirm"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/exit"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/facts"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
+    Route(["/petcd/history"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/leadership"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/links"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/stopping"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),

@@ -52,6 +52,7 @@ def timers(loop):
         log=none,
         commit=none,
         hub=none,
+        retention=Mock(interval_s=1.0),
     )
     timers.start()
     loop.due = loop.due[:1]

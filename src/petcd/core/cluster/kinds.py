@@ -44,11 +44,14 @@ from petcd.core.cluster.ids import format_id
 # * Level 6: in addition, the member stamps its entries, and accepts only the results of its own
 #   entries (see `petcd.server.cycle.request_ids`). It also serves batches of lease renewals, and
 #   publishes its directory ID.
-LEVEL = 6
+# * Level 7: in addition, the member reports its retention, quota and backups to its peers (see
+#   `petcd.server.retention`).
+LEVEL = 7
 AUTOPILOT_LEVEL = 4
 RECONCILER_LEVEL = 5
 RENEWAL_BATCH_LEVEL = 6
 DIRECTORY_ID_LEVEL = 6
+HISTORY_LEVEL = 7
 
 OPEN, WAITING, REFUSED = range(3)
 

@@ -20,6 +20,7 @@ CONSISTENT_INDEX: Final = b"consistent_index"
 TERM: Final = b"term"
 CONF_STATE: Final = b"confState"
 LOG_START: Final = b"petcdLogStart"
+AGES: Final = b"petcdAges"  # see `petcd.server.retention`
 
 
 def save_applied(backend: Buckets, index: int, term: int) -> None:

@@ -84,6 +84,8 @@ class BackupService:
         keys = _keys(backup.key_file)
         self._loop, self._log = environment.loop, log
         self._failures = 0
+        self._retention = engine.retention
+        self._needed_revision = max(0, engine.member.store.compact_revision)
         self._logged: dict[str, tuple[str, float]] = {}  # by message: the last error, and when
         self._stream: Stream | None = None
         self._retry_s, self._retry_at_s = RETRY_S_MIN, 0.0
@@ -122,6 +124,7 @@ class BackupService:
         # The entries that --force-new-cluster replays may never have been committed before.
         self._capture.start(before_replay=not is_forcing(engine.member))
         self._watchdog = self._loop.call_later(1.0, self._watch)
+        self._note_progress()
 
     # -- the sink -----------------------------------------------------------------------------
 
@@ -219,6 +222,8 @@ class BackupService:
                 self._is_key_rejected = False
             fallback_s = self._started_s if stream.is_broken else self._restorable_s
             self._restorable_s = stream.restorable_s or fallback_s
+            self._needed_revision = stream.needed_revision or self._needed_revision
+        self._retention.hold("", self._needed_revision)
 
     def _restorable_timeline(self) -> str:
         stream = self._stream

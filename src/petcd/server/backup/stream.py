@@ -86,13 +86,15 @@ class Stream:
         wants_snapshot: Whether the event loop should add a `Base` for a periodic snapshot.
         timeline: The name of the timeline, once it is chosen.
         snapshot_ms: The time of the timeline's newest snapshot, or 0.
+        needed_revision: The revision from which the next stream would need the store's history,
+            or 0 until that is known.
     """
 
     def __init__(self, destination: Destination, base: Base) -> None:
         self.is_open = True
         self.has_failed = self.is_broken = self.wants_snapshot = False
         self.timeline = ""
-        self.snapshot_ms = self._snapshot_revision = 0
+        self.snapshot_ms = self._snapshot_revision = self.needed_revision = 0
         self._to = destination
         self._run_facts = destination.clock.new_run()
         if destination.clock.steps:  # The proposal times may be those of the earlier clock.
@@ -239,6 +241,8 @@ class Stream:
         return True
 
     def _write_base(self, base: Base, mark: Mark, continuity: Continuity | None) -> None:
+        is_continued = continuity is not None and can_fill(continuity.end, base)
+        self.needed_revision = (continuity.end if continuity and is_continued else mark).revision
         if continuity is None:
             self._in_base_thread(base, lambda: self._snapshot(base, mark))
         elif mark.index <= continuity.end.index:
@@ -269,6 +273,7 @@ class Stream:
         def run() -> None:
             try:
                 write()
+                self.needed_revision = max(self.needed_revision, base.moment.revision)
                 self._has_base = True
             except Exception as error:
                 if self._has_base:
@@ -321,6 +326,7 @@ class Stream:
                 self._check_chain()
                 self._segments.confirm(self._confirmed_ms)
                 self._durable_ms = self._confirmed_ms
+                self.needed_revision = self._segments.end.revision
             self._schedule_snapshot()
         if not self.has_failed:
             self._finish_at_mark()

@@ -305,8 +305,9 @@ CLUSTERING = (
         T,
         "12h",
         "Key history to retain: a duration in periodic mode (a bare number means hours), or a "
-        "number of revisions in revision mode. 0 disables automatic compaction, and is the "
-        "default in a cluster that was migrated from etcd.",
+        "number of revisions in revision mode. 0 disables automatic compaction. Without this "
+        "flag, less is retained near the quota, and a cluster that was migrated from etcd compacts "
+        "only if v2 history fills the quota.",
         note="etcd's default is 0, which lets the history grow until it fills the quota",
         guard=None,
     ),

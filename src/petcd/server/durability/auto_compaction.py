@@ -1,86 +1,106 @@
-"""Automatic compaction policies. Call a policy's `revision_due` every `interval_s` seconds.
+"""The policy of automatic compaction: pure functions that choose the revision to compact to.
 
-    periodic   retain the history of the last `retention`; a bare number means hours
-    revision   retain the last `retention` revisions
+`regular_revision` applies the retention, as etcd's compactor does. Unlike etcd, petcd has a default
+retention, so that history cannot grow without bound.
 
-The periodic policy samples (time, revision) ten times per retention period, and at least every six
-minutes. It compacts to the revision of the newest sample that is older than the retention period.
-Only the leader compacts, but every member takes samples, so that a new leader can compact without
-first waiting a whole retention period.
+`early_revision` shortens the default retention when the database nears its quota. A retention that
+an operator has set is never shortened. Nobody knows in advance how many bytes a compaction frees,
+so each early compaction discards a share of the revisions, and the next one sees the result:
 
-Source: etcd's compactor. Unlike etcd, petcd enables automatic compaction by default, so that
-history cannot grow without bound. A migrated cluster keeps etcd's default (`member.migration`).
+    use of the quota    discards             keeps
+    from 75%            a quarter            5 minutes, and what any backup still needs
+    from 90%            half, repeatedly     4 minutes, and what a running backup still needs
+
+If 5 minutes of writes fit, the remaining minute covers the gap between samples, the interval of
+the checks, an election, and the time in which a compaction deletes its rows.
+
+A cluster that was migrated from etcd has no default retention: etcd would have kept its v3 history
+and stopped at the quota. etcd keeps no history of v2 keys, though. Such a cluster therefore
+compacts, without a minimum age, only while its v2 history exceeds the free space. A compaction
+cannot spare the v3 revisions in between.
+
+`petcd.server.retention` supplies the facts, and proposes the compactions.
 """
 
-from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
 
-from petcd.server.config.flag_values import read_retention
+from petcd.core.member.quota import CLEAR_SHARE
 
-REVISION_INTERVAL_S = 300.0
-PERIODIC_INTERVAL_S_MAX = 3600.0
-SAMPLES_IN_RETENTION = 10
+REVISION_INTERVAL_S: Final = 300.0
+PERIODIC_INTERVAL_S_MAX: Final = 3600.0
+EARLY_SHARE: Final = 0.75  # below the share at which `petcd doctor` warns
+URGENT_SHARE: Final = CLEAR_SHARE  # Compaction continues until a NOSPACE alarm can clear.
+FLOOR_S: Final = 300.0
+URGENT_FLOOR_S: Final = 240.0
+# Less v2 history than this share of the quota is no reason to discard v3 history, because the
+# overhead of etcd's pages takes more.
+V2_SHARE_MIN: Final = 0.01
 
-
-class RevisionCompaction:
-    """Keeps the last `retention` revisions."""
-
-    def __init__(self, retention: int) -> None:
-        self.interval_s = REVISION_INTERVAL_S
-        self._retention = retention
-        self._last = 0
-
-    def revision_due(self, now_s: float, revision: int, is_leader: bool = True) -> int | None:
-        """Return the current revision minus the retention, or None if no compaction is due."""
-        due = revision - self._retention
-        if due <= 0 or due == self._last or not is_leader:
-            return None
-        self._last = due
-        return due
-
-    def skip(self, span_s: float) -> None:
-        """Do nothing: this policy does not depend on time."""
+# Returns the highest revision that is at least the given number of seconds old, or 0.
+Reached = Callable[[float], int]
 
 
-class PeriodicCompaction:
-    """Keeps the history of the last `retention_s` seconds."""
+class Hold(NamedTuple):
+    """A backup needs the history from `revision` on. Unless it `is_running`, it may lose it."""
 
-    def __init__(self, retention_s: float) -> None:
-        period_s = min(retention_s, PERIODIC_INTERVAL_S_MAX)
-        self.interval_s = period_s / SAMPLES_IN_RETENTION
-        self._period_s = period_s
-        self._retention_s = retention_s
-        self._samples: deque[tuple[float, int]] = deque()
-        self._last_s: float | None = None
-        self._last = 0
-
-    def revision_due(self, now_s: float, revision: int, is_leader: bool = True) -> int | None:
-        """Record a sample and return the revision to compact to, or None if none is due."""
-        self._samples.append((now_s, revision))
-        due = 0
-        while self._samples and now_s - self._samples[0][0] >= self._retention_s:
-            due = self._samples.popleft()[1]
-        if due:
-            # The sample with revision `due` is the newest one that is older than the retention
-            # period. Put it back, so that a later call can still compact to `due` if this call does
-            # not.
-            self._samples.appendleft((now_s - self._retention_s, due))
-        if due <= self._last or not is_leader:
-            return None
-        if self._last_s is not None and now_s - self._last_s < self._period_s:
-            return None
-        self._last_s, self._last = now_s, due
-        return due
-
-    def skip(self, span_s: float) -> None:
-        """Age all samples by `span_s` seconds, as if the clock had jumped forward."""
-        self._samples = deque((time_s - span_s, revision) for time_s, revision in self._samples)
-        if self._last_s is not None:
-            self._last_s -= span_s
+    revision: int
+    is_running: bool
 
 
-def auto_compaction(mode: str, retention: str) -> RevisionCompaction | PeriodicCompaction | None:
-    """Return the policy that the flags select, or None if disabled. Raises ValueError."""
-    kept = read_retention(mode, retention)
-    if not kept:
-        return None
-    return RevisionCompaction(int(kept)) if mode == "revision" else PeriodicCompaction(kept)
+class Usage(NamedTuple):
+    """The input of `early_revision`.
+
+    Attributes:
+        compact_revision: The revision of the last compaction, whose rows are deleted, or 0.
+        settled_bytes: The lowest `used_bytes` since that compaction.
+        quota_bytes: The smallest quota of all members.
+        v2_bytes: The size of the v2 history if the cluster was migrated, and otherwise None.
+    """
+
+    revision: int
+    compact_revision: int
+    used_bytes: int
+    settled_bytes: int
+    quota_bytes: int
+    v2_bytes: int | None = None
+    holds: Sequence[Hold] = ()
+
+
+def regular_revision(
+    mode: str, kept: float, reached: Reached, *, revision: int, compact_revision: int, idle_s: float
+) -> int:
+    """Return the revision to which the retention `kept` compacts now, or 0 if nothing is due.
+
+    `idle_s` is the time since this process last compacted by the retention, and may be infinite.
+    """
+    if mode == "revision":
+        is_due = reached(REVISION_INTERVAL_S) - kept > compact_revision
+        return revision - int(kept) if is_due else 0
+    due = reached(kept)
+    return due if due > compact_revision and idle_s >= min(kept, PERIODIC_INTERVAL_S_MAX) else 0
+
+
+def early_revision(usage: Usage, reached: Reached) -> int:
+    """Return the revision to compact to in order to stay below the quota, or 0 for none."""
+    if not _needs_space(usage):
+        return 0
+    is_urgent = usage.used_bytes >= URGENT_SHARE * usage.quota_bytes
+    oldest = usage.compact_revision
+    kept = (usage.revision - oldest) * (2 if is_urgent else 3) // 4
+    limits = [usage.revision - kept]
+    if usage.v2_bytes is None:
+        limits.append(reached(URGENT_FLOOR_S if is_urgent else FLOOR_S))
+    for hold in usage.holds:
+        if hold.revision >= oldest and (hold.is_running or not is_urgent):
+            limits.append(hold.revision)
+    return min(limits) if min(limits) > oldest else 0
+
+
+def _needs_space(usage: Usage) -> bool:
+    used, quota, settled = usage.used_bytes, usage.quota_bytes, usage.settled_bytes
+    if usage.v2_bytes is not None and usage.v2_bytes < max(quota - used, V2_SHARE_MIN * quota):
+        return False
+    # A database whose current keys are large, but which does not grow, keeps its history.
+    has_grown = used - settled >= (quota - settled) / 4
+    return used >= URGENT_SHARE * quota or (used >= EARLY_SHARE * quota and has_grown)

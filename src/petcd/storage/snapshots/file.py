@@ -32,9 +32,9 @@ from petcd.storage.bbolt.writer import BoltChunks, write_bolt
 
 META: Final = b"meta"
 # Keys of the meta bucket that are excluded from snapshots, because they are meaningless to other
-# members. One holds the WAL start position (see `core.member.meta`). The other is a flag that this
-# member's per-revision metadata for the v2 API is complete (see `petcd.core.member.v2.markers`).
-LOCAL_KEYS: Final = frozenset((b"petcdLogStart", b"petcdNoted"))
+# members: the WAL start position and the ages of revisions (see `core.member.meta`), and a flag
+# that the per-revision metadata for the v2 API is complete (see `petcd.core.member.v2.markers`).
+LOCAL_KEYS: Final = frozenset((b"petcdLogStart", b"petcdAges", b"petcdNoted"))
 ETCD_BUCKETS: Final = frozenset(BUCKETS) - {b"v2"}
 
 DIGEST_BYTES: Final = hashlib.sha256().digest_size

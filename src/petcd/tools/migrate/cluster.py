@@ -21,7 +21,8 @@ NOSPACE_PATCH_MIN: Final = {(3, 5): 33, (3, 6): 14, (3, 7): 1}
 TXN_DEPTH_MAX: Final = 149
 QUOTA_WARNING_RATIO: Final = 0.8
 KEPT_DEFAULTS: Final = (
-    "as in etcd, history is compacted automatically only with --auto-compaction-retention",
+    "as in etcd, history is compacted automatically only with --auto-compaction-retention, unless "
+    "v2 writes fill the quota",
     "as in etcd, a role named guest gives anonymous clients no access, unless you set "
     "--v2-guest-access",
 )
@@ -207,7 +208,8 @@ def v2_finding(has_keys: bool) -> Finding:
         return Finding(Level.OK, "v2 keys", "none found")
     text = (
         "the cluster has v2 keys. petcd members serve them only after `petcd ctl import`, and "
-        "reject v2 writes until all members run petcd. Stop the v2 clients during the migration"
+        "reject v2 writes until all members run petcd. Stop the v2 clients during the migration. "
+        "petcd stores the history of v2 keys, and compacts all history once that nears the quota"
     )
     return Finding(Level.WARNING, "v2 keys", text)
 

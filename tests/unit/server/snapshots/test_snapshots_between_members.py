@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 
 LEASE_GRANT = 8
 V2 = 2
-LOCAL = (b"petcdLogStart",)
+LOCAL = (b"petcdLogStart", b"petcdAges")
 
 
 @pytest.fixture

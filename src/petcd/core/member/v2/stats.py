@@ -30,6 +30,7 @@ class StoreStats:
         "sets_fail",
         "sets_success",
         "watchers",
+        "written_bytes",
     )
 
     def __init__(self) -> None:
@@ -38,6 +39,7 @@ class StoreStats:
         self.sets_fail = 0
         self.expire_count = 0
         self.watchers = 0
+        self.written_bytes = 0  # see `V2View.take_written_bytes`
         self._success = dict.fromkeys(OPERATIONS, 0)
         self._fail = dict.fromkeys(OPERATIONS, 0)
 

@@ -48,6 +48,7 @@ from petcd.core.member.v2.markers import note_old_markers
 from petcd.core.member.v2.nodes import Event, Node
 from petcd.core.member.v2.notes import Note, Notes
 from petcd.core.member.v2.stats import StoreStats
+from petcd.core.mvcc.revision import KEY_BUCKET, row_key
 from petcd.core.mvcc.store import Store
 from petcd.wire.fast.hot import decode_kv
 from petcd.wire.fast.v2hot import parse_plain_set
@@ -68,6 +69,8 @@ from petcd.wire.v2request import Request
 _UNKNOWN_METHOD: Final = "v2 method {} is not served"
 # The work units for one lease that has lost a key. This covers the expiry of the lease's node.
 _LEASE_WORK: Final = 8
+# About what a v2 write stores besides its key and value.
+_ROW_BYTES: Final = 64
 
 
 class V2View:
@@ -103,6 +106,20 @@ class V2View:
             _, _, modified, _, _, lease = decode_kv(kv)
             if modified == revision and self._lessor.exists(lease):
                 self.expiries.add(lease, note.expiration_ns, note.key)
+
+    def take_written_bytes(self) -> int:
+        """Return about how many bytes of rows v2 requests have written since the last call."""
+        written_bytes, self.stats.written_bytes = self.stats.written_bytes, 0
+        return written_bytes
+
+    def noted_history_bytes(self) -> int:
+        """Return about how many bytes of uncompacted history have v2 metadata. Reads those rows."""
+        total_bytes = 0
+        for revision, _ in self.notes.scan():
+            if revision > self.store.compact_revision:
+                row = self._backend.get(KEY_BUCKET, row_key(revision, 0)) or b""
+                total_bytes += _ROW_BYTES + len(row)
+        return total_bytes
 
     def trim_step(self) -> bool:
         """Spend a few milliseconds deleting the v2 metadata of compacted revisions.
@@ -253,6 +270,7 @@ class V2View:
         self._check_ancestors(path)
         prev = self.node_of(prev_kv)
         revision = store.put_plain(path, value)
+        self.stats.written_bytes += _ROW_BYTES + len(path) + len(value)
         return Event(nodes.SET, Node(path, value, False, revision, revision), prev, revision)
 
     def _set(self, path: bytes, request: Request) -> Event:
@@ -524,6 +542,8 @@ class V2View:
                 for key, value, lease in puts
             ]
             self.store.txn(TxnRequest(success=ops))
+        for key, value, _ in puts:
+            self.stats.written_bytes += _ROW_BYTES + len(key) + len(value)
         markers = [key for key, _, _ in puts if key.endswith(b"/")]
         self.store.hide(markers)
         self.notes.put(self.store.revision, note, proves=bool(markers))

@@ -1,0 +1,357 @@
+"""Runs automatic compaction, and warns before the database reaches its quota.
+
+Every member samples its revision, stores the samples in its database, and merges those of its peers
+(`POST /petcd/history`). A restarted member, a new member and a new leader therefore all know how
+old the history is. `durability.revision_ages` explains why no clock can make it look older.
+
+Only the leader compacts, with an ordinary compaction entry, so members of any version apply the
+same compaction. `durability.auto_compaction` has the policy. The retention is the leader's own. An
+early compaction also needs every member's consent, so the leader asks them again just before:
+
+* No member may have a retention that an operator has set.
+* No member may run etcd or an older petcd, whose flags and backups are unknown.
+* The smallest quota counts, because any member's alarm stops the whole cluster.
+* The backups of all members hold their history. If a member does not respond, its last report
+  counts, but its backups are not running for longer than the minimum age of history.
+
+    bucket `meta`, key `petcdAges`: the member's own `HistoryReport`; excluded from snapshots
+
+The row is committed with the revisions that it describes. Applying an entry never reads the row.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from math import inf
+from typing import Final, NamedTuple
+
+from petcd.core.cluster.kinds import HISTORY_LEVEL, level_of
+from petcd.core.member.apply import COMPACTION
+from petcd.core.member.meta import AGES, META
+from petcd.server.config.flag_values import read_retention
+from petcd.server.config.settings import ServerConfig
+from petcd.server.durability import auto_compaction
+from petcd.server.durability.auto_compaction import Hold, Usage, early_revision, regular_revision
+from petcd.server.durability.backup_holds import BackupHolds
+from petcd.server.durability.quota_forecast import QuotaForecast
+from petcd.server.durability.revision_ages import RevisionAges, Sample
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.network import PeerCalls, call_peer
+from petcd.server.process.tasks import Promise, Tasks
+from petcd.server.runtime import Runtime
+from petcd.storage.backend import Backend
+from petcd.wire.codec import DecodeError
+from petcd.wire.fast.hot import internal_request
+from petcd.wire.kv import CompactionRequest
+from petcd.wire.retention import HistoryReport
+
+HISTORY_PATH: Final = "/petcd/history"
+# These intervals shrink to a tenth of a short retention, but not below `INTERVAL_S_MIN`.
+CHECK_S: Final = 1.0
+SAVE_S: Final = 5.0
+INTERVAL_S_MIN: Final = 0.01
+POLL_S: Final = 15.0
+POLL_TIMEOUTS: Final = 2  # how many election timeouts a peer has for its response
+# Writes of this share of the quota cause a check at once.
+BURST_SHARE: Final = 1 / 32
+# The shares of the quota from which a member warns, with a fixed and with the default retention.
+WARNING_SHARE: Final = 0.5
+DEFAULT_WARNING_SHARE: Final = 0.8
+
+EARLY: Final = "compacting history early because the database is approaching its quota"
+WARNING: Final = "the database is approaching its quota, at which the cluster rejects writes"
+
+
+class _Received(NamedTuple):
+    report: HistoryReport
+    time_s: float
+
+
+class Retention:
+    """The automatic compaction of one member. Call `check` every `interval_s` seconds."""
+
+    def __init__(
+        self,
+        *,
+        runtime: Runtime,
+        backend: Backend,
+        is_installing: Callable[[], bool],
+        monotonic_s: Callable[[], float],
+        calls: PeerCalls,
+        tasks: Tasks,
+        config: ServerConfig,
+        log: LogLines,
+    ) -> None:
+        """`is_installing` tells whether a snapshot is about to replace the backend's contents."""
+        self._runtime = runtime
+        self._member = member = runtime.member
+        self._backend = backend
+        self._is_installing = is_installing
+        self._monotonic_s = monotonic_s
+        self._calls = calls
+        self._tasks = tasks
+        self._config = config
+        self._log = log
+        self._mode = config.auto_compaction_mode
+        self._kept = read_retention(self._mode, config.auto_compaction_retention)
+        self._is_fixed = config.is_retention_given or not self._kept
+        tenth_s = self._kept / 10 if self._kept and self._mode != "revision" else inf
+        self.interval_s = max(INTERVAL_S_MIN, min(CHECK_S, tenth_s))
+        self._save_s = min(SAVE_S, tenth_s)
+        self._skipped_s = 0.0
+        self._saved_s = now_s = self._now_s()
+        self._polled_s = self._compacted_s = -inf
+        self._polled_changes = 0
+        self._ages = RevisionAges()
+        self._backups = BackupHolds()
+        self._peers: dict[int, _Received] = {}
+        self._forecast = QuotaForecast(now_s, backend.size_in_use())
+        self._is_deciding = self._is_settling = self._is_stopped = False
+        self._wake_bytes = -inf  # the headroom at which the next check is due
+        self._compact_revision = max(0, member.store.finished_compact_revision)
+        self._settled_bytes = self._v2_bytes = 0
+        if self._kept:
+            self._load()
+
+    def check(self) -> None:
+        """Take a sample, and start whatever is due."""
+        now_s, quota_bytes = self._now_s(), self._runtime.quota_bytes
+        if quota_bytes > 0:
+            self._wake_bytes = self._runtime.headroom_bytes - BURST_SHARE * quota_bytes
+            self._warn(now_s)
+        if not self._kept or self._is_stopped:
+            return
+        self._ages.add(now_s, self._member.store.revision)
+        self._follow_compaction()
+        # An idle member writes its database ever less often.
+        if now_s - self._saved_s >= max(self._save_s, self._ages.newest_age_s(now_s) / 8):
+            self._save()
+        if not self._is_deciding:
+            self._tasks.start(self._decide())
+
+    def check_after_burst(self) -> None:
+        """Run `check` if much has been written since the last one. Call this after each cycle."""
+        if self._runtime.headroom_bytes < self._wake_bytes:
+            self._wake_bytes = -inf
+            self._tasks.start(self._check_soon())
+
+    def skip(self, span_s: float) -> None:
+        """Age the history by `span_s` seconds, and compact it if that is due."""
+        self._ages.add(self._now_s(), self._member.store.revision)
+        self._skipped_s += span_s
+        self.check()
+
+    def stop(self) -> None:
+        """Store the samples, and start nothing more."""
+        if self._kept and not self._is_stopped:
+            self._ages.add(self._now_s(), self._member.store.revision)
+            self._save()
+        self._is_stopped = True
+
+    def hold(self, name: str, revision: int) -> None:
+        """Record that the backup `name` needs the history from `revision` on."""
+        is_current = revision >= self._member.store.revision
+        self._backups.note(name, revision, self._now_s(), is_current=is_current)
+
+    def full_in_s(self) -> int:
+        """Return the seconds until this member reaches its quota, or 0 if that is unknown."""
+        used_bytes = self._backend.size_in_use()
+        return self._forecast.full_in_s(self._now_s(), used_bytes, self._runtime.quota_bytes)
+
+    def report(self) -> HistoryReport:
+        """Return what this member knows about its history."""
+        now_s, member = self._now_s(), self._member
+        samples = self._ages.samples(now_s)
+        return HistoryReport(
+            member_id=member.id,
+            timeline_id=member.timeline_id,
+            revisions=[each.revision for each in samples],
+            ages_ms=[int(each.age_s * 1000) for each in samples],
+            compact_revision=self._compact_revision,
+            v2_bytes=self._v2_bytes,
+            settled_bytes=self._settled_bytes,
+            quota_bytes=self._runtime.quota_bytes,
+            has_retention=self._is_fixed,
+            holds=list(self._backups.report(now_s)),
+        )
+
+    def _now_s(self) -> float:
+        return self._monotonic_s() + self._skipped_s
+
+    @property
+    def _is_migrated(self) -> bool:
+        return not self._is_fixed and self._member.applier.migration.keeps_etcd_defaults
+
+    async def _check_soon(self) -> None:
+        await self._tasks.sleep(0)
+        self.check()
+
+    # -- the facts ----------------------------------------------------------------------------
+
+    def _load(self) -> None:
+        row = self._backend.get(META, AGES)
+        if row is not None:
+            stored = HistoryReport.decode(row)
+            self._merge(stored)
+            self._compact_revision = min(self._compact_revision, stored.compact_revision)
+            self._settled_bytes, self._v2_bytes = stored.settled_bytes, stored.v2_bytes
+        elif self._is_migrated:
+            self._v2_bytes = self._member.applier.v2.noted_history_bytes()
+
+    def _save(self) -> None:
+        self._saved_s = now_s = self._now_s()
+        self._ages.thin(now_s, self._member.store.compact_revision)
+        if self._ages and not self._is_installing():
+            self._backend.put(META, AGES, self.report().encode())
+
+    def _merge(self, report: HistoryReport) -> None:
+        pairs = zip(report.ages_ms, report.revisions, strict=False)
+        samples = [Sample(age_ms / 1000, revision) for age_ms, revision in pairs]
+        now_s, store = self._now_s(), self._member.store
+        self._ages.merge(now_s, samples, store.revision)
+        self._ages.thin(now_s, store.compact_revision)
+
+    def _follow_compaction(self) -> None:
+        """Update the sizes. After a compaction, wait until the size reflects its deletes."""
+        revision = self._member.store.compact_revision
+        self._v2_bytes += self._member.applier.v2.take_written_bytes()
+        self._settled_bytes = min(self._settled_bytes, self._backend.size_in_use())
+        if revision > self._compact_revision and not self._is_settling:
+            self._is_settling = True
+            self._runtime.maintenance.when_compacted(revision, partial(self._settle, revision))
+
+    def _settle(self, revision: int) -> None:
+        newest = max(self._member.store.revision, revision)
+        # The estimate assumes that the v2 writes are spread evenly over the revisions.
+        self._v2_bytes = self._v2_bytes * (newest - revision) // (newest - self._compact_revision)
+        self._compact_revision, self._settled_bytes = revision, self._backend.size_in_use()
+        self._is_settling = False
+        self._runtime.measure_headroom()
+        self._tasks.start(self._check_soon())
+
+    @property
+    def _is_poll_due(self) -> bool:
+        has_changed = self._member.membership.changes != self._polled_changes
+        is_old = self._now_s() - self._polled_s >= POLL_S
+        return bool(self._member.leader_id) and (has_changed or is_old)
+
+    async def _poll(self) -> None:
+        """Ask the other members for their reports."""
+        member, timeout_s = self._member, POLL_TIMEOUTS * self._config.election_timeout_s
+        self._polled_s, self._polled_changes = self._now_s(), member.membership.changes
+        calls = {
+            each.id: call_peer(self._calls, each.id, HISTORY_PATH, b"", timeout_s)
+            for each in member.membership.members()
+            if each.id != member.id
+            and level_of(member.membership.kind_of(each.id) or "") >= HISTORY_LEVEL
+        }
+        for peer_id, call in calls.items():
+            status, body = await call
+            with suppress(DecodeError):
+                report = HistoryReport.decode(body if status == 200 else b"")
+                if (report.member_id, report.timeline_id) == (peer_id, member.timeline_id):
+                    self._peers[peer_id] = _Received(report, self._now_s())
+                    self._merge(report)
+        self._peers = {peer_id: self._peers[peer_id] for peer_id in calls if peer_id in self._peers}
+
+    def _usage(self) -> Usage | None:
+        """Return the input of an early compaction, or None if none is permitted now."""
+        now_s, member, own = self._now_s(), self._member, self._runtime.quota_bytes
+        reports = [each.report for each in self._peers.values()]
+        quotas = [size for size in (own, *(each.quota_bytes for each in reports)) if size > 0]
+        if (
+            not quotas
+            or self._is_fixed
+            or any(each.has_retention for each in reports)
+            or not member.membership.supports(HISTORY_LEVEL)
+            or member.store.compact_revision > self._compact_revision
+        ):
+            return None
+        holds = [Hold(each.revision, each.running_ms > 0) for each in self._backups.report(now_s)]
+        for report, time_s in self._peers.values():
+            for each in report.holds:
+                running_s = min(each.running_ms / 1000, auto_compaction.URGENT_FLOOR_S)
+                holds.append(Hold(each.revision, now_s - time_s < running_s))
+        v2 = [each.v2_bytes for each in reports if each.compact_revision == self._compact_revision]
+        return Usage(
+            revision=member.store.revision,
+            compact_revision=self._compact_revision,
+            used_bytes=self._backend.size_in_use(),
+            settled_bytes=self._settled_bytes,
+            quota_bytes=min(quotas),
+            v2_bytes=max([self._v2_bytes, *v2]) if self._is_migrated else None,
+            holds=holds,
+        )
+
+    # -- the actions --------------------------------------------------------------------------
+
+    async def _decide(self) -> None:
+        self._is_deciding = True
+        if not await self._compact_regularly():
+            await self._compact_early()
+        self._is_deciding = False
+
+    async def _compact_regularly(self) -> bool:
+        now_s, store = self._now_s(), self._member.store
+        if not self._member.is_leader or self._is_migrated:
+            return False
+        revision = regular_revision(
+            self._mode,
+            self._kept,
+            partial(self._ages.reached, now_s),
+            revision=store.revision,
+            compact_revision=max(0, store.compact_revision),
+            idle_s=now_s - self._compacted_s,
+        )
+        if revision:
+            self._log.info("automatic compaction", revision=revision)
+            if await self._propose(revision):
+                self._compacted_s = now_s
+        return revision > 0
+
+    async def _compact_early(self) -> None:
+        # Without the backups' holds, because the reports that contain them may be outdated.
+        usage = self._usage()
+        is_wanted = usage is not None and self._early_revision(usage._replace(holds=()))
+        if not is_wanted and not self._is_poll_due:
+            return
+        await self._poll()
+        if (usage := self._usage()) is not None and (revision := self._early_revision(usage)):
+            now_s = self._now_s()
+            ages_s = [each.age_s for each in self._ages.samples(now_s) if each.revision >= revision]
+            self._log.info(
+                EARLY,
+                revision=revision,
+                retained=f"{ages_s[0] if ages_s else 0:.0f}s",
+                in_use_bytes=usage.used_bytes,
+                quota_bytes=usage.quota_bytes,
+            )
+            if any(usage.compact_revision <= each.revision < revision for each in usage.holds):
+                self._log.warn("discarding history that a stalled backup has not stored")
+            if await self._propose(revision):
+                self._follow_compaction()
+
+    def _early_revision(self, usage: Usage) -> int:
+        reached = partial(self._ages.reached, self._now_s())
+        return early_revision(usage, reached) if self._member.is_leader else 0
+
+    async def _propose(self, revision: int) -> bool:
+        """Return whether the compaction was applied. Otherwise, the next check decides again."""
+        request_id, applied = self._runtime.next_request_id(), Promise[object]()
+        body, who = CompactionRequest(revision=revision).encode(), self._member.applier.users
+        data = internal_request(request_id, COMPACTION, body, *who.as_root())
+        self._runtime.propose(request_id, data, Promise.resolve, applied)
+        return await applied.succeeds()
+
+    def _warn(self, now_s: float) -> None:
+        used_bytes, is_kept = self._backend.size_in_use(), self._is_fixed or self._is_migrated
+        share = WARNING_SHARE if is_kept else DEFAULT_WARNING_SHARE
+        if self._forecast.observe(now_s, used_bytes, self._runtime.quota_bytes, share):
+            remedy = "set a shorter --auto-compaction-retention, " if is_kept else ""
+            self._log.warn(
+                WARNING,
+                full_in=f"{self.full_in_s()}s",
+                in_use_bytes=used_bytes,
+                quota_bytes=self._runtime.quota_bytes,
+                advice=f"{remedy}delete keys, or raise --quota-backend-bytes",
+            )
