@@ -156,6 +156,11 @@ def kubernetes(arguments: list[str]) -> int:
     exec_command([str(PYTHON), "-m", "local_kubernetes", *arguments], env)
 
 
+def hosts(arguments: list[str]) -> int:
+    ensure("runtime", "dev")
+    exec_command([str(PYTHON), "-P", "-m", "tools.hosts", *arguments], with_checkout_on_path())
+
+
 def soak(arguments: list[str]) -> int:
     ensure("runtime", "bench")
     exec_command([str(PYTHON), "-m", "tools.leaks", *arguments], with_checkout_on_path())
@@ -227,6 +232,9 @@ COMMANDS = {
     ),
     "kubernetes": Command(
         kubernetes, "kubernetes [-k NAME]", "test the Helm chart on an isolated Kubernetes node"
+    ),
+    "hosts": Command(
+        hosts, "hosts COMMAND ...", "run isolated Debian hosts with systemd", "tools/hosts.py"
     ),
     "soak": Command(
         soak, "soak [OPTIONS]", "check a local cluster for leaks", "tools/leaks/__main__.py"

@@ -5,6 +5,7 @@
     man_pages.py    man pages, generated from the commands' help
     scripts.py      the scripts that run on installation, upgrade and removal
     deb.py, rpm.py  the two package formats
+    development.py  quick packages for the tests on real hosts
     trial.py        tests both packages in a fresh Debian system
     image.py        builds and tests the container image (`./dev image`)
 

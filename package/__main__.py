@@ -13,6 +13,7 @@ from pathlib import Path
 from package import deb, rpm, tree, trial
 from package.environment import PYTHON, Unfit
 from package.steps import Failed, step
+from testkit.hosts.image import RELEASES, CommandFailed
 
 ROOT = Path(__file__).resolve().parents[1]
 TOOLS = {"dpkg-deb": "dpkg", "rpmbuild": "rpm"}
@@ -64,7 +65,7 @@ def check_tools(tried: bool) -> None:
         )
     if tried and os.geteuid():
         raise Failed("--try requires root, because it bootstraps a Debian system in a directory")
-    if tried and PYTHON not in trial.RELEASES:
+    if tried and PYTHON not in RELEASES:
         raise Failed(f"--try requires a Debian release with {PYTHON}, but none is known")
 
 
@@ -78,7 +79,7 @@ def date_of_sources() -> int:
 if __name__ == "__main__":
     try:
         main()
-    except (Failed, Unfit) as error:
+    except (Failed, Unfit, CommandFailed) as error:
         sys.exit(f"dev: {error}")
     except subprocess.CalledProcessError as error:
         sys.exit(f"dev: {error.cmd[0]}: {(error.stderr or '').strip()}")

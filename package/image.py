@@ -17,8 +17,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from package.steps import Failed, check, step
-from package.trial import debootstrap
 from petcd.version import PETCD_VERSION
+from testkit.hosts.image import CommandFailed, debootstrap
 from testkit.polling import wait_until
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -140,5 +140,5 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except Failed as error:
+    except (Failed, CommandFailed) as error:
         sys.exit(f"dev: {error}")

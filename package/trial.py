@@ -19,12 +19,10 @@ from pathlib import Path
 
 from package.environment import PYTHON
 from package.steps import Failed, check, step
+from testkit.hosts.image import ENVIRONMENT, RELEASES, debootstrap
 from testkit.ports import free_ports
 
-RELEASES = {"python3.11": "bookworm", "python3.13": "trixie"}
-MIRROR = "http://deb.debian.org/debian"
 OTHERS_DATA = "/var/lib/etcd/default"  # as in the unit of Debian's etcd
-ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive"}
 READY = "ready to serve"
 
 
@@ -91,13 +89,6 @@ def _run(*command: str) -> str:
         said = (done.stderr or done.stdout).strip().rpartition("\n")[2]
         raise Failed(f"{' '.join(command)}: {said}")
     return done.stdout
-
-
-def debootstrap(root: Path, release: str, *packages: str) -> None:
-    """Install a minimal Debian system and `packages` in the directory `root`. Raises Failed."""
-    options = ["--variant=minbase", f"--include={','.join(packages)}"]
-    # With its own mount namespace, even a failed debootstrap leaves no mounts below `root`.
-    _run("unshare", "--mount", "debootstrap", *options, release, str(root), MIRROR)
 
 
 def run(deb: Path, rpm: Path, folder: Path) -> None:

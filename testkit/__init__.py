@@ -3,6 +3,7 @@
 Processes:
 
 * `servers` runs one petcd or etcd process, and `clusters` runs several as a cluster.
+* `hosts` boots isolated Debian hosts with a real systemd.
 * `ports` reserves ports, and `polling` waits for a condition.
 * `connection` and `requests` are a small gRPC client that is independent of petcd's client.
 * `etcd_releases` and `go_programs` build etcd and Go clients.
