@@ -18,7 +18,7 @@ that read's quorum excludes all of them. A report's `has_leader` proves less, be
 outlives the quorum by up to two election timeouts.
 
 Removal. As in etcd, one peer's report proves a removal, so a forced recovery stops the members that
-it removed. `server.start.force_flag` explains the exception, a provisional recovery.
+it removed. `reported_removal` has the exceptions, which protect a majority from a forgotten flag.
 
 These functions do no I/O. `server.peers.member_reports` fetches the reports.
 """
@@ -82,7 +82,7 @@ class Report(NamedTuple):
         lists_urls: The member list contains a peer URL of the requester.
         acknowledged: On a leader, the last log index that the requester's ID has acknowledged.
         last_term: The term of the member's last log entry. On a leader, this is the current term.
-        is_provisional: The member was forced, and has accepted no write since. None before 0.5.0.
+        is_provisional: The member was forced, and has accepted no write since. None if unknown.
         last_write: The term and index of the member's last write. Empty before petcd 0.5.0.
         process_id: Identifies the member's process. Empty for petcd 0.3.0.
         voters: The IDs of the voters in the member list. Empty for petcd 0.3.0.
@@ -356,9 +356,11 @@ def reported_removal(
     """Return how the member was removed, according to its data or a peer, or None.
 
     A provisional recovery does not count if it lacks a write of this member, or while this member
-    (`is_ready`) or a peer serves clients. etcd and older petcd act on a forgotten force flag, and
-    do not say so. Their reports therefore count only while no member serves clients, or if the
-    other voters are no quorum, which holds after each removal that a working cluster has applied.
+    (`is_ready`) or a peer serves clients.
+
+    etcd and petcd before 0.5.0 act on a forgotten force flag, so their reports are in doubt. Such
+    a report counts while no member serves clients, or if the voters that have not reported the
+    removal are no quorum.
     """
     ours = [report for report in reports if _is_ours(stored, report)]
     is_in_use = is_ready or any(r.is_ready and r.standing is Standing.MEMBER for r in ours)

@@ -145,7 +145,10 @@ class RawNode:
         Such a node can win only if a majority of the disks was rolled back, so a healthy cluster
         loses no time. After a rollback, the voter wins instead, and its committed entries survive.
         """
-        self.raft.known_commit = max(self.raft.known_commit, index)
+        raft = self.raft
+        if index > raft.log.last_index() >= raft.known_commit:
+            raft.campaigns = 0  # Only the elections after this report count.
+        raft.known_commit = max(raft.known_commit, index)
 
     def propose(self, data: bytes) -> None:
         """Propose one payload. May raise `ProposalDropped`. Even if no exception is raised, the

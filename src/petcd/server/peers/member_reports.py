@@ -74,11 +74,13 @@ async def _fetch(client: HttpClient, url: str, target: str, timeout_s: float) ->
         return Silence(f"HTTP status {response.status}: {text}")
     try:
         return _report(json.loads(response.body))
-    except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
+    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
         return Silence("the response is not a member's state")
 
 
 def _report(body: Any) -> Report:
+    # With petcd 0.4.0, a shared timeline rules out a forced recovery.
+    is_provisional = body.get("provisional", False if body.get("shares_timeline") else None)
     return Report(
         is_empty=body["empty"] is True,
         is_ready=body["state"] == Phase.READY,
@@ -93,7 +95,7 @@ def _report(body: Any) -> Report:
         lists_urls=body.get("lists_urls") is True,
         acknowledged=int(body.get("acknowledged", 0)),
         last_term=int(body.get("last_term", 0)),
-        is_provisional=bool(body["provisional"]) if "provisional" in body else None,
+        is_provisional=None if is_provisional is None else bool(is_provisional),
         last_write=tuple(map(int, body.get("last_write", ()))),
         process_id=str(body.get("process_id", "")),
         voters=frozenset(parse_id(str(each)) for each in body.get("voters", ())),

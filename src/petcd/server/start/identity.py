@@ -88,7 +88,9 @@ class IdentityCheck:
             asked = [each for each in asked if each.id == own_id and has_peers]
         return sorted({url for each in asked for url in each.peer_urls})
 
-    async def ask(self, peer_urls: Sequence[str], *, removed: bool = False) -> dict[str, Report]:
+    async def ask(
+        self, peer_urls: Sequence[str], *, removed: bool = False, at_join_urls: bool = True
+    ) -> dict[str, Report]:
         """Return the reports of the members that respond at `peer_urls` and the --join URLs.
 
         A member that this member has removed must not stop it, and counts only with `removed`.
@@ -98,18 +100,18 @@ class IdentityCheck:
         claim = member.applier.timeline.peer_claim()
         fields["timeline"], _, fields["directories"] = claim.partition(" ")
         query = urlencode(fields, doseq=True, errors="replace")
-        timeout_s = config.peer_dial_timeout_s
+        timeout_s, join_urls = config.peer_dial_timeout_s, config.join.urls if at_join_urls else ()
 
-        async def at_join_urls() -> Responses:
+        async def ask_join_urls() -> Responses:
             with suppress(ConfigError):  # A member with data starts without its --join certificate.
                 async with join_client(config.join) as client:
-                    return await fetch_reports(client, config.join.urls, timeout_s, query)
+                    return await fetch_reports(client, join_urls, timeout_s, query)
             return {}
 
         at_peers = fetch_reports(self._peers, peer_urls, timeout_s, query)
         return {
             url: report
-            for responses in await asyncio.gather(at_join_urls(), at_peers)
+            for responses in await asyncio.gather(ask_join_urls(), at_peers)
             for url, report in responses.items()
             if isinstance(report, Report)
             if removed or not member.membership.is_removed(report.member_id)

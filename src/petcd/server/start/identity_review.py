@@ -20,6 +20,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
+from petcd.core.cluster.ids import format_id
 from petcd.core.cluster.kinds import RECONCILER_LEVEL
 from petcd.core.cluster.startup import (
     Action,
@@ -107,7 +108,7 @@ class IdentityReview:
         return bool(self._provisional_index)
 
     def called(self, caller: Caller) -> None:
-        """Use what a peer's request says about that peer.
+        """Use what a peer's request reports about that peer.
 
         A request can complete the check of `first_start`, which skips a peer that is starting.
         Wiped members would otherwise replace that peer's data with an empty cluster.
@@ -128,20 +129,25 @@ class IdentityReview:
     def rejected(self, peer_id: int, is_provisional: bool | None) -> None:
         """Handle a peer's report of this member's removal. Peers repeat that report."""
         if is_provisional is False:
-            self.end_removed()
+            self.end_removed(peer_id)
         elif peer_id not in self._rejections:
             self._has_news.set()
         self._rejections[peer_id] = is_provisional, self._loop.time()
 
-    def end_removed(self) -> None:
-        """End the run, because this member or a peer has applied this member's removal."""
+    def end_removed(self, peer_id: int = 0) -> None:
+        """End the run, because this member or that peer has applied this member's removal."""
         if not self._is_ending:
             self.stop()
-            self._task = self._loop.create_task(self._end_removed())
+            self._task = self._loop.create_task(self._end_removed(peer_id))
 
-    async def _end_removed(self) -> None:
-        # A rejection does not say whether the removal was automatic.
-        reports = await self._ask() if self._joins and not self._member.is_removed else {}
+    async def _end_removed(self, peer_id: int) -> None:
+        # A rejection does not report whether the removal was automatic. Its sender is asked first,
+        # because this member serves clients until the slowest request ends.
+        reports: dict[str, Report] = {}
+        if self._joins and not self._member.is_removed:
+            peer = self._member.membership.get(peer_id)
+            urls = peer.peer_urls if peer else ()
+            reports = await self._check.ask(urls, at_join_urls=False) or await self._ask()
         self._end(self._removal(reports) or Decision(Action.REMOVED))
 
     def _has_doubt(self) -> bool:
@@ -162,10 +168,24 @@ class IdentityReview:
             if self.is_provisional():
                 await self._yield_to_quorum()
             elif not self.is_accepted or self._rejections or self._has_doubt():
-                reports = await self._ask()
-                decision = self._removal(reports) or await self._check.decide(reports)
-                if decision.action not in (Action.RUN, Action.WAIT):
-                    self._end(decision)
+                await self._examine(await self._ask())
+
+    async def _examine(self, reports: dict[str, Report]) -> None:
+        if removal := self._removal(reports):
+            self._end(removal)
+            return
+        if self._rejections:
+            self._log.warn(
+                "a peer reports this member's removal, but no quorum confirms the removal",
+                remote_peer_ids=[format_id(peer_id) for peer_id in self._rejections],
+                advice="keep this member's data, and check whether that peer was started with "
+                "--force-new-cluster; if so, the peer is now a separate cluster",
+            )
+        # The check before a start does not know that this member serves clients.
+        others = {url: r for url, r in reports.items() if r.standing is not Standing.REMOVED}
+        decision = await self._check.decide(others)
+        if decision.action not in (Action.RUN, Action.WAIT):
+            self._end(decision)
 
     async def _yield_to_quorum(self) -> None:
         reports = await self._check.ask(sorted(self._caller_urls), removed=True)

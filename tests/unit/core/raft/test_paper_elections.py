@@ -72,6 +72,7 @@ def test_a_rolled_back_majority_yields_to_the_voter_that_has_the_committed_entri
     group[1].restart()
     for node in (2, 3):
         group.add(node).raft.become_follower(group[1].raft.term, 0)
+    group[2].raft.campaigns = 5  # while the other voters were down
     group[2].raw.report_commit(group[1].raft.log.committed)
     for _ in range(2):
         group[2].raw.campaign()

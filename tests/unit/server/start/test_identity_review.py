@@ -66,10 +66,11 @@ async def test_a_stopped_review_does_nothing(peers):
     assert await running.endings() == peers.asked == []
 
 
+@pytest.mark.parametrize("joins", [False, True])
 @in_virtual_time
-async def test_a_provisional_rejection_stops_only_a_member_that_is_starting(peers):
+async def test_a_provisional_rejection_stops_only_a_member_that_is_starting(peers, joins):
     peers.reports[url(2)] = report(2, Standing.REMOVED, is_provisional=True, last_write=(2, 9))
-    serving, starting = Running(joins=False), Running(joins=False, is_accepted=False)
+    serving, starting = Running(joins=joins), Running(joins=joins, is_accepted=False)
     for each in (serving, starting):
         each.review.rejected(2, True)
     assert await starting.endings(0.1) == [MemberRemoved]
@@ -88,16 +89,21 @@ async def test_a_provisional_rejection_stops_only_a_member_that_is_starting(peer
         (5, True, (5,), (2, 3, 4), True),
     ],
 )
+@pytest.mark.parametrize("joins", [False, True])
+@pytest.mark.parametrize("has_reports", [False, True])
 @in_virtual_time
 async def test_rejections_by_etcd_or_older_petcd_stop_no_majority_that_serves_clients(
-    peers, size, is_accepted, serving, rejecting, stops
+    peers, size, is_accepted, serving, rejecting, stops, joins, has_reports
 ):
-    running = Running(size, joins=False, is_accepted=is_accepted)
+    running = Running(size, joins=joins, is_accepted=is_accepted)
+    for peer in rejecting if has_reports else ():
+        peers.reports[url(peer)] = report(peer, Standing.REMOVED, is_provisional=None)
     peers.reports.update({url(peer): report(peer) for peer in serving})
     for peer in rejecting:
         running.review.rejected(peer, None)
         await asyncio.sleep(0.1)
     assert await running.endings(0.1) == await running.endings() == [MemberRemoved] * stops
+    assert stops or "no quorum confirms" in running.log.warn.call_args.args[0]
 
 
 @in_virtual_time
@@ -122,7 +128,7 @@ async def test_a_final_rejection_ends_the_member_once(peers, standing, joins, en
     running.review.rejected(2, False)
     running.review.rejected(2, False)
     assert await running.endings() == [ending]
-    assert bool(peers.asked) == joins
+    assert peers.asked == [url(2)] * joins
 
 
 @pytest.mark.parametrize(("is_automatic", "ending"), [(False, MemberRemoved), (True, MustRejoin)])

@@ -37,7 +37,7 @@ CLUSTER_ID = b"x-etcd-cluster-id"
 MIN_CLUSTER_VERSION = "3.0.0"
 """The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
 PROVISIONAL = b"x-petcd-provisional"
-"""The header that says whether the rejection of a removed member is provisional."""
+"""The header that reports whether the rejection of a removed member is provisional."""
 _RESTORED = b"x-petcd-restored"
 _TIMELINE = b"x-petcd-timeline"
 _DIRECTORIES = b"x-petcd-directories"
@@ -53,7 +53,7 @@ class Headers(Protocol):
 
 
 class Caller(NamedTuple):
-    """What the sender of a request says about itself."""
+    """What the sender of a request reports about itself."""
 
     member_id: int
     peer_urls: Sequence[str]

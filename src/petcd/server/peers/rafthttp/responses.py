@@ -33,11 +33,12 @@ def response_error(
     `removed_status` is the status that a peer sends to a removed member: `STREAM_OF_REMOVED` for a
     GET and `MESSAGE_OF_REMOVED` for a POST. That status means removal only if the response also
     carries this cluster's ID. A proxy between the members may send the same status, but without the
-    ID.
+    ID. etcd also sends that status for a message to the former member at its URL.
     """
     status = response.status
     text = body[:200].decode("utf-8", "replace").rstrip("\n")
-    if status == removed_status and response.header(CLUSTER_ID) == format_id(cluster_id).encode():
+    is_ours = response.header(CLUSTER_ID) == format_id(cluster_id).encode()
+    if status == removed_status and is_ours and "mismatch member" not in text:
         stated = response.header(PROVISIONAL)
         return MemberRemoved(None if stated is None else stated != b"false")
     if status == 412:

@@ -70,17 +70,21 @@ def test_in_flight_and_queued_messages_are_bounded(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize(
-    ("status", "headers", "removed"),
-    [(403, [OF_MEMBER], 1), (403, [], 0), (410, [OF_MEMBER], 0)]
-    + [(status, [OF_MEMBER], 0) for status in (412, 500, 200)],
+    ("status", "headers", "text", "removed"),
+    [
+        (403, [OF_MEMBER], b"cannot process message from removed member\n", 1),
+        (403, [OF_MEMBER], b"cannot process message to mismatch member\n", 0),
+        (403, [], b"", 0),
+        *((status, [OF_MEMBER], b"cluster ID mismatch\n", 0) for status in (410, 412, 500, 200)),
+    ],
 )
 def test_a_rejected_message_marks_the_peer_unreachable(
-    bench: Bench, status: int, headers: list[Header], removed: int
+    bench: Bench, status: int, headers: list[Header], text: bytes, removed: int
 ) -> None:
     """The response may come from a proxy, so it must not always be taken for a removal."""
 
     async def scenario(rig: Rig) -> None:
-        bench.client.answer = lambda *_: response(status, b"cluster ID mismatch\n", *headers)
+        bench.client.answer = lambda *_: response(status, text, *headers)
         rig.pipeline.send(message(1))
         await turns()
         assert bench.news.unreachables == [REMOTE_ID] and bench.told_removed == removed
