@@ -104,6 +104,15 @@ class Site:
         return after
 
 
+async def started_in_background(server):
+    return asyncio.ensure_future(server.start())
+
+
+async def cancelled(task):
+    task.cancel()
+    await asyncio.wait([task])
+
+
 async def gather(servers):
     await asyncio.gather(*(server.start() for server in servers))
 
@@ -232,6 +241,16 @@ def test_a_second_recovery_of_the_old_cluster_is_rejected(make):
     code, output = site.recover("b")
     assert code == 1 and "may be an earlier recovery" in output and "--lost a" in output
     assert site.recover("b", "--lost", "a", "--dry-run")[0] == 0
+
+
+def test_a_member_that_has_bootstrapped_again_without_its_data_is_no_obstacle(make):
+    site = make("abc")
+    shutil.rmtree(site.directory / "b")
+    waiting = site.cluster.run(started_in_background(site.cluster.make("b")))
+    wait_until(lambda: "b  running without data" in site.recover("a", "--dry-run")[1])
+    code, output = site.recover("a")
+    site.cluster.run(cancelled(waiting))
+    assert code == 0 and "b bootstrapped again on an empty disk" in output, output
 
 
 def test_a_member_that_cannot_be_compared_is_not_assumed_lost(make):

@@ -74,6 +74,7 @@ MEMBER_FLAGS = (
 _SURVIVOR = re.compile(r"(.+?) *= *([0-9]{1,20})/([0-9]{1,20})")
 _STATES = {
     State.UNREACHABLE: "unreachable, assumed lost",
+    State.EMPTY: "running without data",
     State.RUNNING: "running",
     State.REPAIRING: "waiting to repair its database",
     State.STOPPED: "stopped",
@@ -229,6 +230,9 @@ def _print_plan(session: Session, survivor: Survivor, peers: Sequence[Peer]) -> 
     if lost := [name_of(peer.info) for peer in peers if peer.state is State.UNREACHABLE]:
         line(f"Warning:  the logs of {', '.join(lost)} were not compared, and may be more recent.")
         line("          If a member's data survived, start that member or pass --survivor.")
+    if empty := ", ".join(name_of(peer.info) for peer in peers if peer.state is State.EMPTY):
+        line(f"Warning:  {empty} bootstrapped again on an empty disk, and cannot join like that.")
+        line("          Stop each such member, empty its data directory, and give it --join.")
     if any(alarm.memberID in (0, member.id) for alarm in member.alarms.get(AlarmType.CORRUPT)):
         line("Warning:  a CORRUPT alarm applies to this member. Prefer another survivor or a")
         line("          backup. The new cluster keeps the alarm until `etcdctl alarm disarm`.")

@@ -36,7 +36,7 @@ def with_reports(
     updated = []
     for peer, pair in zip(peers, names, strict=True):
         position = next((stopped[name] for name in pair if name in stopped), None)
-        if peer.state in (State.UNREACHABLE, State.UNKNOWN) and position is not None:
+        if peer.state in (State.UNREACHABLE, State.UNKNOWN, State.EMPTY) and position is not None:
             peer = replace(peer, state=State.STOPPED, position=position)
         elif peer.state is State.UNKNOWN and any(name in lost for name in pair):
             peer = replace(peer, state=State.UNREACHABLE)
@@ -59,8 +59,8 @@ def check(survivor: Survivor, peers: Sequence[Peer]) -> None:
         name = name_of(peer.info)
         if peer.state is State.UNKNOWN:
             raise RecoveryRejected(
-                f"cannot tell whether {name} survived: {peer.problem}; if {name} is lost, and the "
-                f"process at its address is unrelated, pass --lost {name}"
+                f"cannot tell whether {name} survived: {peer.problem}; if {name} has lost its "
+                f"data, pass --lost {name}"
             )
         if peer.state is State.RUNNING and peer.position is None:
             raise RecoveryRejected(

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
+from typing import Any
 
 from petcd.base.terminal_text import escaped
 from petcd.core.cluster import MemberInfo, format_id
@@ -34,6 +35,8 @@ class State(Enum):
 
     UNREACHABLE = auto()
     """No peer URL accepts connections."""
+    EMPTY = auto()
+    """The member has lost its data, has bootstrapped again, and has never had a leader."""
     RUNNING = auto()
     """The member runs in the old cluster."""
     REPAIRING = auto()
@@ -109,6 +112,8 @@ async def _query(
         if text == REPAIRING:
             return Peer(member, State.REPAIRING, await _position(client, url))
         if text == str(TimelineMismatch()):
+            if (await _position_fields(client, url)).get("empty") is True:
+                return Peer(member, State.EMPTY)
             problem = f"{url} belongs to another timeline, which may be an earlier recovery"
         elif cluster is None:
             problem = f"{url} did not return a member list (HTTP status {response.status})"
@@ -135,10 +140,16 @@ async def _accepts(client: HttpClient, url: str) -> bool:
     return True
 
 
-async def _position(client: HttpClient, url: str) -> LogPosition | None:
-    with suppress(ExchangeFailed, OSError, ValueError, KeyError, TypeError):
+async def _position_fields(client: HttpClient, url: str) -> dict[str, Any]:
+    with suppress(ExchangeFailed, OSError, ValueError, TypeError):
         response = await client.fetch(url, "GET", LOG_POSITION_PATH, timeout_s=TIMEOUT_S)
         if response.status == 200:
-            fields = json.loads(response.body)
-            return LogPosition(int(fields["term"]), int(fields["index"]))
+            return dict(json.loads(response.body))
+    return {}
+
+
+async def _position(client: HttpClient, url: str) -> LogPosition | None:
+    fields = await _position_fields(client, url)
+    with suppress(ValueError, KeyError, TypeError):
+        return LogPosition(int(fields["term"]), int(fields["index"]))
     return None
