@@ -67,13 +67,13 @@ class Trial:
 
     def _enable_authentication(self) -> None:
         """Retry each call, because a new cluster can still change its leader."""
-        site, host, root = self.site, self.site.hosts[1], {"name": "root"}
+        site, host, password = self.site, self.site.hosts[1], security.PASSWORD
         for _ in range(5):
-            site.call(host, "auth/user/add", **root, password=security.PASSWORD)
-            site.call(host, "auth/role/add", **root)
+            site.call(host, "auth/user/add", name="root", password=password)
+            site.call(host, "auth/role/add", name="root")
             site.call(host, "auth/user/grant", user="root", role="root")
             site.call(host, "auth/enable")
-            if login := site.call(host, "auth/authenticate", **root, password=security.PASSWORD):
+            if login := site.call(host, "auth/authenticate", name="root", password=password):
                 site.token = login["token"]
                 return
         raise SetupFailed("authentication could not be enabled")

@@ -12,9 +12,10 @@ from dataclasses import replace
 from typing import TypeVar
 
 from petcd.client import methods
+from petcd.core.cluster.joining import RETIRED
 from petcd.core.member.timeline import TIMELINE_KEY
 from petcd.server.config.settings import ServerConfig
-from petcd.wire.cluster import MemberRemoveRequest
+from petcd.wire.cluster import MemberAddRequest, MemberRemoveRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType, MoveLeaderRequest
 from sim.startup.cluster import COMMIT_S, ELECTION_S, Cluster, member_of
 from sim.startup.host import Host
@@ -109,6 +110,25 @@ class Faults:
             return cluster.wait(ELECTION_S, lambda: not self._is_listed(member_id))
 
         cluster.expect("the operator's removal must succeed", is_removed)
+
+    def _bring_back(self, host: Host) -> None:
+        """Wipe a removed member, which must stay out until the operator adds it."""
+        cluster, urls = self._cluster, host.config.initial_advertise_peer_urls
+        host.wipe()
+        host.volume.facts.has_wrong_flags = True
+        host.start()
+        cluster.expect("a retired member must stay out", lambda: RETIRED in str(host.error))
+        host.wipe()
+
+        def is_listed() -> bool:
+            return any(member.peer_urls == urls for member in self._evidence.members)
+
+        def is_added() -> bool:
+            if leader := cluster.leader():
+                cluster.call(leader, methods.MEMBER_ADD, MemberAddRequest(peerURLs=list(urls)))
+            return cluster.wait(ELECTION_S, is_listed)
+
+        cluster.expect("the operator's addition must succeed", is_added)
 
     def _is_listed(self, member_id: int) -> bool:
         return any(member.id == member_id for member in self._evidence.members)
@@ -341,7 +361,7 @@ class Faults:
         self.disturb(victim)
 
     def dismissal(self, victim: Host) -> None:
-        """Remove a stopped member as an operator. It must not return until it is wiped."""
+        """Remove a stopped member as an operator. It must not return until it is added again."""
         self._stop(victim)
         self._remove(victim.volume.facts.member_id)
         if self._happens(0.3):
@@ -349,7 +369,7 @@ class Faults:
         self.disturb(victim)
         self._cluster.heal()
         self._cluster.expect("a removed member must exit", lambda: victim.error)
-        victim.wipe()
+        self._bring_back(victim)
 
     def leftover_force_flag(self, victim: Host) -> None:
         """Restart one member with --force-new-cluster, which succeeds only during a partition."""

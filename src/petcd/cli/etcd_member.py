@@ -45,7 +45,7 @@ CORRUPTION_ADVICE = (
 )
 REMOVAL_ADVICE = (
     "--join does not undo `etcdctl member remove`; to add this member again, move its data "
-    "directory away and restart it"
+    "directory away, run `etcdctl member add`, and restart it"
 )
 UNUSABLE = (ConfigError, StorageError, DataUnusable, DecodeError, OSError)
 # How long a removed member keeps running. etcd also waits one second.

@@ -4,16 +4,18 @@
 them in the leader. The functions here read no clock and keep no state.
 """
 
+import shlex
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from petcd.core.cluster.ids import member_id
-from petcd.core.cluster.membership import MemberInfo, Membership
+from petcd.core.cluster.membership import MemberInfo, Membership, PeerUrlExists
 from petcd.core.cluster.quorum_check import quorum, voters_of
 
 # The leader replaces a member only after this many election timeouts without a response.
 REPLACE_TIMEOUTS = 5
 _MARK_BITS = 24
+RETIRED = "an operator has removed this member"
 
 
 class Applicant(NamedTuple):
@@ -40,6 +42,25 @@ class Applicant(NamedTuple):
         if len(found) == 1 and found[0].name == self.name and is_joining(found[0]):
             return found[0]
         return next(filter(self.matches, found), None)
+
+
+def why_kept_out(membership: Membership, applicant: Applicant, old_id: int) -> str:
+    """Return why the applicant must not join, or "". Raises PeerUrlExists.
+
+    The applicant has seen a linearizable member list in which `old_id`, or no member, has its URLs.
+    Any other member at these URLs shows that `membership` may not have a removal yet.
+    """
+    name, urls = applicant
+    for member in membership.members():
+        if member.id != old_id and not set(urls).isdisjoint(member.peer_urls):
+            raise PeerUrlExists(member.id, "has the peer URL of a joining member")
+    if all(former.name != name for former in membership.retired(urls)):
+        return ""
+    command = shlex.join(["etcdctl", "member", "add", name, f"--peer-urls={','.join(urls)}"])
+    if len(voters_of(membership.members())) > 1:
+        return f"{RETIRED}. To bring it back, run `{command}`, and restart it"
+    # A second voter that has not started would cost the quorum that its own join needs.
+    return f"{RETIRED}. To bring it back, run `{command} --learner`, restart it, and promote it"
 
 
 def marked_for_promotion(plain_id: int) -> int:

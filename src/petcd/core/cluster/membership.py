@@ -1,7 +1,8 @@
 """The member list, as a replicated state machine.
 
     bucket `members`          key: ID in hexadecimal, value: JSON {"id", "peerURLs", "name", ...}
-    bucket `members_removed`  key: ID in hexadecimal, value: "removed"
+    bucket `members_removed`  key: ID in hexadecimal, value: "removed", "removed automatically", or
+                              "retired " and the member's JSON (etcd reads only the keys)
     bucket `cluster`          key: "clusterVersion", value: "3.5.0"
                               key: "downgrade", value: JSON {"target-version", "enabled"}
                               key: "petcd/" + ID, value: the member's petcd version and feature
@@ -44,9 +45,11 @@ CLUSTER_VERSION_KEY = b"clusterVersion"
 DOWNGRADE_KEY = b"downgrade"
 REMOVED_VALUE = b"removed"
 REMOVED_AUTOMATICALLY = b"removed automatically"
+_RETIRED = b"retired "
 # Annotations of membership changes.
 LEARNERS_MAX = "maxLearners"
 AUTOMATIC = "automatic"
+RETIRES = "retires"
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,6 +251,15 @@ class Membership:
         key = format_id(member_id).encode()
         return self._backend.get(MEMBERS_REMOVED, key) == REMOVED_AUTOMATICALLY
 
+    def retired(self, peer_urls: Iterable[str]) -> list[MemberInfo]:
+        """Return the members that an operator has removed from any of these peer URLs.
+
+        A retirement ends when a member is added at one of its URLs.
+        """
+        urls, rows = set(peer_urls), self._backend.scan(MEMBERS_REMOVED, b"", None)
+        records = [value.removeprefix(_RETIRED) for _, value in rows if value.startswith(_RETIRED)]
+        return [m for m in map(MemberInfo.from_json, records) if not urls.isdisjoint(m.peer_urls)]
+
     def supports(self, level: int) -> bool:
         """Whether every member that has started runs petcd with at least this feature level."""
         return all(
@@ -338,25 +350,27 @@ class Membership:
 
     def add(self, member: MemberInfo) -> None:
         """Add a voter or a learner."""
+        for former in self.retired(member.peer_urls):
+            self._backend.put(MEMBERS_REMOVED, format_id(former.id).encode(), REMOVED_VALUE)
         self._put(member)
 
     def promote(self, member_id: int) -> None:
         """Promote a learner to a voter."""
         self._put(replace(self._members[member_id], is_learner=False))
 
-    def remove(self, member_id: int, is_automatic: bool = False) -> None:
+    def remove(self, member_id: int, is_automatic: bool = False, retires: bool = False) -> None:
         """Remove a member and permanently record its ID as removed."""
         key = format_id(member_id).encode()
-        self._members.pop(member_id, None)
+        cause = REMOVED_AUTOMATICALLY if is_automatic else REMOVED_VALUE
+        if (member := self._members.pop(member_id, None)) and member.is_started and retires:
+            cause = _RETIRED + member.to_json()
         self._removed.add(member_id)
         if self._kinds.pop(member_id, None) is not None:
             self._backend.delete(CLUSTER, kind_key(member_id))
         self._update_kind_flags()
         self.changes += 1
         self._backend.delete(MEMBERS, key)
-        self._backend.put(
-            MEMBERS_REMOVED, key, REMOVED_AUTOMATICALLY if is_automatic else REMOVED_VALUE
-        )
+        self._backend.put(MEMBERS_REMOVED, key, cause)
 
     def update_peer_urls(self, member_id: int, peer_urls: Iterable[str]) -> None:
         """Change the peer URLs, and nothing else."""

@@ -5,7 +5,7 @@ the downgrade record.
 """
 
 from petcd.core.cluster import MemberInfo, Membership, is_promotion
-from petcd.core.cluster.membership import AUTOMATIC, LEARNERS_MAX, annotation
+from petcd.core.cluster.membership import AUTOMATIC, LEARNERS_MAX, RETIRES, annotation
 from petcd.core.cluster.versions import Downgrade
 from petcd.core.member.publishing import PublishRequest
 from petcd.core.raft.types import ConfChange, ConfChangeType
@@ -16,7 +16,8 @@ def change_membership(membership: Membership, change: ConfChange) -> None:
     """Add, promote, update or remove the member that the change names. Raises ChangeRejected."""
     if change.type == ConfChangeType.REMOVE_NODE:
         membership.check_remove(change.node_id)
-        membership.remove(change.node_id, bool(annotation(change.context, AUTOMATIC)))
+        causes = (bool(annotation(change.context, name)) for name in (AUTOMATIC, RETIRES))
+        membership.remove(change.node_id, *causes)
         return
     member = MemberInfo.from_json(change.context)
     if change.type == ConfChangeType.UPDATE_NODE:

@@ -30,7 +30,7 @@ from typing import NamedTuple, Protocol, TypeVar
 from petcd.client import errors, methods
 from petcd.client.errors import ClientError
 from petcd.core.cluster import MemberInfo, format_id
-from petcd.core.cluster.joining import Applicant, is_meant_to_vote
+from petcd.core.cluster.joining import RETIRED, Applicant, is_meant_to_vote
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
@@ -145,7 +145,7 @@ class Joining:
                 others = [m for m in members if m is not old]
                 await self._link.check_peers(cluster_id, others)
                 if is_resumed and old and await self._link.has_reconciler(cluster_id, others):
-                    record = record._replace(old_id=old.id)
+                    save(record := JoinRecord(cluster_id, old.id, is_meant_to_vote(old)))
                 is_resumed = False
                 if old is not None and has_never_run(old, record):
                     return self._added(old.id, cluster_id, members)
@@ -153,8 +153,7 @@ class Joining:
                 if is_early and old is not None and old.is_started and not old.is_learner:
                     raise _NotYet(
                         f"the data of the member {format_id(old.id)} is missing, so this member "
-                        f"waits {volume_wait_s:g}s for its volume before it takes a new ID; if the "
-                        "data is lost, `etcdctl member remove` ends the wait"
+                        f"waits {volume_wait_s:g}s for its volume before it takes a new ID"
                     )
                 return await self._request(old, record, members)
             except (ClientError, _NotYet) as obstacle:
@@ -305,6 +304,8 @@ def explain(error: ClientError) -> str:
             "user's certificate in --join-cert-file and --join-key-file. Without these flags, "
             "--initial-root-password-file or ETCD_ROOT_PASSWORD must have root's current password"
         )
+    if error.message.startswith(RETIRED):
+        raise ConfigError(f"cannot join the cluster: {error.message}")
     if isinstance(error, errors.Unimplemented):
         raise ConfigError(_not_a_member(error.message))
     if isinstance(error, errors.TRANSIENT) and not errors.is_transient(error):

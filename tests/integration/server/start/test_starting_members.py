@@ -524,6 +524,23 @@ def test_a_removed_member_stops_although_it_reaches_only_one_peer(machines):
         c.start().run.result(TIMEOUT_S)
 
 
+def test_a_removed_member_stays_out_without_its_data_until_an_operator_adds_it(machines):
+    a, _, c = members = machines("abc")
+    flags = form(members)
+    removal = json.dumps({"ID": str(int(c.state()["member_id"], 16))})
+    wait_until(lambda: a.http("/v3/cluster/member/remove", removal) and len(a.member_ids()) == 2)
+    shutil.rmtree(c.stop().directory / "data")
+    for _ in range(2):
+        with pytest.raises(ConfigError, match=f"`etcdctl member add c --peer-urls={c.peer}`"):
+            c.start(*flags).run.result(TIMEOUT_S)
+    assert len(a.member_ids()) == 2
+    assert a.http("/v3/cluster/member/add", json.dumps({"peerURLs": [c.peer]}))[0] == 200
+    assert c.start(*flags).ready().has_value()
+    assert "isLearner" not in c.http("/v3/cluster/member/list", "{}")[1]
+    shutil.rmtree(c.stop().directory / "data")  # It replaces itself again after a disk loss.
+    assert c.start(*flags).ready().has_value()
+
+
 def test_a_member_that_missed_a_running_majority_stops_for_good(machines, monkeypatch):
     a, b, c = members = machines("abc")
     form(members)

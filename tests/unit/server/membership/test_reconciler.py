@@ -213,3 +213,30 @@ def test_a_joiner_is_kept_during_a_slow_transfer(in_memory_cluster, outcome, rem
         cluster.net.heal()
         cluster.run(10.0)
         assert promote(cluster, "d")
+
+
+@pytest.mark.parametrize(
+    ("settings", "level", "name", "stays_out"),
+    [
+        ({}, kinds.LEVEL, "c", True),
+        ({}, kinds.LEVEL, "other", False),
+        ({}, kinds.RETIREMENT_LEVEL - 1, "c", False),
+        ({"statefulset_credentials_dir": "/pod"}, kinds.LEVEL, "c", False),
+    ],
+)
+def test_only_the_same_member_stays_out_after_an_operator_has_removed_it(
+    in_memory_cluster, monkeypatch, settings, level, name, stays_out
+):
+    monkeypatch.setattr(kinds, "LEVEL", level)
+    cluster = in_memory_cluster("a", "b", "c", **settings)
+    cluster.run(8.0)
+    urls = list(cluster["c"].member.membership.local.peer_urls)
+    cluster.stop("c")
+    cluster.run(8.0)
+    outcome_of(cluster, leader(cluster).management.member_changes.remove, cluster["c"].id)
+    follower = next(each for each in "ab" if each != cluster.leader())
+    cluster.stop(follower), cluster.start(follower), cluster.run(8.0)
+    request = JoinRequest(peerURLs=urls, name=name, wants_vote=True)
+    outcome = outcome_of(cluster, cluster[follower].engine.autopilot.joins.join, request)
+    assert ("an operator has removed" in str(outcome)) is stays_out
+    assert isinstance(outcome, tuple) is not stays_out
