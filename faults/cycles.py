@@ -21,7 +21,9 @@ from faults.recording import Recorder
 from faults.verdict import Verdict, verdict_of
 from faults.workload import PER_SECOND, Workload
 from sim.check.history import History, Violation
+from testkit.aged_store import age
 from testkit.clusters import UNREACHABLE
+from testkit.conditions import draw_conditions
 from testkit.member import Member
 from testkit.ports import free_ports
 from testkit.proxied_cluster import ProxiedCluster
@@ -163,7 +165,7 @@ class Run:
         sent, acknowledged = counts(self.recorder.history)
         if sent and not acknowledged:
             self.invalid_reasons.append(f"none of the Go client's {sent} writes was acknowledged")
-        verdict = verdict_of(self.recorder.history, alive, revision)
+        verdict = verdict_of(self.recorder.history, alive, revision, self.load.first_revision)
         verdict.violations.extend(self.violations)
         return Outcome(self.cycles, verdict, self.invalid_reasons, self.recorder.history)
 
@@ -176,12 +178,15 @@ async def under_load(
     go: GoClient | None = None,
     *,
     uses_proxies: bool = True,
+    is_aged: bool = False,
 ) -> AsyncIterator[Run]:
     """Start a cluster of these members and its load, and yield the run."""
     cluster = ProxiedCluster(members, free_ports(len(members)), seed, uses_proxies=uses_proxies)
     run = Run(cluster, seed, per_second)
     try:
         await cluster.start()
+        if is_aged:
+            run.load.begin_after(await age(members[0], keeps_keys=False))
         run.load.begin()
         async with go_workload(go, run.load) if go else contextlib.nullcontext():
             await run.traffic(ALONE_S)
@@ -199,8 +204,9 @@ def members_with_short_logs(kinds: Sequence[str]) -> list[Server]:
 async def run_with_faults(
     kinds: Sequence[str], faults: Sequence[Fault], seed: int, say: Say, go: GoClient | None = None
 ) -> Outcome:
-    """Inject all the faults into one cluster, and return the outcome."""
-    async with under_load(members_with_short_logs(kinds), seed, go=go) as run:
+    """Inject all the faults into one cluster, and return the outcome. The seed decides its age."""
+    members, is_aged = members_with_short_logs(kinds), draw_conditions(seed).is_aged
+    async with under_load(members, seed, go=go, is_aged=is_aged) as run:
         for number, fault in enumerate(faults, 1):
             say(f"{number}/{len(faults)} {await run.cycle(fault)}")
         return await run.finish()

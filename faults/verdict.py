@@ -22,7 +22,9 @@ class Verdict(NamedTuple):
     violations: list[Violation]
 
 
-def verdict_of(history: History, alive: Collection[int] = (), final_revision: int = 0) -> Verdict:
+def verdict_of(
+    history: History, alive: Collection[int] = (), final_revision: int = 0, first_revision: int = 1
+) -> Verdict:
     """Check a history. The `alive` watchers must have every event up to `final_revision`."""
     events = sum(len(m.events) for watcher in history.watchers for m in watcher.messages)
     unknown = sum(operation.response is None for operation in history.operations)
@@ -36,6 +38,7 @@ def verdict_of(history: History, alive: Collection[int] = (), final_revision: in
         alive=alive,
         final_revision=final_revision,
         search_factor=SEARCH_FACTOR,
+        first_revision=first_revision,
     )
     violations = list(found.violations)
     if found.undecided:

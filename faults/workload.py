@@ -72,10 +72,17 @@ class Workload:
         self.values = 0
         self.leases = 0
         self.large_entries = 0
+        self.first_revision = 1  # that of the store without keys, before the run
         self.revision = 1  # the newest that any client has seen
         clients = KEY_CLIENTS + GUARD_CLIENTS + LEASE_CLIENTS
         self.pause_s = clients / per_second
         self.watchers = [Watching(self, 100 + number) for number in range(WATCHERS)]
+
+    def begin_after(self, revision: int) -> None:
+        """Call this before `begin`, if the empty store was compacted at `revision`."""
+        self.first_revision = self.revision = revision
+        for watcher in self.watchers:
+            watcher.next_revision = revision + 1
 
     def begin(self) -> None:
         plans = [keys] * KEY_CLIENTS + [guards] * GUARD_CLIENTS + [leases] * LEASE_CLIENTS
@@ -242,7 +249,7 @@ async def compaction(client: Client) -> None:
     workload = client.workload
     await workload.pause(COMPACT_PERIOD_S)
     revision = min(watcher.next_revision for watcher in workload.watchers) - KEPT_REVISIONS
-    if revision > 1 and not workload.enough.is_set():
+    if revision > workload.first_revision and not workload.enough.is_set():
         await client.ask(h.Compact(revision))
 
 

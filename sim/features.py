@@ -6,6 +6,7 @@
     conditions      the latency, client links and clock step of the test kit
     mixed-timeouts  members with different election timeouts, and so different minimum TTLs
     no-pre-vote     members that run with `--pre-vote=false`
+    old-cluster     an aged store: high counters, removed members, and a compaction in progress
     old-credentials a client that tries a user's earlier passwords and tokens; needs `users`
     pipelining      clients that share connections, which so have several requests in flight
     priorities      members with random leader priorities, and disks that stay slow for seconds
@@ -43,6 +44,7 @@ CHANCES = {
     "conditions": 0.5,
     "mixed-timeouts": 0.2,
     "no-pre-vote": 0.15,
+    "old-cluster": 0.1,
     "old-credentials": 0.0,
     "pipelining": 0.4,
     "priorities": 0.1,
@@ -100,17 +102,22 @@ def features_of(options: Options) -> Features:
         names -= ANONYMOUS if "users" in names else set()
         # Without pre-vote, a lagging member with half the timeout keeps resetting its peer's timer.
         names -= {"no-pre-vote"} if "mixed-timeouts" in names else set()
+        names -= {"old-cluster"} if "quota" in names else set()  # The past exceeds the quota.
     if unknown := sorted(names - CHANCES.keys()):
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if "users" in names and names & ANONYMOUS:
         raise ValueError(f"the features {min(names & ANONYMOUS)} and users cannot be combined")
+    if {"old-cluster", "quota"} <= names:
+        raise ValueError("the features old-cluster and quota cannot be combined")
     if "old-credentials" in names and "users" not in names:
         raise ValueError("the feature old-credentials needs the feature users")
+    # The simulator has no memory cap, and the feature `old-cluster` ages its store.
+    conditions = draw_conditions(seed)._replace(memory_cap_bytes=0, is_aged=False)
     return Features(
         options.members or MEMBERS[seed % len(MEMBERS)],
         frozenset(names),
         Random(f"quota {seed}").choice(QUOTA_BYTES) if "quota" in names else 0,
-        draw_conditions(seed)._replace(memory_cap_bytes=0) if "conditions" in names else None,
+        conditions if "conditions" in names else None,
     )
 
 

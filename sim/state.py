@@ -27,7 +27,7 @@ from sim.features import features_of, with_priority
 from sim.loop import Process, Schedule
 from sim.network import Wires
 from sim.options import Options
-from sim.rare_values import Origin, draw_origin, restore
+from sim.rare_values import Origin, aged, draw_origin, restore
 from sim.revision_observer import RevisionObserver
 from sim.small_steps import SmallSteps
 from sim.users import Users
@@ -63,8 +63,10 @@ class SimulationState:
         self.schedule = Schedule()
         is_rare = self.features.has("rare-values")
         self.origin = draw_origin(options.seed, self.features.members) if is_rare else Origin()
+        if self.features.has("old-cluster"):
+            self.origin = aged(self.origin)
         self.history = h.History()
-        if is_rare:  # the restore has compacted the earlier revisions
+        if self.origin.log_index:  # the restore has compacted the earlier revisions
             self.history.begin(0, 0, 0, 0.0, h.Compact(self.origin.revision))
         # Each is called after every step of a member, until it returns True.
         self.triggers: list[Callable[[Slot], bool]] = []

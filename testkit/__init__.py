@@ -15,6 +15,7 @@ Faults:
 * `environment` applies conditions to real processes.
 * `proxy` delays or interrupts peer traffic, and `proxied_cluster` runs a cluster behind proxies.
 * `shim` injects disk and clock faults into petcd, and `member` runs a server under the shim.
+* `aged_store` gives a running cluster a past, and `stepped_clock` lets time pass in petcd.
 * `slow_syncs` delays the syncs of any program.
 
 `bench`, `faults` and `sim` import this package, which imports none of them.

@@ -44,6 +44,7 @@ class Conditions(NamedTuple):
         connections_per_s: How many short TLS connections clients open each second.
         memory_cap_bytes: The memory limit of each member, or 0 for none.
         clock_step_s: How far one member's wall clock jumps. Negative is backwards.
+        is_aged: Whether the store has a long past when the run starts (`testkit.aged_store`).
     """
 
     round_trip_s: float = 0.0
@@ -55,6 +56,7 @@ class Conditions(NamedTuple):
     connections_per_s: int = 0
     memory_cap_bytes: int = 0
     clock_step_s: int = 0
+    is_aged: bool = False
 
     def text(self) -> str:
         """Describe the conditions in one line."""
@@ -70,6 +72,8 @@ class Conditions(NamedTuple):
             parts.append(f"cap {self.memory_cap_bytes >> 20} MiB")
         if self.clock_step_s:
             parts.append(f"clock {self.clock_step_s:+} s")
+        if self.is_aged:
+            parts.append("aged store")
         return ", ".join(parts)
 
 
@@ -89,4 +93,5 @@ def draw_conditions(seed: int) -> Conditions:
         connections_per_s=draw("churn", CONNECTIONS_PER_S),
         memory_cap_bytes=draw("memory cap", MEMORY_CAPS_BYTES),
         clock_step_s=draw("clock step", CLOCK_STEPS_S),
+        is_aged=draw("past", (False, False, True)),
     )

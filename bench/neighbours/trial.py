@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.neighbours.combinations import Combination
+from testkit.aged_store import age
 from testkit.clusters import Cluster, enable_tls, fresh_members
 from testkit.environment import Environment
 from testkit.ports import free_port
@@ -56,6 +57,8 @@ async def run_trial(kind: str, combination: Combination, settings: Settings) -> 
             member.program = environment.with_slow_syncs(program)
         cluster = Cluster(members)
         await cluster.start()
+        if combination.conditions.is_aged:
+            await age(members[0])
         target = await (cluster.leader() if combination.is_at_leader else cluster.follower())
         async with _prepared_clients(urls[target], combination, settings) as output:
             await environment.apply(settings.duration_s, stepped=target.name)

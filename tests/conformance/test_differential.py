@@ -24,6 +24,8 @@ from petcd.wire.kv import (
     DeleteRangeResponse,
     PutRequest,
     PutResponse,
+    RangeRequest,
+    RangeResponse,
 )
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
 
@@ -66,6 +68,18 @@ def test_a_long_random_history_gets_the_same_responses_as_on_etcd(pair: Pair) ->
     for petcd, etcd in hashes_at(pair, revisions):
         assert petcd == etcd, f"after a restart; PETCD_DIFF_SEED={SEED} repeats it"
     follow(pair, history, OPERATIONS // 10, f"PETCD_DIFF_SEED={SEED} repeats it")
+
+
+def test_a_random_history_gets_the_same_responses_on_an_aged_store() -> None:
+    history = History(random.Random(int(SEED)))
+    with contextlib.closing(Pair(is_aged=True)) as pair:
+        everything = RangeRequest(key=b"\0", range_end=b"\0")
+        read = Step("/etcdserverpb.KV/Range", everything, RangeResponse)
+        petcd, etcd = pair.both(read)
+        assert petcd == etcd and pair.last.count > 100
+        history.begin_compacted(pair.last.header.revision)
+        assert history.revision > 1 << 32
+        follow(pair, history, OPERATIONS // 6, f"PETCD_DIFF_SEED={SEED} repeats it")
 
 
 class Pairs:

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from petcd.cli import etcdctl, petcd_runner
+from petcd.cli import etcdctl, etcdutl, petcd_runner
 from petcd.client import methods
 from petcd.storage.backup.catalog import read_catalog
 from petcd.storage.backup.errors import Ambiguous
@@ -23,6 +23,7 @@ from petcd.wire.kv import PutRequest, PutResponse
 from testkit.polling import wait_until
 from testkit.ports import free_port
 from testkit.servers import Server, real_etcd
+from tests.support.aged_server import start_aged
 from tests.support.commands import run
 from tests.support.doc_examples import Shell
 from tests.support.member_content import Call, ask, describe
@@ -110,6 +111,27 @@ def test_etcd_continues_at_the_bumped_revision(stored: list[dict[str, Any]]) -> 
         assert ctl(server, "get", "key/29", "--keys-only") == (0, "key/29\n\n")
         assert '"Revision" : 2000000001' in ctl(server, "put", "a", "b", "-w", "fields")[1]
         assert "has been compacted" in ctl(server, "get", "a", "--rev", 1_999_999_999)[1]
+
+
+def test_the_backup_and_the_snapshot_of_an_aged_store_restore_its_content(tmp_path: Path) -> None:
+    directory, file = str(tmp_path / "backups"), tmp_path / "snapshot.db"
+    with contextlib.closing(Server("petcd", "--backup-dir", directory)) as server:
+        asyncio.run(start_aged(server))
+        for number in range(11):  # `content` hashes earlier revisions too.
+            assert ctl(server, "put", "aged/hot/1", number)[0] == 0
+        assert ctl(server, "snapshot", "save", file)[0] == 0
+        expected = content(server)
+        wait_until(
+            lambda: str(expected["revision"]) in run(petcd_runner, "backup", "list", directory).out
+        )
+    assert expected["keys"][0] > 100 and expected["leases"]
+    assert run(petcd_runner, "backup", "verify", directory).code == 0
+    from_backup = (petcd_runner, "backup", "restore", directory, "--bump-revision", 0)
+    for command in (from_backup, (etcdutl, "snapshot", "restore", file)):
+        with contextlib.closing(Server("petcd")) as server:
+            assert run(*command, *cluster_flags(server)).code == 0
+            asyncio.run(server.start())
+            assert content(server) == expected, command
 
 
 def test_a_restore_by_time_is_within_a_second_of_the_requested_time(tmp_path: Path) -> None:

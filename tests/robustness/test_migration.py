@@ -148,9 +148,11 @@ def cluster_of(kind: str, folder: Path, *flags: str) -> list[SecureMember]:
 
 
 @contextlib.asynccontextmanager
-async def migrating(members: list[SecureMember], series: str) -> AsyncIterator[Migration]:
+async def migrating(
+    members: list[SecureMember], series: str, *, is_aged: bool = False
+) -> AsyncIterator[Migration]:
     """Runs the members under load with authentication, and checks the history on exit."""
-    async with under_load(members, SEED, PER_SECOND, uses_proxies=False) as run:
+    async with under_load(members, SEED, PER_SECOND, uses_proxies=False, is_aged=is_aged) as run:
         try:
             migration = Migration(run, series)
             await migration.wait_for_version()
@@ -233,7 +235,8 @@ def test_petcd_takes_over_killed_members_and_exchanges_snapshot_files(
     etcd = etcd_kind(series)
 
     async def take_over() -> None:
-        async with migrating(cluster_of(etcd, tmp_path), series) as migration:
+        members = cluster_of(etcd, tmp_path)
+        async with migrating(members, series, is_aged=series == "3.7") as migration:
             m1, m2, m3 = migration.members
             await migration.crash_as_leader(m1, take_over=True)
             await restore_elsewhere(migration.run, m2, "petcd", tmp_path / "to-petcd")
@@ -288,7 +291,7 @@ def test_a_release_is_upgraded_member_by_member(version: str, tmp_path: Path) ->
         member.source = source
 
     async def upgrade() -> None:
-        async with migrating(members, "3.5") as migration:
+        async with migrating(members, "3.5", is_aged=version == [*RELEASES][-1]) as migration:
             for member in members:
                 member.source = None
                 await migration.cluster.restart(member)

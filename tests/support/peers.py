@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Generic, NamedTuple, TypeVar
 
 import grpc
+from aged_server import start_aged
 from etcd_versions import accepted_flags
 
 from petcd.wire.codec import Message
@@ -114,11 +115,11 @@ class Stream(Generic[M]):
         self.call.cancel()
 
 
-def start(kind: str, *flags: str) -> Peer:
-    """A fresh server of this kind; the caller closes it."""
+def start(kind: str, *flags: str, is_aged: bool = False) -> Peer:
+    """A new server of this kind; the caller closes it."""
     server = Server(kind, *accepted_flags(kind, *flags))
     try:
-        asyncio.run(server.start())
+        asyncio.run(start_aged(server) if is_aged else server.start())
     except BaseException:
         server.close()
         raise

@@ -86,6 +86,11 @@ class History:
         self.compactions = before.compactions
         self.revisions_that_delete = before.revisions_that_delete
 
+    def begin_compacted(self, revision: int) -> None:
+        """Begin on a store that was compacted at its current `revision`."""
+        self.revision = self.begun_at = self.compacted = revision
+        self.compactions.add(revision)
+
     def fresh_start(self) -> list[Step]:
         """Delete all keys and leases, so that only the revision remains of earlier histories."""
         everything = DeleteRangeRequest(key=b"\x00", range_end=b"\x00")

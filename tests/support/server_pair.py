@@ -13,10 +13,10 @@ HISTORY_SHOWN = 12
 class Pair:
     """petcd and etcd with the same history; a difference spoils both for the next history."""
 
-    def __init__(self, *flags: str) -> None:
+    def __init__(self, *flags: str, is_aged: bool = False) -> None:
         with contextlib.ExitStack() as stack:
             self.petcd, self.etcd = (
-                stack.enter_context(contextlib.closing(start(kind, *flags)))
+                stack.enter_context(contextlib.closing(start(kind, *flags, is_aged=is_aged)))
                 for kind in ("petcd", "etcd")
             )
             self.close = stack.pop_all().close

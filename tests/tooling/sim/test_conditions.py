@@ -2,10 +2,13 @@
 
 import pytest
 
+from petcd.core.mvcc.revision import KEY_BUCKET
+from petcd.storage.memory import MemoryBackend
 from sim.campaign_report import command_of
 from sim.check.history import Put
 from sim.cluster_suite import run_seed
 from sim.options import Options
+from sim.rare_values import REMOVED_IDS
 from sim.simulation import Simulation
 from testkit.conditions import ClientLink, draw_conditions
 
@@ -36,3 +39,13 @@ def test_puts_wait_for_the_sync_and_the_current_round_trip() -> None:
     assert 0.06 <= fastest_s(0, change_s) < 0.4
     assert fastest_s(change_s, end_s - 1) >= 0.42
     assert fastest_s(end_s, end_s + 10) < 0.02
+
+
+def test_an_old_cluster_starts_with_a_past_and_finishes_its_compaction() -> None:
+    sim = Simulation(SHORT._replace(seed=1, duration_s=5.0, features="old-cluster"))
+    started = MemoryBackend(sim.slots[0].disk.store)
+    assert len(list(started.scan(KEY_BUCKET, b"", None))) > 500
+    sim.run()
+    for member in sim.members():
+        assert member.store.finished_compact_revision >= sim.origin.revision > 10**8
+        assert member.membership.is_removed(REMOVED_IDS[0])
