@@ -14,6 +14,7 @@ from pathlib import Path
 
 import uvloop
 
+from bench.aging import command as aging
 from bench.backup import command as backup
 from bench.disk import fsync_times
 from bench.disturbance import Disturbance
@@ -46,6 +47,7 @@ SUITES = {
     "backup": (backup.options, backup.run),
     "scale": (scale.options, scale.run),
     "growth": (growth.options, growth.run),
+    "aging": (aging.options, aging.run),
     "usage": (usage.options, usage.run),
 }
 

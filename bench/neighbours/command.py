@@ -1,14 +1,13 @@
 """The command line of `./dev bench neighbours`, and its comparison of petcd with etcd."""
 
 import argparse
-import os
 import shlex
 from collections.abc import Callable
-from pathlib import Path
 from typing import NamedTuple
 
 from bench.neighbours.combinations import draw_combination
 from bench.neighbours.trial import SOURCE, Result, Settings, run_trial
+from bench.scenario_options import add_build_options, select_build
 from testkit.go_programs import GoUnavailable, build_go_program
 from testkit.servers import ServerFailed, binaries_of
 
@@ -47,19 +46,13 @@ def options(arguments: list[str]) -> argparse.Namespace:
     add = parser.add_argument
     add("--seeds", type=seed_list, default="1-10", help="such as 7 or 1-20,35 (default: 1-10)")
     add("--seconds", type=float, default=DURATION_S, help="length of a run (default: %(default)g)")
-    add("--petcd", type=Path, metavar="PROGRAM", help="petcd's `etcd` in a virtual environment")
-    add("--plain", action="store_true", help="do not compile petcd with mypyc")
+    add_build_options(parser)
     add("--list", action="store_true", help="describe the combinations without running them")
     add("--verbose", action="store_true", help="also print the outcomes of the neighbours' calls")
     chosen = parser.parse_args(arguments)
     if chosen.seconds < 2:
         parser.error("--seconds must be at least 2")
-    if chosen.petcd:
-        chosen.petcd = chosen.petcd.resolve()
-        if not (chosen.petcd.is_file() and chosen.petcd.with_name("python").is_file()):
-            parser.error(f"{chosen.petcd} is not a program in a virtual environment")
-    if chosen.plain or chosen.petcd:
-        os.environ.pop("PETCD_COMPILED", None)
+    select_build(parser, chosen)
     return chosen
 
 
