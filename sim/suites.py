@@ -126,6 +126,11 @@ SUITES = {
         "a member with a hung disk, too little memory or a long backlog degrades safely",
         ci=seeds(12),
     ),
+    "retention": Suite(
+        "sim.retention",
+        "automatic compaction keeps its history and the quota through crashes and clock steps",
+        ci=seeds(3),
+    ),
     "recipes": Suite(
         "sim.recipes.suite",
         "the Python client's recipes under faults",

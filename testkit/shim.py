@@ -6,6 +6,7 @@ ARGUMENTS`.
     {"sync": "fail"}    each sync and commit fails with EIO
     {"sync_s": 0.5}     each sync and commit is delayed by this many seconds
     {"clock_s": 3600}   the wall clock is offset by this many seconds; the monotonic clock is not
+    {"aged_s": 600}     the clock that measures durations, such as the age of history, is ahead
     {"die_at_step": 3}  the process kills itself after this many steps of an unfinished entry,
                         and first creates the file `died-while-applying` next to FILE
 
@@ -114,6 +115,8 @@ def install(faults: Faults) -> None:
     time_s, time_ns, opened = time.time, time.time_ns, lmdb.open
     time.time = lambda: time_s() + (faults.get("clock_s") or 0)
     time.time_ns = lambda: time_ns() + (faults.get("clock_s") or 0) * 1_000_000_000
+    stopwatch_s = time.perf_counter
+    time.perf_counter = lambda: stopwatch_s() + (faults.get("aged_s") or 0)
     lmdb.open = open_environment  # type: ignore[assignment]
 
 

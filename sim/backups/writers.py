@@ -237,6 +237,9 @@ class _Api:
     def status(self) -> StatusResponse:
         return StatusResponse(raftIndex=self.raft_index())
 
+    def hold(self, directory: str, revision: int) -> None:
+        pass
+
     def raft_index(self) -> int:
         return self._cluster.last.index
 

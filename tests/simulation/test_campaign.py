@@ -24,6 +24,7 @@ EVIDENCE = {
     # Without the lowered size limits, most of the suite's stores would have one block.
     "store": (r"index blocks ([5-9]\d\d|\d{4})", r"ranges \d{4}", r"watch events \d{5}"),
     "bursts": (r"successful requests \d{5}",),
+    "retention": (r"compactions [1-9]",),
     "bit-rot": ("running: detected",),
 }
 

@@ -11,8 +11,9 @@ early compaction also needs every member's consent, so the leader asks them agai
 * No member may have a retention that an operator has set.
 * No member may run etcd or an older petcd, whose flags and backups are unknown.
 * The smallest quota counts, because any member's alarm stops the whole cluster.
-* The backups of all members hold their history. If a member does not respond, its last report
-  counts, but its backups are not running for longer than the minimum age of history.
+* The backups that read from any member hold their history (see `durability.backup_holds`).
+
+If a member does not respond, its last report counts.
 
     bucket `meta`, key `petcdAges`: the member's own `HistoryReport`; excluded from snapshots
 
@@ -30,9 +31,7 @@ from petcd.core.member.apply import COMPACTION
 from petcd.core.member.meta import AGES, META
 from petcd.server.config.flag_values import read_retention
 from petcd.server.config.settings import ServerConfig
-from petcd.server.durability import auto_compaction
 from petcd.server.durability.auto_compaction import Hold, Usage, early_revision, regular_revision
-from petcd.server.durability.backup_holds import BackupHolds
 from petcd.server.durability.quota_forecast import QuotaForecast
 from petcd.server.durability.revision_ages import RevisionAges, Sample
 from petcd.server.observability.log import LogLines
@@ -59,6 +58,7 @@ WARNING_SHARE: Final = 0.5
 DEFAULT_WARNING_SHARE: Final = 0.8
 
 EARLY: Final = "compacting history early because the database is approaching its quota"
+OVERTAKEN: Final = "discarding history that a stalled or disconnected backup may need"
 WARNING: Final = "the database is approaching its quota, at which the cluster rejects writes"
 
 
@@ -103,7 +103,6 @@ class Retention:
         self._polled_s = self._compacted_s = -inf
         self._polled_changes = 0
         self._ages = RevisionAges()
-        self._backups = BackupHolds()
         self._peers: dict[int, _Received] = {}
         self._forecast = QuotaForecast(now_s, backend.size_in_use())
         self._is_deciding = self._is_settling = self._is_stopped = False
@@ -148,11 +147,6 @@ class Retention:
             self._save()
         self._is_stopped = True
 
-    def hold(self, name: str, revision: int) -> None:
-        """Record that the backup `name` needs the history from `revision` on."""
-        is_current = revision >= self._member.store.revision
-        self._backups.note(name, revision, self._now_s(), is_current=is_current)
-
     def full_in_s(self) -> int:
         """Return the seconds until this member reaches its quota, or 0 if that is unknown."""
         used_bytes = self._backend.size_in_use()
@@ -160,8 +154,8 @@ class Retention:
 
     def report(self) -> HistoryReport:
         """Return what this member knows about its history."""
-        now_s, member = self._now_s(), self._member
-        samples = self._ages.samples(now_s)
+        runtime, member = self._runtime, self._member
+        samples = self._ages.samples(self._now_s())
         return HistoryReport(
             member_id=member.id,
             timeline_id=member.timeline_id,
@@ -170,9 +164,10 @@ class Retention:
             compact_revision=self._compact_revision,
             v2_bytes=self._v2_bytes,
             settled_bytes=self._settled_bytes,
-            quota_bytes=self._runtime.quota_bytes,
+            quota_bytes=runtime.quota_bytes,
+            configured_quota_bytes=member.applier.quota.configured_bytes,
             has_retention=self._is_fixed,
-            holds=list(self._backups.report(now_s)),
+            holds=list(runtime.backup_holds.report(runtime.monotonic_s())),
         )
 
     def _now_s(self) -> float:
@@ -256,30 +251,29 @@ class Retention:
 
     def _usage(self) -> Usage | None:
         """Return the input of an early compaction, or None if none is permitted now."""
-        now_s, member, own = self._now_s(), self._member, self._runtime.quota_bytes
-        reports = [each.report for each in self._peers.values()]
-        quotas = [size for size in (own, *(each.quota_bytes for each in reports)) if size > 0]
-        if (
-            not quotas
-            or self._is_fixed
-            or any(each.has_retention for each in reports)
-            or not member.membership.supports(HISTORY_LEVEL)
-            or member.store.compact_revision > self._compact_revision
-        ):
-            return None
-        holds = [Hold(each.revision, each.running_ms > 0) for each in self._backups.report(now_s)]
+        now_s, member, runtime = self._now_s(), self._member, self._runtime
+        quotas, v2_bytes, is_fixed = [runtime.quota_bytes], self._v2_bytes, self._is_fixed
+        own_holds = runtime.backup_holds.report(runtime.monotonic_s())
+        holds = [Hold(each.revision, each.running_ms > 0) for each in own_holds]
         for report, time_s in self._peers.values():
-            for each in report.holds:
-                running_s = min(each.running_ms / 1000, auto_compaction.URGENT_FLOOR_S)
-                holds.append(Hold(each.revision, now_s - time_s < running_s))
-        v2 = [each.v2_bytes for each in reports if each.compact_revision == self._compact_revision]
+            age_s, is_fixed = now_s - time_s, is_fixed or report.has_retention
+            # A full disk lowers a member's quota, but only a running member can raise an alarm.
+            is_recent = age_s < 2 * POLL_S
+            quotas.append(report.quota_bytes if is_recent else report.configured_quota_bytes)
+            holds += [Hold(each.revision, each.running_ms > age_s * 1000) for each in report.holds]
+            if report.compact_revision == self._compact_revision:
+                v2_bytes = max(v2_bytes, report.v2_bytes)
+        is_compacting = member.store.compact_revision > self._compact_revision
+        is_known = member.membership.supports(HISTORY_LEVEL)
+        if is_fixed or is_compacting or not is_known or max(quotas) <= 0:
+            return None
         return Usage(
             revision=member.store.revision,
             compact_revision=self._compact_revision,
             used_bytes=self._backend.size_in_use(),
             settled_bytes=self._settled_bytes,
-            quota_bytes=min(quotas),
-            v2_bytes=max([self._v2_bytes, *v2]) if self._is_migrated else None,
+            quota_bytes=min(size for size in quotas if size > 0),
+            v2_bytes=v2_bytes if self._is_migrated else None,
             holds=holds,
         )
 
@@ -327,7 +321,7 @@ class Retention:
                 quota_bytes=usage.quota_bytes,
             )
             if any(usage.compact_revision <= each.revision < revision for each in usage.holds):
-                self._log.warn("discarding history that a stalled backup has not stored")
+                self._log.warn(OVERTAKEN)
             if await self._propose(revision):
                 self._follow_compaction()
 

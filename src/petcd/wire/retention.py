@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from petcd.wire.codec import BOOL, INT64, PACKED, REPEATED, UINT64, Message, field
+
+# With this gRPC metadata on a Status call, a client's backup reports the revision from which it
+# needs the history: "NAME REVISION". etcd and older petcd members ignore it.
+BACKUP_HEADER: Final = b"petcd-backup"
 
 
 class BackupHold(Message):
@@ -29,3 +35,4 @@ class HistoryReport(Message):
     quota_bytes: int = field(8, INT64)
     has_retention: bool = field(9, BOOL)
     holds: list[BackupHold] = field(10, BackupHold, REPEATED)
+    configured_quota_bytes: int = field(11, INT64)

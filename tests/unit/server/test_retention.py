@@ -110,6 +110,17 @@ def test_the_smallest_quota_decides(load):
     assert {each["quota_bytes"] for each in run.log.of(retention.EARLY)} == {QUOTA // 2}
 
 
+def test_the_full_disk_of_a_member_that_is_down_shortens_no_history(load, monkeypatch):
+    run = load("abc")
+    node = run.cluster[run.cluster.followers()[0]]
+    node.engine.runtime.quota_bytes = 1000
+    monkeypatch.setattr(node.engine.cycles, "hooks", [])  # They would measure the disk again.
+    run.cluster.run(20)
+    run.cluster.stop(node.name)
+    run.run(330, fills_s=2000)
+    assert run.compacted == 0
+
+
 def test_the_floor_is_kept_and_the_alarm_clears_once_history_may_go(load):
     run = load()
     run.run(230, fills_s=60)
@@ -186,7 +197,7 @@ def test_an_idle_member_rarely_writes_its_database(load):
 def hold_on_follower(run, revision):
     """Return a function that reports a follower's backup, as its service does every second."""
     node = run.cluster[run.cluster.followers()[0]]
-    return node, lambda: node.running and node.engine.retention.hold("", revision())
+    return node, lambda: node.running and node.engine.runtime.hold_history(b"", revision())
 
 
 def test_a_slow_backup_on_another_member_keeps_its_history_at_any_cost(load):
@@ -203,7 +214,7 @@ def test_a_stalled_backup_keeps_its_history_until_writes_are_at_risk(load):
     assert run.compacted == 2
     run.run(250, fills_s=1150, each_step=report)
     assert run.compacted > 2 and run.rejected == 0
-    assert run.log.of("discarding history that a stalled backup has not stored")
+    assert run.log.of(retention.OVERTAKEN)
 
 
 def test_the_backup_of_a_member_that_is_down_costs_no_write(load):

@@ -84,7 +84,7 @@ class BackupService:
         keys = _keys(backup.key_file)
         self._loop, self._log = environment.loop, log
         self._failures = 0
-        self._retention = engine.retention
+        self._runtime = engine.runtime
         self._needed_revision = max(0, engine.member.store.compact_revision)
         self._logged: dict[str, tuple[str, float]] = {}  # by message: the last error, and when
         self._stream: Stream | None = None
@@ -223,7 +223,7 @@ class BackupService:
             fallback_s = self._started_s if stream.is_broken else self._restorable_s
             self._restorable_s = stream.restorable_s or fallback_s
             self._needed_revision = stream.needed_revision or self._needed_revision
-        self._retention.hold("", self._needed_revision)
+        self._runtime.hold_history(b"", self._needed_revision)
 
     def _restorable_timeline(self) -> str:
         stream = self._stream

@@ -151,7 +151,8 @@ class BackupLoop:
 
     def _connect(self) -> Recorder:
         """Return a recorder whose history the cluster continues. Raises ClientError or Stopped."""
-        stem = watch_stem(self._source.header().cluster_id)
+        header = self._source.header()
+        stem = watch_stem(header.cluster_id)
         if self._recorder is not None and self._wall.has_stepped(self._recorder.writer.run):
             self._clock.clear()
             self._stem = ""
@@ -162,7 +163,9 @@ class BackupLoop:
         if recorder is not None:
             self._ended = self._ended or divergence(self._source, recorder.history)
             if not self._ended and not self._source.is_compacted(recorder.history.revision):
+                self._source.hold(self._settings.directory, recorder.history.revision)
                 return recorder
+        self._source.hold(self._settings.directory, header.revision)
         run = self._wall.new_run()
         with self._download() as snapshot:
             self._check_clock(run)
@@ -275,6 +278,8 @@ class BackupLoop:
             elif time.monotonic() > current_at + STALLED_S:
                 self._check_stall()
             recorder.segments.finish_if_due()
+            if recorder.segments.wait_s() is None:  # All received revisions are on disk.
+                self._source.hold(self._settings.directory, recorder.history.revision)
             recorder.confirm(*self._sampler.current)
             self._run_periodic_jobs(recorder)
         if not self._ended:

@@ -6,9 +6,11 @@ and may be called from any thread.
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Generator
 from typing import Final, TypeVar
+from zlib import crc32
 
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
@@ -34,6 +36,7 @@ from petcd.wire.maintenance import (
     StatusRequest,
     StatusResponse,
 )
+from petcd.wire.retention import BACKUP_HEADER
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
 _Response = TypeVar("_Response", bound=Message)
@@ -51,6 +54,11 @@ class Source:
     def __init__(self, channel: Channel, timeout_s: float) -> None:
         self._channel = channel
         self._timeout_s = timeout_s
+        self._hold: tuple[tuple[bytes, bytes], ...] = ()
+
+    def hold(self, directory: str, revision: int) -> None:
+        """With each later `status`, ask petcd not to compact `revision` early."""
+        self._hold = ((BACKUP_HEADER, b"%x %d" % (crc32(os.fsencode(directory)), revision)),)
 
     def header(self) -> ResponseHeader:
         """Return the cluster's ID and current revision, from a linearizable read."""
@@ -63,7 +71,9 @@ class Source:
 
     def status(self) -> StatusResponse:
         """Return the status of one member."""
-        return self._call(methods.STATUS, StatusRequest(), StatusResponse)
+        request, metadata = StatusRequest().encode(), (*methods.REQUIRE_LEADER, *self._hold)
+        body = self._channel.unary(methods.STATUS, request, self._timeout_s, metadata, True)
+        return decode(StatusResponse, body)
 
     def get(self, key: bytes, revision: int) -> KeyValue | None:
         """Return `key` at `revision`, or at the current revision if it is 0. Raises Compacted."""

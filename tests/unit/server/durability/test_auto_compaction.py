@@ -202,14 +202,15 @@ def test_samples_of_revisions_that_the_store_lacks_are_ignored():
 
 def test_a_backup_runs_while_it_is_current_or_makes_progress():
     holds = BackupHolds()
+    holds.note(b"gone", 5, STALLED_S_MAX - URGENT_FLOOR_S, is_current=True)
     for now_s in (0, STALLED_S_MAX):
-        holds.note("idle", 9, now_s, is_current=True)
-        holds.note("slow", 2 + bool(now_s), now_s, is_current=False)
-        holds.note("stalled", 1, now_s, is_current=False)
+        holds.note(b"idle", 9, now_s, is_current=True)
+        holds.note(b"slow", 2 + bool(now_s), now_s, is_current=False)
+        holds.note(b"stalled", 1, now_s, is_current=False)
     found = {each.revision: each.running_ms > 0 for each in holds.report(STALLED_S_MAX)}
-    assert found == {9: True, 3: True, 1: False}
+    assert found == {5: False, 9: True, 3: True, 1: False}
     for number in range(BACKUPS_MAX):
-        holds.note(str(number), 20, 1000, is_current=False)
+        holds.note(b"%d" % number, 20, 1000, is_current=False)
     assert [each.revision for each in holds.report(1000)] == [20] * BACKUPS_MAX
 
 
