@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import re
 import signal
 import subprocess
 import sys
@@ -12,7 +13,7 @@ from functools import partial
 import pytest
 
 import petcd
-from petcd.cli import etcdctl
+from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
 from petcd.client import methods
 from petcd.errors import ClientError, ResourceExhausted
@@ -126,6 +127,18 @@ def test_a_paused_backup_command_has_no_gap(stack, tmp_path):
     agent.send_signal(signal.SIGCONT)
     eventually(lambda: held(member) == [max(report(member).revisions)])
     assert agent.poll() is None and "gap" not in (tmp_path / "log").read_text()
+
+
+def test_doctor_reports_the_time_until_a_set_retention_fills_the_quota(stack):
+    member = Member("petcd", *FLAGS, "--auto-compaction-retention=12h")
+    client, output = start(stack, member), io.BytesIO()
+    for _ in range(34):
+        client.put("key", VALUE)
+    words = ["doctor", f"--endpoints=127.0.0.1:{member.port}"]
+    petcd_runner.run(words, {}, console := Console(output, output, output))
+    console.flush()
+    assert re.search(rb"time\s+until\s+full:\s+\d", output.getvalue()), output.getvalue()
+    assert retention.WARNING in log_of(member)
 
 
 def test_only_root_can_hold_history(stack):

@@ -163,7 +163,8 @@ class MemberFacts(Message):
     ``is_complete`` is false for etcd and petcd 0.1.0, which report neither ``has_auth``, nor
     ``backup``, nor all of their ``certificates``. ``membership_waiting`` is a leader's reason for
     postponing an automatic membership change. ``invalid_settings`` names the protective flags that
-    have a mistake. Only a member that is ready has a ``status``.
+    have a mistake. Only a member that is ready has a ``status``. ``quota_full_in_s`` estimates the
+    time until the database reaches its quota.
     """
 
     status: StatusResponse | None = field(1, StatusResponse)
@@ -185,6 +186,7 @@ class MemberFacts(Message):
     state: StateFacts | None = field(17, StateFacts)
     disks: DiskFacts | None = field(18, DiskFacts)
     backup_directory: BackupDirectoryFacts | None = field(19, BackupDirectoryFacts)
+    quota_full_in_s: int = field(20, INT64)
 
 
 class DoctorRequest(Message):

@@ -93,11 +93,15 @@ def _space_severity(volume: Volume) -> str:
     return WARNING if is_low or 0 < volume.full_in_s < FULL_WARNING_S else ""
 
 
+def _time_left(full_in_s: int) -> str:
+    return _duration(full_in_s) if full_in_s else "unknown"
+
+
 def _space_values(volume: Volume) -> dict[str, str]:
     return {
         "free": format_size(volume.free_bytes),
         "size": format_size(volume.total_bytes),
-        "left": _duration(volume.full_in_s) if volume.full_in_s else "unknown",
+        "left": _time_left(volume.full_in_s),
     }
 
 
@@ -165,6 +169,7 @@ def _check_quota(survey: Survey, _: Options) -> Results:
                 size=format_size(size),
                 in_use=format_size(status.dbSizeInUse),
                 quota=format_size(status.dbSizeQuota),
+                left=_time_left(facts.quota_full_in_s),
             )
     yield from gaps(survey.members, lambda each, facts: facts.status and facts.status.dbSizeQuota)
 

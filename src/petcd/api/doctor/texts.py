@@ -154,7 +154,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "quota_nearly_full": (
         "The database of member {member} uses {percent}% of its quota ({size} of {quota}, with "
-        "{in_use} in use). At the quota, the cluster rejects writes.",
+        "{in_use} in use; time until full: {left}). At the quota, the cluster rejects writes.",
         "Find the largest prefixes. Delete keys, compact the history and defragment, or raise "
         "--quota-backend-bytes.",
     ),

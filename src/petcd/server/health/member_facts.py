@@ -265,6 +265,7 @@ def _add_running(facts: MemberFacts, running: Running, *, is_ready: bool) -> Non
         for peer_id, time_s in network.round_trips_s().items()
     ]
     facts.backup = None if backup is None else backup.facts()
+    facts.quota_full_in_s = engine.retention.full_in_s()
     facts.has_auth = engine.member.applier.users.enabled
     facts.scrub = ScrubFacts(
         age_s=round(engine.replication.scrub.age_s),
