@@ -7,6 +7,8 @@ Dicts of equal size would all resize at nearly the same time. Their shares of th
 fall steadily, from the first dict to the last, which has half as many keys. A dict resizes whenever
 it has doubled, so the resizes are spread evenly over the growth of the map.
 
+A dict keeps its table when entries are removed, so each dict is rebuilt after many removals.
+
 The iteration order is arbitrary and differs between processes.
 """
 
@@ -28,6 +30,8 @@ SAMPLE_SHARE = 128
 _PRIME: Final = 65521
 # Keeps the arithmetic on a hash within a machine word.
 _HASH_MASK: Final = (1 << 28) - 1
+# A dict is rebuilt once it has lost this many keys, plus three for each key that it still has.
+_REMOVALS_MIN: Final = 32
 
 
 def _shard_of(key: bytes) -> int:
@@ -41,6 +45,7 @@ class KeyMap(Generic[_V]):
 
     def __init__(self) -> None:
         self._shards: list[dict[bytes, _V]] = [untracked({}) for _ in range(SHARDS)]
+        self._removals = [0] * SHARDS  # since each dict was last rebuilt
         self.size = 0
 
     def __len__(self) -> int:
@@ -94,7 +99,21 @@ class KeyMap(Generic[_V]):
 
     def pop(self, key: bytes) -> _V | None:
         """Remove the key and return its value, or return None if the key is absent."""
-        value = self._shards[_shard_of(key)].pop(key, None)
+        number = _shard_of(key)
+        shard = self._shards[number]
+        value = shard.pop(key, None)
         if value is not None:
             self.size -= 1
+            self._removals[number] += 1
+            if self._removals[number] > _REMOVALS_MIN + 3 * len(shard):
+                self._removals[number] = 0
+                _shrink(shard)
         return value
+
+
+def _shrink(shard: dict[bytes, _V]) -> None:
+    """Give the dict the smallest table for its entries. Its identity and order stay the same."""
+    kept = dict(shard)
+    shard.clear()
+    shard.update(kept)
+    untracked(shard)
