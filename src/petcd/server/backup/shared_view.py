@@ -5,7 +5,7 @@ on the backup directory must therefore not keep a view, and must not read a clos
 """
 
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from petcd.base.buckets import CHUNK_ROWS, Row
 from petcd.storage.backend import View
@@ -21,7 +21,12 @@ class ViewClosed(Exception):
 class SharedView:
     """Reads wait until the event loop provides the view. `reads` counts the chunks read so far."""
 
-    def __init__(self) -> None:
+    def __init__(
+        self, run_slow: Callable[[Callable[[], None]], object] = lambda job: job()
+    ) -> None:
+        """`run_slow` closes the view for the event loop, because that can free a replaced file."""
+        self._run_slow = run_slow
+        self._owner = threading.get_ident()
         self.reads = 0
         self.is_closed = False
         self._view: View | None = None
@@ -47,7 +52,9 @@ class SharedView:
         self.is_closed = True
         with self._lock:
             view, self._view = self._view, None
-            if view is not None:
+            if view is not None and threading.get_ident() == self._owner:
+                self._run_slow(view.close)
+            elif view is not None:
                 view.close()
         self._is_settled.set()
 

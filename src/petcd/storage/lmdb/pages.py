@@ -189,7 +189,7 @@ class _Walk:
                 return why
             newest_page = (meta if lead > 0 else other) // self._page_bytes
             raise CommitsOutOfOrder(self._path, why, self._page_bytes, newest_page)
-        # Lost pages do no harm to the rows, but LMDB refuses to defragment a file that has any.
+        # Lost pages do no harm to the rows, but LMDB would never reuse them.
         if (lost := self._seen.count(0)) and self._commits(meta) > self._commits(other):
             return f"the free list lacks {lost} unused pages"
         return ""

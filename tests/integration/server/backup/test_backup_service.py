@@ -27,7 +27,7 @@ from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.verification import verify
 from petcd.storage.backup.writing import FileWriter
-from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend, LmdbView
 from petcd.wire.kv import KeyValue
 from testkit.polling import wait_until
 from tests.support.commands import run
@@ -264,10 +264,19 @@ def test_a_hanging_directory_keeps_no_view_and_does_not_prevent_a_shutdown(site,
     monkeypatch.setattr(service, "STOP_WAIT_S", 0.1)
     hangs, responds = threading.Event(), threading.Event()
     monkeypatch.setattr(FileWriter, "_write", lambda *args: hangs.set() or responds.wait())
+    closers, close = [], LmdbView.close
+
+    def note_closer(view):
+        closers.append(threading.current_thread().name)
+        close(view)
+
+    monkeypatch.setattr(LmdbView, "close", note_closer)
     try:
         site.start().put("k", "v")
         assert hangs.wait(120)
         wait_until(lambda: not site.cluster.engine("a").opened.backend._views.open)
+        # Closing a view can free a replaced file, so the event loop leaves that to a worker.
+        assert closers and all(name.startswith("backend") for name in closers), closers
         site.cluster.stop("a")
     finally:
         responds.set()

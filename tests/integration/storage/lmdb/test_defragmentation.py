@@ -1,8 +1,12 @@
 """A defragmentation packs rows densely, and never harms the database or the WAL's disk space."""
 
 import os
+import platform
 import random
+import resource
 import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -89,8 +93,8 @@ def test_scattered_rows_are_packed_into_full_pages(backend, defragment, value_by
 
 
 def test_a_copy_stops_before_it_uses_the_space_of_the_wal(backend, disk):
-    fill(backend, 4000, 1000)
-    rows, disk.total = rows_of(backend), backend.size() + 2 * MIB
+    fill(backend, 2000, 2100)  # The data fits, but its pages take twice as much.
+    rows, disk.total = rows_of(backend), backend.size() + 6 * MIB
     backend.begin_defragment()
     with pytest.raises(CopyFailed, match="bytes needed plus a reserve for the WAL"):
         backend.write_defragment()
@@ -98,6 +102,15 @@ def test_a_copy_stops_before_it_uses_the_space_of_the_wal(backend, disk):
     check_unharmed(backend, rows)
     backend.defragment()  # offline, there is no WAL to protect
     assert rows_of(backend) == rows
+
+
+def test_a_copy_that_cannot_fit_does_not_start(backend, disk):
+    fill(backend, 4000, 1000)
+    disk.total = backend.size() + 3 * MIB
+    backend.begin_defragment()
+    with pytest.raises(CopyFailed, match="bytes needed plus a reserve for the WAL"):
+        backend.write_defragment()
+    assert disk.least_free == 3 * MIB - os.path.getsize(backend.path + "-lock")
 
 
 def test_the_disk_needs_space_only_for_the_dense_copy(backend, disk):
@@ -163,3 +176,40 @@ def test_a_member_that_stops_after_any_step_has_all_its_rows(backend, steps):
     reopened = LmdbBackend(backend.path)
     check_unharmed(reopened, rows)
     reopened.close()
+
+
+LARGE_COMMIT = """
+from concurrent.futures import ThreadPoolExecutor
+from petcd.storage.lmdb.backend import LmdbBackend
+def print_anonymous_kib():
+    print(open("/proc/self/status").read().split("RssAnon:")[1].split()[0])
+backend, worker = LmdbBackend("./db"), ThreadPoolExecutor(1)
+print_anonymous_kib()
+for number in range(8000):
+    backend.put(b"key", b"%017d" % number, bytes(3000))
+worker.submit(backend.commit).result()
+print_anonymous_kib()
+worker.submit(backend.defragment).result()
+print_anonymous_kib()
+"""
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has malloc_trim")
+def test_the_memory_of_a_large_commit_is_returned(tmp_path):
+    output = subprocess.check_output([sys.executable, "-c", LARGE_COMMIT], cwd=tmp_path)
+    before, committed, defragmented = map(int, output.split())
+    assert committed - before > 25_000 and defragmented - before < 8000
+
+
+def test_a_write_error_in_the_copy_leaves_the_database_usable(backend):
+    """Another process can fill the disk between a check and the write."""
+    fill(backend, 4000, 1000)
+    rows, limits = rows_of(backend), resource.getrlimit(resource.RLIMIT_FSIZE)
+    backend.begin_defragment()
+    resource.setrlimit(resource.RLIMIT_FSIZE, (2 * MIB, limits[1]))
+    try:
+        with pytest.raises(CopyFailed):
+            backend.write_defragment()
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    check_unharmed(backend, rows)
