@@ -26,6 +26,10 @@ EMPTY_BYTES: Final = 16 << 10
 # The quota is lowered only once less than this part of it is left. Alerts on the share of the quota
 # then warn before the alarm, and a small disk that holds little data changes nothing.
 _WARNING_PART: Final = 4
+# The size of the disk never lowers the quota below this part of it. So little data fills that many
+# pages only if they are sparse or hold tombstones, and the newest tombstones can be compacted only
+# after a later write.
+_FLOOR_PART: Final = 3
 # The data is about half of the size of full pages, for the row sizes that suit LMDB least.
 _DENSITY_MIN: Final = 0.5
 
@@ -78,20 +82,21 @@ class FileSpace:
         left_bytes = quota_bytes - (self.live_bytes - self.manifest_bytes)
         if quota_bytes < 0 or left_bytes > quota_bytes // _WARNING_PART:
             return quota_bytes
-        left_bytes = max(left_bytes, self._room_bytes())
+        left_bytes = max(left_bytes, self._room_bytes(quota_bytes))
         if left_bytes > quota_bytes // _WARNING_PART:
             return quota_bytes
         return max(1, min(quota_bytes, self.in_use_bytes() + left_bytes))
 
-    def _room_bytes(self) -> int:
+    def _room_bytes(self, quota_bytes: int) -> int:
         """Return by how much the pages in use may grow."""
         room_bytes = self.map_bytes - reserve_bytes(self.map_bytes) - self.live_bytes
         disk = self.disk
         if not disk.total_bytes:
             return room_bytes
         reserve = reserve_bytes(disk.total_bytes)
+        below_floor_bytes = quota_bytes // _FLOOR_PART - self.in_use_bytes()
         return min(
             room_bytes,
-            disk.total_bytes // 2 - reserve - self.live_bytes,
+            max(disk.total_bytes // 2 - reserve - self.live_bytes, below_floor_bytes),
             disk.free_bytes - reserve // 2 + self.file_bytes - self.live_bytes,
         )

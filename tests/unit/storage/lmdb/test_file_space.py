@@ -61,3 +61,8 @@ def test_the_usual_alert_threshold_is_crossed_before_the_disk_is_full() -> None:
 def test_free_pages_count_as_the_data_that_they_held() -> None:
     assert space(data=400, live=800, total=0, free=0, file=3000).reusable_bytes() == 1100 * MB
     assert space(data=800, live=800, total=0, free=0, file=3000).reusable_bytes() == 2200 * MB
+
+
+def test_pages_full_of_tombstones_do_not_reject_the_write_that_lets_them_be_compacted() -> None:
+    found = space(data=1, live=2800, total=6000, free=400, file=5500)
+    assert found.usable_quota(QUOTA) > QUOTA // 4
