@@ -19,6 +19,7 @@ from sim.admin import NUMBER as ADMIN
 from sim.admin import Admin
 from sim.check import history as h
 from sim.check.checkers import CheckResult, check_history
+from sim.check.data_size import DataSizes
 from sim.check.user_model import ROOT
 from sim.check.v2_records import LEASE_BASE
 from sim.cluster import Slot, leader_of, running, state_of
@@ -68,6 +69,7 @@ class Simulation(SimulationState):
         self.clients: list[Client] = []
         self.holders: list[LeaseHolder] = []
         self.quota_operator: QuotaOperator | None = None
+        self._data_sizes = DataSizes()
         self.auth_admin: AuthAdmin | None = None
         self.old_credentials: OldCredentialsClient | None = None
         self.version_operator: VersionOperator | None = None
@@ -265,6 +267,7 @@ class Simulation(SimulationState):
         history, now_s = self.history, self.schedule.now_s
         for slot in running(self.slots):
             assert slot.engine is not None
+            self._data_sizes.observe(slot.number, slot.disk.store)
             if not slot.engine.replication.wal_writer.is_free:
                 continue  # its current term may not be durable yet
             member = slot.engine.member
@@ -342,6 +345,8 @@ class Simulation(SimulationState):
         if self.check_result.violations:
             raise Failed("; ".join(str(each) for each in self.check_result.violations[:3]))
         self._compare_buckets()
+        for slot in self.slots:
+            self._data_sizes.observe(slot.number, slot.disk.store)
 
     def _compare_buckets(self) -> None:
         """Check that the other replicated buckets are identical on all members."""

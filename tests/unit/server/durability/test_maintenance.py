@@ -10,6 +10,7 @@ import pytest
 from petcd.core.cluster.membership import CLUSTER
 from petcd.core.member.apply import COMPACTION
 from petcd.core.member.directory_ids import DIRECTORIES_KEY
+from petcd.core.member.v2.notes import BUCKET, Note
 from petcd.storage.errors import BackendCorrupt, CopyFailed, StorageFailed
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest
@@ -52,6 +53,8 @@ def test_a_failed_compaction_step_stops_the_member_and_resumes_after_a_restart(
 
     class Broken:
         compacting = True
+        finished_compact_revision = compact_revision = 0
+        notes = node.member.applier.v2.notes
 
         def fail(self) -> bool:
             raise BackendCorrupt("db", "a page that cannot be read")
@@ -159,3 +162,18 @@ def test_the_hash_omits_the_directory_ids_which_differ_after_a_rolling_upgrade(a
     first = hash_with(DIRECTORIES_KEY, bytes(8))
     assert hash_with(DIRECTORIES_KEY, bytes(24)) == first
     assert hash_with(b"other", b"value") != first
+
+
+def test_v2_notes_that_outlast_their_compaction_are_deleted_after_a_restart(alone: Any) -> None:
+    node = alone["a"]
+    compact(alone, 9)
+    alone.run_until(lambda: node.member.store.finished_compact_revision == 9)
+    alone.run(1.0)
+    size = node.engine.opened.backend.size_in_use()
+    note = Note("update", b"/key", False, 2, 0, False)
+    node.engine.opened.backend.put(BUCKET, (3).to_bytes(8, "big"), note.encode())
+    alone.run(1.0)
+    alone.stop("a")
+    alone.start("a")
+    alone.run(5.0)
+    assert node.engine.opened.backend.size_in_use() == size

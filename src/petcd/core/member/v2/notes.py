@@ -131,7 +131,7 @@ class Notes:
     def load(self) -> None:
         """Find the newest revision that has v2 metadata, so that `get` can return None for later
         revisions without reading the backend."""
-        self._newest = 0
+        self._newest = self._trimmed = 0
         for rows in self._backend.scan_chunks(BUCKET, b"", None):
             self._newest = int.from_bytes(rows[-1][0], "big")
 
@@ -156,6 +156,10 @@ class Notes:
         """Yield (revision, note) for all notes, in revision order."""
         for key, data in self._backend.scan(BUCKET, b"", None):
             yield int.from_bytes(key, "big"), Note.decode(data)
+
+    def is_trimmed(self, compact_revision: int) -> bool:
+        """Return whether `trim_steps` has nothing to do. After `load`, that is not known yet."""
+        return not self._newest or compact_revision <= self._trimmed
 
     def trim_steps(self, store: Store) -> Generator[None, None, None]:
         """Delete the v2 metadata of revisions whose rows have been compacted, yielding
