@@ -104,7 +104,7 @@ class StatusResponse(Message):
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     version: str = field(2, STRING)
-    dbSize: int = field(3, INT64)  # size of the database file
+    dbSize: int = field(3, INT64)  # including free pages
     leader: int = field(4, UINT64)
     raftIndex: int = field(5, UINT64)
     raftTerm: int = field(6, UINT64)

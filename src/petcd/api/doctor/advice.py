@@ -30,6 +30,7 @@ LOG = "journalctl -u etcd -n 30 --no-pager"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
 EDIT = "sudoedit "
 _ANY_YAML = '"${ETCD_CONFIG_FILE:?}"'
+_SLOW_ETCDCTL = "ETCDCTL_COMMAND_TIMEOUT=5m etcdctl"
 REPAIRS_FILE = "member/repairs"
 _RECOVER_FLAGS = (
     *("data-dir", "wal-dir", "backup-dir", "backup-key-file"),
@@ -164,7 +165,10 @@ class Adviser:
             case "quota_nearly_full":
                 return self._call(about[0], "petcd usage")
             case "alarm_nospace":
-                return self._call(about[0], "petcd usage", "etcdctl defrag", "etcdctl alarm disarm")
+                # The alarm may name a member that is down, or a learner, which rejects the calls.
+                at = self._serving_voter() or about[0]
+                disks = _on(found.about[:1], f"df -h {_value(about[0], 'data-dir')}")
+                return self._call(at, "petcd usage") + disks + self._clear_nospace(at)
             case "auth_disabled":
                 return self._call(about[0], "etcdctl user add root", "etcdctl auth enable")
             case "no_failure_tolerance" if found.is_setup:
@@ -207,18 +211,26 @@ class Adviser:
         return Fallback()
 
     def _compact(self) -> Fallback:
-        """Discard the key history, which no other command frees."""
-        headers = [(m.status.header, m) for m in self._survey.members if m.status]
-        voters = [
-            (header.revision, m) for header, m in headers if header and not m.member.isLearner
-        ]
-        if not voters:
+        """Discard the key history, which no other command frees.
+
+        The command looks the revision up itself, to include the keys deleted since this survey.
+        """
+        at = self._serving_voter()
+        if at is None:
             return Fallback()
-        revision, at = max(voters, key=lambda pair: pair[0])
-        compaction = f"compaction --physical {revision}  # continue if it is already compacted"
-        commands = (compaction, "defrag --cluster", "alarm disarm")
-        steps = self._call(at, *(f"ETCDCTL_COMMAND_TIMEOUT=5m etcdctl {each}" for each in commands))
-        return Fallback(f"If no client needs the key history before revision {revision}", steps)
+        (status,) = self._call(at, "etcdctl endpoint status -w fields")
+        revision = f"$({status.command} | awk '/^\"Revision\"/ {{print $3}}')"
+        compaction = f'compaction --physical "{revision}"  # continue if it is already compacted'
+        steps = self._call(at, f"{_SLOW_ETCDCTL} {compaction}") + self._clear_nospace(at)
+        return Fallback("If no client needs the key history, and unwanted keys are deleted", steps)
+
+    def _serving_voter(self) -> Surveyed | None:
+        voters = (m for m in self._survey.members if m.status and not m.member.isLearner)
+        return self._survey.leader or next(voters, None)
+
+    def _clear_nospace(self, at: Surveyed) -> list[Step]:
+        """Defragment, which only etcd, older releases and a full disk need, and disarm."""
+        return self._call(at, f"{_SLOW_ETCDCTL} defrag --cluster", "etcdctl alarm disarm")
 
     def _call(self, at: Surveyed, *commands: str) -> list[Step]:
         """Pass the settings as variables, because a flag fails if its variable is also set."""

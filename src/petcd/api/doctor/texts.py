@@ -144,8 +144,8 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "alarm_nospace": (
         "Member {member} has raised a NOSPACE alarm, so the cluster rejects writes that add data.",
-        "Delete keys, compact the history and defragment, or raise --quota-backend-bytes. Then "
-        "disarm the alarm.",
+        "Delete keys, compact the history and defragment. Alternatively, raise "
+        "--quota-backend-bytes, on a disk of several times that size. Then disarm the alarm.",
     ),
     "disk_nearly_full": (
         "The {use} volume of member {member} has {free} of {size} left (time until full: {left}). "
@@ -156,7 +156,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "The database of member {member} uses {percent}% of its quota ({size} of {quota}, with "
         "{in_use} in use; time until full: {left}). At the quota, the cluster rejects writes.",
         "Find the largest prefixes. Delete keys, compact the history and defragment, or raise "
-        "--quota-backend-bytes.",
+        "--quota-backend-bytes. If the quota is below that flag's value, enlarge the disk.",
     ),
     "member_ids_collide": (
         "The IDs of the members {members} all end in {ending}. With such IDs, petcd 0.2.0 and "

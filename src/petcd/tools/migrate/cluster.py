@@ -209,7 +209,8 @@ def v2_finding(has_keys: bool) -> Finding:
     text = (
         "the cluster has v2 keys. petcd members serve them only after `petcd ctl import`, and "
         "reject v2 writes until all members run petcd. Stop the v2 clients during the migration. "
-        "petcd stores the history of v2 keys, and compacts all history once that nears the quota"
+        "petcd stores the history of v2 keys, and compacts all history once that nears the quota. "
+        "Unlike in etcd, the imported keys count toward the quota"
     )
     return Finding(Level.WARNING, "v2 keys", text)
 

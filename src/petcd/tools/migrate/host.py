@@ -109,7 +109,10 @@ def _certificates(name: str, config: ServerConfig) -> Iterator[Finding]:
 
 
 def _disk_space(member: SurveyedMember, data_dir: str, wal_path: str) -> Finding:
-    """Check for space for a copy of the database and, unless `wal_path` is "", of the WAL."""
+    """Check for space for a copy of the database and, unless `wal_path` is "", of the WAL.
+
+    For the value sizes that suit LMDB least, petcd's file is twice the size of etcd's.
+    """
     size = member.status.dbSize
     try:
         segments = list(os.scandir(wal_path)) if wal_path else []
@@ -118,13 +121,14 @@ def _disk_space(member: SurveyedMember, data_dir: str, wal_path: str) -> Finding
     except OSError as error:
         return Finding(Level.UNCHECKED, "disk space", f"{member.name}: {error}. Retry")
     text = (
-        f"{member.name}: the migration needs up to {format_size(needed)} in {data_dir}, and "
-        f"{format_size(free)} are free"
+        f"{member.name}: the migration needs up to {format_size(needed + size)} in {data_dir}, "
+        f"and {format_size(free)} are free"
     )
     if free < needed:
         return Finding(Level.BLOCKER, "disk space", f"{text}. Free up space")
-    if free < needed + 2 * size:
-        advice = f"Free up {format_size(2 * size)} more, so that the member can receive a snapshot"
+    # A snapshot arrives in etcd's format, and is converted next to the member's database.
+    if (missing := needed + 4 * size - free) > 0:
+        advice = f"Free up {format_size(missing)} more, so that the member can receive a snapshot"
         return Finding(Level.WARNING, "disk space", f"{text}. {advice}")
     return Finding(Level.OK, "disk space", text)
 

@@ -15,7 +15,6 @@ from petcd.api.doctor.texts import FINDINGS
 from petcd.server.health.disks import Trend
 from petcd.wire import doctor as d
 from petcd.wire.cluster import Member
-from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
 REAL, NEW = 0xA, 0xB
@@ -324,16 +323,11 @@ def test_the_causes_are_findings_and_have_no_cycle() -> None:
     assert set(TopologicalSorter(CAUSES).static_order()) <= FINDINGS.keys()
 
 
-def test_the_fallback_for_a_full_quota_compacts_up_to_the_latest_revision() -> None:
-    members = [up(n) for n in (1, 2, 3)]
-    for each, revision in zip(members, (49, 50, 48), strict=True):
-        each.status.header = ResponseHeader(revision=revision)
-        each.status.errors = ["memberID:1 alarm:NOSPACE "]
-    (alarm,) = incidents(*members)
+def test_the_commands_for_a_full_quota_go_to_a_member_that_responds() -> None:
+    members = [up(1), up(2), down(3)]
+    for each in members[:2]:
+        each.status.errors = ["memberID:3 alarm:NOSPACE "]
+    (alarm,) = [found for found in incidents(*members) if found.code == "alarm_nospace"]
     assert not hosts(alarm.commands, "compaction"), "the first commands must discard nothing"
-    assert [step.command.partition(" etcdctl ")[2] for step in alarm.fallback] == [
-        "compaction --physical 50  # continue if it is already compacted",
-        "defrag --cluster",
-        "alarm disarm",
-    ]
-    assert "http://m2:2379" in alarm.fallback[0].command
+    assert "compaction --physical" in alarm.fallback[0].command
+    assert not [step for step in (*alarm.commands, *alarm.fallback) if "m3:" in step.command]

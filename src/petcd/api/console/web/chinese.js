@@ -316,7 +316,6 @@ export const CHINESE = {
   Leader: "领导者",
   none: "无",
   Revision: "修订版本",
-  "On disk": "磁盘占用",
   "Raft term": "任期",
   "etcd version": "etcd 版本",
   Learner: "学习者",

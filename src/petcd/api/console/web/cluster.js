@@ -26,7 +26,7 @@ export class ClusterPage {
     this.element = h("div", { class: "page" },
       h("header", { class: "bar" }, h("h1", {}, t("Cluster")), adminButton(t("Add a member"), () => attempt(() => this.#add()))),
       this.#fault, this.#alarms,
-      h("section", { class: "card members" }, h("h2", {}, t("Members")), table([...MEMBER_HEADS, t("On disk"), t("Client and peer URLs"), ""], this.#members)),
+      h("section", { class: "card members" }, h("h2", {}, t("Members")), table([...MEMBER_HEADS, t("Database size"), t("Client and peer URLs"), ""], this.#members)),
       h("section", { class: "card" }, h("h2", {}, t("Whole cluster")), this.#facts,
         h("div", { class: "actions" }, button(t("Download a snapshot"), () => attempt(download), "admin"), compactButton())));
     health.listen(() => this.element.isConnected && this.status && this.#draw());
@@ -84,7 +84,7 @@ export class ClusterPage {
     const act = (text, action, kind) => this.#button(text, () => action(member), kind);
     return h("tr", { "data-key": `${member.ID} ${member.name ?? ""}` },
       memberCells(reported, health.urgent, isHere && t("(this member)")),
-      h("td", { class: "number", "data-name": t("On disk") }, reported.db_bytes ? size(Number(reported.db_bytes)) : "–",
+      h("td", { class: "number", "data-name": t("Database size") }, reported.db_bytes ? size(Number(reported.db_bytes)) : "–",
         reported.db_in_use_bytes && h("span", { class: "under" }, t("{size} in use", { size: size(Number(reported.db_in_use_bytes)) }))),
       h("td", { class: "urls" }, [...(member.clientURLs ?? []), ...member.peerURLs].map((url) => h("code", {}, url))),
       h("td", { class: "end" },

@@ -96,11 +96,13 @@ function quorumTile({ has_quorum: hasQuorum, voters = 0, healthy_voters: healthy
 
 /** The member that is closest to its quota is the first to raise the NOSPACE alarm. */
 function databaseTile(members) {
-  const share = ({ db_bytes: bytes, quota_bytes: quota }) => (quota > 0 ? bytes / quota : 0);
-  const [fullest] = members.map((member) => numbers(member, ["db_bytes", "quota_bytes"])).sort((a, b) => share(b) - share(a) || b.db_bytes - a.db_bytes);
-  if (!fullest?.db_bytes) return tile(t("Database size"), "–");
+  // petcd compares the bytes in use with its quota, and etcd compares the whole file.
+  const sizes = (member) => ({ bytes: Number((member.petcd_version ? member.db_in_use_bytes : member.db_bytes) ?? 0), ...numbers(member, ["quota_bytes"]) });
+  const share = ({ bytes, quota_bytes: quota }) => (quota > 0 ? bytes / quota : 0);
+  const [fullest] = members.map(sizes).sort((a, b) => share(b) - share(a) || b.bytes - a.bytes);
+  if (!fullest?.bytes) return tile(t("Database size"), "–");
   const [used, quota] = [share(fullest), size(fullest.quota_bytes)];
-  return tile(t("Database size"), size(fullest.db_bytes), used > 0 && [
+  return tile(t("Database size"), size(fullest.bytes), used > 0 && [
     t("{percent}% of the {quota} quota", { percent: used < 0.01 ? "<1" : Math.floor(100 * used), quota }),
     meter([used > QUOTA_WARNING ? "over" : "live", Math.min(used, 1)]),
   ]);
