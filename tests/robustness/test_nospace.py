@@ -1,0 +1,260 @@
+"""From any NOSPACE state, deleting keys and running the commands of `petcd doctor` restores writes.
+
+Each seed picks a workload, a limit, the security settings, the cluster size, and whether the keys
+are deleted before or after `doctor` prints its commands. `PETCD_NOSPACE_SEEDS=42` runs every pair
+of workload and limit, with and without TLS and authentication.
+
+A small disk is a tmpfs, which only root can mount; elsewhere those cases are skipped.
+"""
+
+import asyncio
+import base64
+import io
+import json
+import os
+import shutil
+import ssl
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from random import Random
+
+import pytest
+from certificates import Authority
+from secure_members import SecureMember
+
+import petcd
+from petcd.cli import etcdctl, petcd_runner
+from petcd.cli.ctl.console import Console
+from petcd.errors import ResourceExhausted
+from petcd.wire.maintenance import StatusResponse
+from testkit.clusters import Cluster
+from testkit.polling import wait_until
+from testkit.servers import Server
+
+pytestmark = pytest.mark.timeout(300)
+
+SEEDS = int(os.environ.get("PETCD_NOSPACE_SEEDS", "7"))
+LIMITS = ("quota", "small disk", "disk with other files")
+QUOTA_BYTES = {"quota": 1_500_000, "small disk": 4_000_000, "disk with other files": 4_000_000}
+DISK_BYTES = {"small disk": 11 << 20, "disk with other files": 100 << 20}
+
+
+class Site:
+    """The clients of a running cluster, which all use its first member."""
+
+    def __init__(self, member: Server, stack: ExitStack) -> None:
+        self.flags, self.context, tls = [f"--endpoints=127.0.0.1:{member.port}"], None, None
+        self.url = f"http://127.0.0.1:{member.port}"
+        if isinstance(member, SecureMember):
+            self.flags, self.url = member.etcdctl_flags(), self.url.replace("http", "https")
+            for line in ("user add root:secret", "user grant-role root root", "auth enable"):
+                self.run(etcdctl, *line.split())
+            root = member.root
+            tls = petcd.Tls(ca=member.ca, cert=root.cert, key=root.key)
+            self.context = ssl.create_default_context(cafile=member.ca)
+            self.context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+            self.context.load_cert_chain(root.cert, root.key)
+        self.client = stack.enter_context(petcd.Client(self.url, tls=tls, timeout=60))
+        self.leases: list[petcd.Lease] = []
+
+    def run(self, program, *words: str) -> str:
+        out = io.BytesIO()
+        console = Console(io.BytesIO(), out, out)
+        program.run([*words, *self.flags], {}, console)
+        console.flush()
+        return out.getvalue().decode()
+
+    def v2(self, method: str, path: str, body: bytes | None = None) -> None:
+        login = {"Authorization": "Basic " + base64.b64encode(b"root:secret").decode()}
+        url, headers = f"{self.url}/v2/keys{path}", login if self.context else {}
+        request = urllib.request.Request(url, body, headers, method=method)
+        try:
+            urllib.request.urlopen(request, timeout=60, context=self.context).close()
+        except urllib.error.HTTPError as error:
+            with error:
+                text = error.read().decode()
+            assert "database space exceeded" in text, text
+            raise ResourceExhausted(text) from None
+
+    def alarm_commands(self) -> list[str]:
+        report = json.loads(self.run(petcd_runner, "doctor", "-wjson", "--skip=hashes"))
+        alarm = next(each for each in report["findings"] if each["code"] == "alarm_nospace")
+        return [step["command"] for step in alarm["commands"] + alarm["fallback"]]
+
+
+def _name(n: int) -> str:
+    """Every fourth write is kept, so the deleted rows are spread over all pages."""
+    return f"/{'junk' if n % 4 else 'kept'}/{n:06}"
+
+
+def _large_values(site: Site, n: int) -> None:
+    site.client.put(_name(n), "x" * 4100)
+
+
+def _history(site: Site, n: int) -> None:
+    site.client.put("/junk/state", "x" * 8200)
+
+
+def _long_keys(site: Site, n: int) -> None:
+    """A tombstone is as large as the row that it follows."""
+    site.client.put(_name(n) + "k" * 4100, "")
+
+
+def _tiny_rows(site: Site, n: int) -> None:
+    site.client.transaction(then=[petcd.Put(_name(120 * n + m), "") for m in range(120)])
+
+
+def _transactions(site: Site, n: int) -> None:
+    site.client.transaction(then=[petcd.Put(_name(4 * n + m), "x" * 2050) for m in range(4)])
+
+
+def _leased_keys(site: Site, n: int) -> None:
+    lease = site.client.lease(3600)
+    site.leases += [lease] if n % 4 else []
+    puts = [petcd.Put(f"/leased/{n}/{m}", "x" * 4100, lease=lease) for m in range(10)]
+    site.client.transaction(then=puts)
+
+
+def _v2_keys(site: Site, n: int) -> None:
+    site.v2("PUT", _name(n), b"ttl=3600&value=" + b"x" * 8200)
+
+
+WORKLOADS = (
+    *(_large_values, _long_keys, _v2_keys, _tiny_rows, _transactions, _leased_keys, _history),
+)
+
+
+def _delete(site: Site, workload: Callable[[Site, int], None]) -> None:
+    for lease in site.leases:
+        lease.revoke()
+    if workload is _v2_keys:
+        site.v2("DELETE", "/junk?recursive=true")
+    elif workload is not _history:
+        site.client.delete(prefix="/junk/")
+
+
+def _fill(site: Site, workload: Callable[[Site, int], None], first: int = 0, most: int = 9000):
+    """Return the number of writes that succeed."""
+    for n in range(most):
+        try:
+            workload(site, first + n)
+        except ResourceExhausted:
+            return n
+    return most
+
+
+@contextmanager
+def _disk(directory: Path, size_bytes: int) -> Iterator[None]:
+    directory.mkdir()
+    command = ["mount", "-t", "tmpfs", "-o", f"size={size_bytes},mode=700", "tmpfs", str(directory)]
+    if os.geteuid() != 0 or subprocess.run(command, check=False, capture_output=True).returncode:
+        pytest.skip("mounting a small disk needs root")
+    try:
+        yield
+    finally:
+        subprocess.run(["umount", "-l", str(directory)], check=True)
+
+
+def _start(stack: ExitStack, tmp_path: Path, count: int, limit: str, is_secure: bool) -> Cluster:
+    """Only the last member gets the small disk, so with three members it receives no requests."""
+    flags = (f"--quota-backend-bytes={QUOTA_BYTES[limit]}", "--auto-compaction-retention=0")
+    flags += ("--heartbeat-interval=100", "--election-timeout=3000")
+    authority, names = Authority(tmp_path), [f"m{n}" for n in range(count)]
+    cluster = Cluster(
+        [
+            SecureMember("petcd", authority, name, *flags)
+            if is_secure
+            else Server("petcd", *flags, name=name)
+            for name in names
+        ]
+    )
+    stack.callback(cluster.close)
+    data = cluster.members[-1].folder / "data"
+    if limit != "quota":
+        stack.enter_context(_disk(data, DISK_BYTES[limit]))
+        # The reserve of so small a disk cannot hold a WAL segment.
+        cluster.members[-1].flags += (f"--wal-dir={data.with_name('wal')}",)
+    for member in cluster.members:
+        member.spawn()
+    asyncio.run(cluster.wait_healthy(120))
+    if limit == "disk with other files":
+        (data / "other").write_bytes(bytes(shutil.disk_usage(data).free - (9 << 20)))
+    return cluster
+
+
+def _run_commands(commands: list[str]) -> str:
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    variables = {**os.environ, "PATH": path, "ETCD_DATA_DIR": "."}
+    script = "set -x\n" + "\n".join(commands)
+    ended = subprocess.run(
+        ["timeout", "100", "bash", "-c", script],
+        env=variables,
+        input="",
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return ended.stdout + ended.stderr
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed: int) -> None:
+    workload, limit, random = WORKLOADS[seed % len(WORKLOADS)], LIMITS[seed % 3], Random(seed)
+    is_secure, count = seed % 2 == 0, random.choice((1, 3))
+    print(f"{workload.__name__}, {limit}, {count} members, secure: {is_secure}")
+    with ExitStack() as stack:
+        cluster = _start(stack, tmp_path, count, limit, is_secure)
+        site = Site(cluster.members[0], stack)
+
+        def statuses() -> list[StatusResponse]:
+            found = asyncio.run(cluster.statuses())
+            return list(found.values()) if len(found) == count else []
+
+        written = _fill(site, workload)
+        wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"))
+        is_lowered = wait_until(statuses)[-1].dbSizeQuota < QUOTA_BYTES[limit]
+        print(f"{written} writes, the quota is lowered: {is_lowered}")
+        assert is_lowered == (limit != "quota")
+        if limit == "disk with other files" and workload is _long_keys:
+            (cluster.members[-1].folder / "data" / "other").unlink()  # for the tombstones
+        if random.random() < 0.5:
+            commands = site.alarm_commands()
+            _delete(site, workload)
+        else:
+            _delete(site, workload)
+            commands = site.alarm_commands()
+        output = _run_commands(commands)
+        assert _fill(site, workload, written + 1, written // 5) == written // 5, output
+        assert all(member.process.poll() is None for member in cluster.members), output
+        wait_until(lambda: len({each.dbSizeInUse for each in statuses()}) == 1, statuses)
+
+
+def test_the_alert_rules_of_etcd_follow_the_data_and_not_the_pages() -> None:
+    quota_bytes = 8_000_000
+    flags = (f"--quota-backend-bytes={quota_bytes}", "--auto-compaction-retention=0")
+    with ExitStack() as stack:
+        member = stack.enter_context(closing(Server("petcd", *flags)))
+        asyncio.run(member.start())
+        client = Site(member, stack).client
+
+        def shares() -> tuple[float, float]:
+            """Return what the rules for the quota and for fragmentation compare."""
+            client.compact(client.put("/last", "").revision, physical=True)
+            status = client.maintenance.status()
+            total_bytes = status.database_bytes
+            return total_bytes / status.quota_bytes, status.database_bytes_in_use / total_bytes
+
+        for first in range(0, 1500, 100):
+            puts = [petcd.Put(_name(first + n), "x" * 4100) for n in range(100)]
+            client.transaction(then=puts)
+        assert shares() == pytest.approx((0.78, 1), abs=0.05)
+        assert (member.folder / "data/member/snap/db").stat().st_size > 1.5 * quota_bytes
+        client.delete(prefix="/junk/")
+        assert shares() == pytest.approx((0.78, 0.25), abs=0.05)
+        client.maintenance.defragment()
+        assert shares() == pytest.approx((0.2, 1), abs=0.05)
