@@ -42,6 +42,8 @@ SHAPES = (
 # A run with more keys keeps the production limits.
 SMALL_KEYS_MAX = 1000
 STREAMS = 2
+# One further stream has up to this many watches of a single key's history.
+REPLAYS_MAX = 4
 # The prefixes whose usage is measured, as for a tenant's quota.
 PREFIXES = (b"/", b"/00/1")
 
@@ -59,6 +61,8 @@ class StoreRun:
         self._streams = [
             Stream(random, self._model, self._events, self.counts) for _ in range(STREAMS)
         ]
+        self._replays = Random(f"replays {seed}")
+        self._streams.append(Stream(self._replays, self._model, self._events, self.counts))
         self._step_work = random.choice((3, 20, STEP_ROWS) if key_count < 200 else (20, STEP_ROWS))
         self._hashes: dict[int, int] = {}  # HashKV just before a compaction, by its revision
         self._disk = MemoryStore()
@@ -74,6 +78,7 @@ class StoreRun:
                 self._act(self._random.choice((0, 0, 1)))
             self._act(self._random.choice((0, 0, 0, 4)))
             self._notify()
+            self._replay_last_key()
             self._act(self._random.choice((0, 3, 8, 20)))
             if self._random.random() < 0.3:
                 self._backend.commit()
@@ -88,8 +93,8 @@ class StoreRun:
             lambda: self._begin(self._stream_range_steps()): 0.3,
             self._list_keys: 0.5,
             self._watch: 2,
-            lambda: self._random.choice(self._streams).drain(): 1,
-            lambda: self._random.choice(self._streams).request_progress(): 0.5,
+            lambda: self._random.choice(self._streams[:STREAMS]).drain(): 1,
+            lambda: self._random.choice(self._streams[:STREAMS]).request_progress(): 0.5,
             self._continue_reads: 5,
             self._hub.catch_up_step: 6,
             self._store.compact_step: 4,
@@ -233,12 +238,21 @@ class StoreRun:
         _compare("the key count", "", len(store), len(keys))
 
     def _watch(self) -> None:
-        stream = self._random.choice(self._streams)
+        stream = self._random.choice(self._streams[:STREAMS])
         count = self._random.choice((1, 1, 1, self._watches_max))
         for _ in range(min(count, max(1, self._watches_max - len(stream.watches)))):
             stream.create(self._requests.watch())
         while len(stream.watches) > self._watches_max:
             stream.cancel_oldest()
+
+    def _replay_last_key(self) -> None:
+        """Watch all retained changes of the key that changed last, which may now be deleted."""
+        if self._events and self._replays.random() < 0.5:
+            stream, key = self._streams[STREAMS], self._events[-1].kv.key
+            end = self._replays.choice((b"", key + b"\0"))
+            stream.create(h.Watch(key, end, max(1, self._model.compact_revision)))
+            if len(stream.watches) > REPLAYS_MAX:
+                stream.cancel_oldest()
 
     # -- the state without pending work ------------------------------------------------------------
 
