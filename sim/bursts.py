@@ -161,7 +161,7 @@ class Bursts(State):
 
     def _is_settled(self) -> bool:
         return (
-            all(slot.run is not None and slot.run.ready for slot in self.slots)
+            all(slot.is_retired or (slot.run and slot.run.ready) for slot in self.slots)
             and {m.applied_index for m in self._members()} == {self.invariants.last_committed}
             and not any(run.slot.run is run for run in self._open.values())
         )

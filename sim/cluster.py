@@ -370,9 +370,10 @@ class Run:
         """A clean stop, as by SIGTERM. It runs as an event of the process."""
         if self.engine is not None and not self._is_stopping:
             self._is_stopping = True
-            self.engine.management.member_changes.leave(self._stop_serving)
+            self.engine.management.member_changes.leave(self.stop_serving)
 
-    def _stop_serving(self) -> None:
+    def stop_serving(self) -> None:
+        """Stop without a leadership transfer. This runs as an event of the process."""
         engine = self.engine
         assert engine is not None
         engine.watches.listeners.v2.close()
@@ -387,7 +388,7 @@ class Run:
         self.slot.is_retired = True
         if not self._is_stopping:
             self._is_stopping = True
-            self._stop_serving()
+            self.stop_serving()
 
     def _finish(self) -> None:
         """Wait for pending work, make all data durable, and exit."""

@@ -1,17 +1,20 @@
 """The `overload` suite: a member reaches one of its limits, and must degrade as documented.
 
-The limits have their production values. Consecutive seeds run the scenarios in rotation, and each
-run ends with the checks of `sim.bursts`.
+The limits have their production values, except in `SMALL_SCENARIOS`. Consecutive seeds run the
+scenarios in rotation, and each run ends with the checks of `sim.bursts`.
 """
 
 from __future__ import annotations
 
+import itertools
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from unittest.mock import patch
 
 from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
 from petcd.client import methods
+from petcd.core import raft
 from petcd.core.lease.lessor import EXAMINED_MAX
 from petcd.core.member.apply import REMEMBERED_BYTES_MAX
 from petcd.core.member.unapplied_leases import ENTRIES_MAX, UnappliedLeases
@@ -20,6 +23,7 @@ from petcd.server.cycle.linear_reads import LinearReads
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES, PAUSED_BYTES
 from petcd.server.durability.committer import BACKLOG_BYTES
+from petcd.server.membership.conf_changes import HEALTH_INTERVAL_S
 from petcd.storage.pending_writes import PendingWrites
 from petcd.wire import cluster, kv, lease
 from petcd.wire.codec import Message
@@ -27,8 +31,10 @@ from sim.bursts import TTL_S, Bursts
 from sim.calls import Connection
 from sim.check.invariants import InvariantViolation
 from sim.cluster import CHECKPOINT_INTERVAL_S, Slot, leader_of
+from sim.network import HEALTHY
 from sim.options import Options
 from sim.outcome import BugSearch, Outcome
+from sim.small_sizes import SERVER_SIZES, small_sizes
 
 TXN_OPERATIONS, NESTED_OPERATIONS = 100, 32
 LARGE_BYTES = 1 << 20
@@ -40,20 +46,14 @@ TOLERANCE_S = 0.5
 class Overload(Bursts):
     """The run of one seed."""
 
-    def run_scenario(self, number: int) -> None:
+    def run_scenario(self, scenario: Callable[[Overload, Slot, Slot], None]) -> None:
         """Raises InvariantViolation."""
-        scenarios = (
-            *(self.hung_disk, self.memory_shortage, self.shutdown),
-            *(self.many_leases, self.large_lease, self.apply_backlog, self.stalled_replication),
-            *(self.slow_commits, self.hung_commit, self.large_transactions),
-            *(self.leader_shutdown, self.stalled_checkpoints),
-        )
-        scenario = scenarios[number % len(scenarios)]
         self.counts[scenario.__name__.replace("_", " ")] += 1
         self._wait("the cluster does not form", self._is_settled)
         leader = leader_of(self.slots)
         assert leader is not None
-        scenario(leader, self.random.choice([slot for slot in self.slots if slot is not leader]))
+        follower = self.random.choice([slot for slot in self.slots if slot is not leader])
+        scenario(self, leader, follower)
         self._wait("a request has no response", self._is_settled)
         self._check_puts()
 
@@ -268,12 +268,7 @@ class Overload(Bursts):
 
     def stalled_checkpoints(self, leader: Slot, follower: Slot) -> None:
         """A renewal that cannot clear its lease's checkpoint must not promise the whole TTL."""
-        for slot in self.slots:
-            slot.config = replace(slot.config, lease_checkpoint=True)
-            slot.end(power_lost=False)
-            slot.start()
-        self._wait("the cluster does not form", self._is_settled)
-        leader, timeout_s = leader_of(self.slots) or leader, leader.config.request_timeout_s
+        leader, timeout_s = self._restart_with_checkpoints(), leader.config.request_timeout_s
         self._call(leader, methods.LEASE_GRANT, lease.LeaseGrantRequest(ID=1, TTL=LONG_TTL_S))
         self._pause(LONG_TTL_S - 3 * CHECKPOINT_INTERVAL_S)
         for port in self.wires.ports.values():
@@ -285,6 +280,113 @@ class Overload(Bursts):
         for port in self.wires.ports.values():
             port.held_appends.clear()
         self._wait("leases do not expire", lambda: not any(len(m.lessor) for m in self._members()))
+        leader.start()
+
+    def _restart_with_checkpoints(self) -> Slot:
+        """Restart all members with lease checkpoints, and return the leader."""
+        for slot in self.slots:
+            slot.config = replace(slot.config, lease_checkpoint=True)
+            slot.end(power_lost=False)
+            slot.start()
+        self._wait("the cluster does not form", self._is_settled)
+        leader = leader_of(self.slots)
+        assert leader is not None
+        return leader
+
+    def shutdown_during_renewals(self, leader: Slot, follower: Slot) -> None:
+        """A leader that stops between two confirmed renewals responds to all, and breaks no TTL."""
+        leader, self._lease_ids = self._restart_with_checkpoints(), range(1, STEP_REQUESTS)
+        run, engine = leader.run, leader.engine
+        assert run is not None and engine is not None
+        self._grant(leader)
+        self._pause(TTL_S / 2)
+        leader.disk.latency_s = 1.0  # keeps the process alive
+        self._put(next(slot for slot in self.slots if slot is not leader), 1)
+        self._pause(0.05)
+
+        def stop_after_first_proposal() -> None:
+            if engine.requests.proposals.pending.by_id:
+                run.process.call_soon(run.stop_serving)
+
+        engine.cycles.hooks.append(stop_after_first_proposal)
+        # Each step seems slow, so the renewals take many loop iterations.
+        engine.scheduler.stopwatch_s = partial(next, itertools.count(run.process.time(), 0.001))
+        self._renew(leader, len(self._lease_ids))
+        self._wait("a member does not stop", lambda: leader.run is None)
+        self._pause(TOLERANCE_S)
+        _require(not self._open, "a stopping member drops requests", len(self._open))
+        leader.disk.latency_s = 0.0
+        leader.start()
+        self._wait("leases do not expire", lambda: not any(len(m.lessor) for m in self._members()))
+
+    def slow_snapshot(self, leader: Slot, follower: Slot) -> None:
+        """A silent follower falls behind, and then loads a snapshot until the sender's removal."""
+        assert leader.engine is not None
+        limits, observe = leader.engine.replication.wal_truncation, self.wires.observe
+        limits._config = replace(leader.config, snapshot_count=10, snapshot_catchup_entries=1)
+
+        def forbid_snapshots(sender: int, message: raft.Message) -> None:
+            _require(message.snapshot is None, "a silent member gets a snapshot", message.to)
+            observe(sender, message)
+
+        self.wires.observe = forbid_snapshots
+        self.wires.stalled_streams.add((leader.id, follower.id))
+        self._put(leader, 30)
+        self._pause(HEALTH_INTERVAL_S)
+        follower.end(power_lost=False)
+        self._pause(0.5)
+        self.wires.observe = observe
+        self.wires.stalled_streams.clear()
+        follower.start()
+        self._pause(0.0)
+        assert follower.run is not None and follower.engine is not None
+        worker, receiver = follower.run.backend_worker, follower.engine.snapshots.receiver
+        normal, worker._duration_s = worker._duration_s, lambda: 4 * HEALTH_INTERVAL_S
+        self._wait("a follower gets no snapshot", lambda: receiver.is_busy)
+        worker._duration_s = normal
+        self._pause(HEALTH_INTERVAL_S)
+        self._call(leader, methods.MEMBER_REMOVE, cluster.MemberRemoveRequest(ID=leader.id))
+        self._wait("a member does not stop", lambda: leader.run is None)
+        self._put(follower, 30)
+        self._wait("a snapshot is never dropped", lambda: not receiver.is_busy)
+        is_applied = self._call(follower, methods.PUT, kv.PutRequest(key=b"a"))
+        _require(is_applied, "a dropped snapshot fails a write", follower.info.name)
+
+    def request_flood(self, leader: Slot, follower: Slot) -> None:
+        """A flood is rejected at the count limit, and duplicate messages repeat no write."""
+        assert follower.engine is not None
+        pending, limit = follower.engine.requests.proposals.pending, pending_requests.PENDING_MAX
+        follower.engine.cycles.hooks.append(
+            lambda: _require(len(pending.by_id) <= limit, "too many requests are pending", limit)
+        )
+        self.wires.quality = HEALTHY._replace(doubled=1.0)
+        for count in (1, 1, 1, 1, 1, 3 * limit, 1, 3 * limit):
+            before = self.counts["successful requests"]
+            self._put(follower, count)
+            self._wait("a request has no response", self._is_settled)
+            accepted = self.counts["successful requests"] - before
+            _require(accepted >= min(count, limit // 2), "the wrong writes are rejected", accepted)
+        for key, revision in self._put_revisions.items():
+            is_stored = follower.engine.member.store.has(key)
+            _require(revision or not is_stored, "a rejected write was applied", key)
+
+    def many_checkpoints(self, leader: Slot, follower: Slot) -> None:
+        """Idle leases among many busy ones get checkpoints, which the next leader then uses."""
+        leader, self._lease_ids = self._restart_with_checkpoints(), range(1, 41)
+        idle_ids, granted_s = range(41, 46), self.schedule.now_s
+        for lease_id in (*self._lease_ids, *idle_ids):
+            request = lease.LeaseGrantRequest(ID=lease_id, TTL=TTL_S)
+            self._send(leader, methods.LEASE_GRANT, request, lambda _: None)
+            self._pause(0.002)
+        while self.schedule.now_s < granted_s + TTL_S - 4 * CHECKPOINT_INTERVAL_S:
+            self._renew(leader, len(self._lease_ids))
+            self._pause(CHECKPOINT_INTERVAL_S / 2)
+        self._promised_s |= dict.fromkeys(idle_ids, granted_s + TTL_S)
+        leader.end(power_lost=True)
+        self._wait("no leader is elected", lambda: leader_of(self.slots) is not None)
+        elected_s, lessor = self.schedule.now_s, self._members()[0].lessor
+        self._wait("leases do not expire", lambda: not any(map(lessor.exists, idle_ids)))
+        _require(self.schedule.now_s < elected_s + TTL_S, "a lease has no checkpoint", idle_ids)
         leader.start()
 
     def _check_revoked(self, leader: Slot) -> None:
@@ -325,16 +427,28 @@ def _require(holds: object, invariant: str, detail: object) -> None:
         raise InvariantViolation(invariant, str(detail))
 
 
+SMALL_SCENARIOS = (Overload.request_flood, Overload.many_checkpoints)
+SCENARIOS = (
+    *(Overload.hung_disk, Overload.memory_shortage, Overload.shutdown, Overload.many_leases),
+    *(Overload.large_lease, Overload.apply_backlog, Overload.stalled_replication),
+    *(Overload.slow_commits, Overload.hung_commit, Overload.large_transactions),
+    *(Overload.leader_shutdown, Overload.stalled_checkpoints, Overload.shutdown_during_renewals),
+    *(Overload.slow_snapshot, *SMALL_SCENARIOS),
+)
+
+
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Run the seed's scenario on a cluster of three members."""
-    overload = Overload(options.seed)
-    overload.run_scenario(options.seed)
+    scenario = SCENARIOS[options.seed % len(SCENARIOS)]
+    with small_sizes(options.seed, SERVER_SIZES if scenario in SMALL_SCENARIOS else {}):
+        overload = Overload(options.seed)
+        overload.run_scenario(scenario)
     return Outcome(options, counts=overload.counts)
 
 
 def _disabled(owner: object, name: str, violation: str, seed: int) -> BugSearch:
     return BugSearch(
-        lambda: patch.object(owner, name, lambda *_: False), [violation], Options(seed), seeds=12
+        lambda: patch.object(owner, name, lambda *_: False), [violation], Options(seed), seeds=16
     )
 
 
@@ -343,6 +457,6 @@ BUGS = {
     "deletes need free memory": _disabled(pending_requests, "is_essential", "wrong writes", 1),
     "renewals overtake a backlog": _disabled(UnappliedLeases, "may_be_committed", "was renewed", 5),
     "large entries use up timeouts": _disabled(PendingRequests, "pause", "large entry", 4),
-    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 12),
+    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 16),
     "applying outpaces commits": _disabled(PendingWrites, "backlog_bytes", "write buffer", 7),
 }

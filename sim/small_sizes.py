@@ -1,4 +1,4 @@
-"""Lowers the store's size limits, so that a hundred keys behave as a million do in production.
+"""Lowers size limits, so that a hundred keys or requests behave as a million do in production.
 
 Blocks of keys are split and merged, reads take many steps, and bounded records overflow. None of
 these limits is `Final`, so compiled modules read the lowered values too.
@@ -14,7 +14,7 @@ from types import ModuleType
 from unittest.mock import patch
 
 from petcd.base import steps
-from petcd.core.lease import attached_keys
+from petcd.core.lease import attached_keys, lessor
 from petcd.core.mvcc import (
     compaction,
     history,
@@ -25,6 +25,8 @@ from petcd.core.mvcc import (
     turnover,
     walk,
 )
+from petcd.server import timers
+from petcd.server.cycle import mailbox, pending_requests
 
 # The values from which a run draws each limit.
 Sizes = dict[tuple[ModuleType, str], tuple[int, ...]]
@@ -49,6 +51,12 @@ SIZES: Sizes = {
     (history, "FOUND_MAX"): (2, 8, 1024),
     (attached_keys, "LIST_KEYS_MAX"): (2, 10),
     **WHOLE_SAMPLE,
+}
+SERVER_SIZES: Sizes = {
+    (pending_requests, "PENDING_MAX"): (40, 100),
+    (mailbox, "FORWARDED_MAX"): (2, 4),
+    (lessor, "EXAMINED_MAX"): (3, 10),
+    (timers, "CHECKPOINTS_MAX"): (20, 30),
 }
 # The modules whose limits are imported by name, and the importers in which they are lowered.
 _EXPORTERS = (steps, walk, key_map)

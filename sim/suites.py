@@ -88,7 +88,7 @@ SUITES = {
     "operations": Suite(
         "sim.startup.operations",
         "whole servers reject an operator's mistakes and unsafe repairs",
-        ci=seeds(17),
+        ci=seeds(24),
         options=("history",),
     ),
     "initial-auth": Suite(
@@ -124,7 +124,7 @@ SUITES = {
     "overload": Suite(
         "sim.overload",
         "a member with a hung disk, too little memory or a long backlog degrades safely",
-        ci=seeds(12),
+        ci=seeds(16),
     ),
     "retention": Suite(
         "sim.retention",

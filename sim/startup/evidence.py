@@ -101,6 +101,10 @@ class Evidence:
         if self.violation is not None:
             raise self.violation
 
+    def ran_after_failure(self, life: ProcessRecord) -> None:
+        """Record that a member has completed a Raft cycle after its fatal error."""
+        self._require(False, "a failed member runs Raft", life)
+
     def opened(self, life: ProcessRecord, opened: Opened) -> None:
         """Check a process that has passed its startup checks, and is about to run Raft."""
         member, facts = opened.member, life.facts

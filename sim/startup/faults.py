@@ -130,6 +130,29 @@ class Faults:
 
         cluster.expect("the operator's addition must succeed", is_added)
 
+    def _expect_exit(self, host: Host, reason: str) -> None:
+        host.start()
+        self._cluster.expect(f"{host.name} must exit: {reason}", lambda: reason in str(host.error))
+        host.stop()
+
+    def _expect_waiting(self, host: Host, reason: str) -> None:
+        host.log.lines.clear()
+        host.start()
+        self._cluster.expect(
+            f"{host.name} must wait: {reason}", lambda: any(reason in x for x in host.log.lines)
+        )
+
+    def _expect_rejection(self, host: Host, flags: ServerConfig, reason: str) -> None:
+        """Start a stopped host with wrong flags, and restore its flags once it has exited."""
+        own, host.config, host.volume.facts.has_wrong_flags = host.config, flags, True
+        self._expect_exit(host, reason)
+        host.config, host.volume.facts.has_wrong_flags = own, False
+
+    def _static_flags(self, host: Host, state: str, listed: list[Host]) -> ServerConfig:
+        initial = ",".join(self._cluster.flags(each.name).initial_cluster for each in listed)
+        flags = without_join(host.config)
+        return replace(flags, initial_cluster=initial, initial_cluster_state=state)
+
     def _is_listed(self, member_id: int) -> bool:
         return any(member.id == member_id for member in self._evidence.members)
 

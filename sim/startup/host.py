@@ -55,6 +55,7 @@ class Host:
         config: The flags of the next process.
         crash_in: The number of disk syncs until a power loss, or 0.
         error: Why a process last exited by itself.
+        is_embedded: The process outlives a fatal error, and then shuts its member down.
     """
 
     def __init__(
@@ -66,6 +67,7 @@ class Host:
         self.process: ServerProcess | None = None
         self.down_until_s = 0.0
         self.crash_in = 0
+        self.is_embedded = False
         self.error: BaseException | None = None
         self.ended: list[ServerProcess] = []
         network.hosts[self.name] = self.name
@@ -146,6 +148,18 @@ class ServerProcess(SocketLoop):
             self.host.error = error
             self.evidence.exiting(self.life, error)
             self.host.stop(RESTART_S)
+
+    def kill_member(self, error: BaseException) -> None:
+        """Shut the member down after a fatal error, as a program that embeds the member does."""
+        server = self.server
+        assert server is not None and server.engine is not None
+
+        async def kill() -> None:
+            await server.kill()
+            self.exit(error)
+
+        server.engine.cycles.hooks.append(lambda: self.evidence.ran_after_failure(self.life))
+        self.create_task(kill()).add_done_callback(lambda task: task.result())
 
     def stepped(self) -> None:
         self.evidence.observe(self.life)
@@ -247,6 +261,8 @@ class _HostProcess:
     def __init__(self, process: ServerProcess) -> None:
         self.data = _Data(process)
         self._process = process
+        self._member_loop: EndingLoop | None = None
+        self._has_failed = False
 
     def connections_max(self) -> int:
         return 1000
@@ -255,7 +271,8 @@ class _HostProcess:
         return int(time.time() * 1e9)
 
     def loop(self, loop: Loop) -> EndingLoop:
-        return EndingLoop(loop)
+        self._member_loop = EndingLoop(loop)
+        return self._member_loop
 
     def wal_worker(self, thread: WalWorker) -> WalWorker:
         return self
@@ -277,4 +294,10 @@ class _HostProcess:
         """Leave the interpreter's settings unchanged."""
 
     def die(self, error: BaseException) -> None:
-        self._process.exit(error)
+        process = self._process
+        if not process.host.is_embedded or self._member_loop is None:
+            process.exit(error)
+        elif not self._has_failed:
+            self._has_failed = True
+            self._member_loop.end()
+            process.kill_member(error)

@@ -24,6 +24,7 @@ class Network:
         hosts: The host that each DNS name leads to.
         powered_off: The hosts that do not even refuse a connection.
         changed_s: When the partition last changed.
+        triggers: Each callback runs once, right after any process has sent data with this text.
     """
 
     def __init__(self, schedule: Schedule, latency_s: float) -> None:
@@ -32,6 +33,7 @@ class Network:
         self.listeners: dict[tuple[str, int], tuple[SocketLoop, Factory]] = {}
         self.powered_off: set[str] = set()
         self.changed_s = 0.0
+        self.triggers: dict[bytes, Callable[[], object]] = {}
         self._isolated: set[str] = set()
 
     def partition(self, isolated: set[str]) -> None:
@@ -86,7 +88,10 @@ class Endpoint(asyncio.Transport):
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
         if data and not self._is_closed and not self.loop.process.ended:
-            self.peer.enqueue(bytes(data))
+            self.peer.enqueue(sent := bytes(data))
+            network = self.loop.network
+            for text in [text for text in network.triggers if text in sent]:
+                network.triggers.pop(text)()
 
     def enqueue(self, data: bytes) -> None:
         """Deliver `data` to this end after the network's latency."""

@@ -1,4 +1,4 @@
-"""The simulator lowers the store's size limits, also in compiled modules."""
+"""The simulator lowers size limits, also in compiled modules."""
 
 import ast
 import inspect
@@ -7,11 +7,11 @@ from pathlib import Path
 from petcd.base import steps
 from petcd.core.mvcc import range as ranges
 from petcd.core.mvcc import sorted_keys, walk
-from sim.small_sizes import SIZES, small_sizes
+from sim.small_sizes import SERVER_SIZES, SIZES, small_sizes
 
 
 def test_no_lowered_limit_is_final_which_mypyc_would_inline() -> None:
-    for module, name in SIZES:
+    for module, name in SIZES | SERVER_SIZES:
         statements = ast.parse(Path(inspect.getfile(module)).read_text()).body
         plain = [each.targets[0] for each in statements if isinstance(each, ast.Assign)]
         assert name in map(ast.unparse, plain), (module, name)

@@ -35,7 +35,7 @@ from petcd.wire.kv import TxnRequest
 from petcd.wire.stepwise import is_light
 
 # A connection may have as many pending requests as this limit has free, which is at most half.
-PENDING_MAX: Final = 200_000
+PENDING_MAX = 200_000
 # Bounds the wait for a lost proposal while large entries keep arriving.
 PAUSE_S_MAX: Final = 60.0
 
