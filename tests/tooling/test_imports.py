@@ -246,6 +246,8 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
                 continue  # the shim runs inside a petcd member, which it kills between two steps
             if path.parent.name == "incidents" and name in entry_points:
                 continue  # it judges only petcd, and forks the programs instead of executing them
+            if path.parent.name == "disasters" and name.endswith(".authority.Authority"):
+                continue  # it issues the same certificates for all servers
             if is_within(name, "petcd") and not is_within(name, "petcd.wire"):
                 found.append(f"{path.relative_to(ROOT)} imports {name}")
     assert not found, "\n" + "\n".join(found)
