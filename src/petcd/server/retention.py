@@ -99,12 +99,12 @@ class Retention:
         self.interval_s = max(INTERVAL_S_MIN, min(CHECK_S, tenth_s))
         self._save_s = min(SAVE_S, tenth_s)
         self._skipped_s = 0.0
-        self._saved_s = now_s = self._now_s()
+        self._saved_s = self._now_s()
         self._polled_s = self._compacted_s = -inf
         self._polled_changes = 0
         self._ages = RevisionAges()
         self._peers: dict[int, _Received] = {}
-        self._forecast = QuotaForecast(now_s, backend.size_in_use())
+        self._forecast: QuotaForecast | None = None
         self._is_deciding = self._is_settling = self._is_stopped = False
         self._wake_bytes = -inf  # the headroom at which the next check is due
         self._compact_revision = max(0, member.store.finished_compact_revision)
@@ -147,8 +147,14 @@ class Retention:
             self._save()
         self._is_stopped = True
 
+    def start_forecast(self) -> None:
+        """Call this once the member has caught up, so that old entries do not count as growth."""
+        self._forecast = QuotaForecast(self._now_s(), self._backend.size_in_use())
+
     def full_in_s(self) -> int:
         """Return the seconds until this member reaches its quota, or 0 if that is unknown."""
+        if self._forecast is None:
+            return 0
         used_bytes = self._backend.size_in_use()
         return self._forecast.full_in_s(self._now_s(), used_bytes, self._runtime.quota_bytes)
 
@@ -340,12 +346,13 @@ class Retention:
     def _warn(self, now_s: float) -> None:
         used_bytes, is_kept = self._backend.size_in_use(), self._is_fixed or self._is_migrated
         share = WARNING_SHARE if is_kept else DEFAULT_WARNING_SHARE
-        if self._forecast.observe(now_s, used_bytes, self._runtime.quota_bytes, share):
+        forecast, quota_bytes = self._forecast, self._runtime.quota_bytes
+        if forecast is not None and forecast.observe(now_s, used_bytes, quota_bytes, share):
             remedy = "set a shorter --auto-compaction-retention, " if is_kept else ""
             self._log.warn(
                 WARNING,
                 full_in=f"{self.full_in_s()}s",
                 in_use_bytes=used_bytes,
-                quota_bytes=self._runtime.quota_bytes,
+                quota_bytes=quota_bytes,
                 advice=f"{remedy}delete keys, or raise --quota-backend-bytes",
             )

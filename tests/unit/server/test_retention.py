@@ -138,6 +138,16 @@ def test_a_set_retention_is_kept_and_announces_the_time_to_full(load, kept):
     assert 250 < int(first["full_in"][:-1]) < 330
 
 
+def test_catching_up_does_not_count_as_growth(load):
+    run = load("abc", kept="0")
+    behind = run.cluster.followers()[0]
+    run.cluster.stop(behind)
+    run.run(100, fills_s=160)
+    run.restart(behind)
+    run.cluster.run(2)
+    assert run.cluster[behind].engine.retention.full_in_s() == 0
+
+
 def test_a_retention_on_a_follower_prevents_early_compaction(load):
     run = load("abc")
     run.restart(run.cluster.followers()[0], is_retention_given=True)
