@@ -238,7 +238,7 @@ def write_copy(
 
     Raises BackendCorrupt and CopyFailed, which both leave no file behind.
     """
-    buckets = ((name, view.scan_chunks(name, b"", None, _COPY_ROWS)) for name in BUCKETS)
+    buckets = [(name, view.scan_chunks(name, b"", None, _COPY_ROWS)) for name in BUCKETS]
     try:
         write_database(
             path, buckets, checksums=checksums, planned_bytes=planned_bytes, expect=expect
