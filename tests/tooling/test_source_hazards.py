@@ -19,6 +19,14 @@ def test_no_wait_swallows_a_cancellation() -> None:
     assert not [path for path in files if "asyncio.wait_for(" in path.read_text()]
 
 
+def test_no_regular_expression_repeats_a_group_possessively() -> None:
+    """Before Python 3.11.5, as in Debian 12, such a match includes a failed last repetition."""
+    possessive = re.compile(r"\)(?:[*+?]|\{[\d,]+\})\+")
+    assert not [
+        path for path in (ROOT / "src").rglob("*.py") if possessive.search(path.read_text())
+    ]
+
+
 def test_compiled_modules_have_no_nested_functions() -> None:
     """mypyc turns a nested `def` into a reference cycle that holds the enclosing variables. Use a
     lambda or `functools.partial` instead."""
