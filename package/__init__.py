@@ -6,7 +6,7 @@
     scripts.py      the scripts that run on installation, upgrade and removal
     deb.py, rpm.py  the two package formats
     development.py  quick packages for the tests on real hosts
-    trial.py        tests both packages in a fresh Debian system
+    trial.py        tests both packages on a fresh Debian host
     image.py        builds and tests the container image (`./dev image`)
 
 Builds are reproducible: the same wheel, environment and date produce the same bytes.

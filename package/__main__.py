@@ -11,9 +11,9 @@ import tempfile
 from pathlib import Path
 
 from package import deb, rpm, tree, trial
-from package.environment import PYTHON, Unfit
+from package.environment import Unfit
 from package.steps import Failed, step
-from testkit.hosts.image import RELEASES, CommandFailed
+from testkit.hosts.image import CommandFailed, machine_obstacle, missing_tools
 
 ROOT = Path(__file__).resolve().parents[1]
 TOOLS = {"dpkg-deb": "dpkg", "rpmbuild": "rpm"}
@@ -33,7 +33,7 @@ def main() -> None:
         "--try",
         dest="tried",
         action="store_true",
-        help="test the packages in a fresh Debian system (requires root)",
+        help="test the packages on a fresh Debian host (requires root)",
     )
     arguments = parser.parse_args()
     check_tools(arguments.tried)
@@ -63,10 +63,8 @@ def check_tools(tried: bool) -> None:
         raise Failed(
             f"required tools are missing; on Debian, run: apt-get install {' '.join(missing)}"
         )
-    if tried and os.geteuid():
-        raise Failed("--try requires root, because it bootstraps a Debian system in a directory")
-    if tried and PYTHON not in RELEASES:
-        raise Failed(f"--try requires a Debian release with {PYTHON}, but none is known")
+    if tried and (obstacle := machine_obstacle() or missing_tools()):
+        raise Failed(f"--try cannot run: {obstacle}")
 
 
 def date_of_sources() -> int:

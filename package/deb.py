@@ -54,13 +54,15 @@ def build(contents: Contents, into: Path, date: int, compression: str = "xz") ->
     root = contents.root.with_name("deb")
     shutil.copytree(contents.root, root, symlinks=True, copy_function=os.link)
     (root / ZSH).rename(root / ZSH_OF_DEBIAN)
+    template = root / scripts.TEMPLATE_FILE.lstrip("/")
+    template.parent.mkdir()
+    (root / SETTINGS.lstrip("/")).rename(template)
     files = sorted(path for path in root.rglob("*") if path.is_file() and not path.is_symlink())
     sums = [f"{hashlib.md5(p.read_bytes()).hexdigest()}  {p.relative_to(root)}\n" for p in files]
     kib = sum(-(-path.stat().st_size // 1024) for path in files)
     described = root / "DEBIAN"
     described.mkdir()
     (described / "control").write_text(control(contents, kib))
-    (described / "conffiles").write_text(f"{SETTINGS}\n")
     (described / "md5sums").write_text("".join(sums))
     for name, script in scripts.DEB.items():
         (described / name).write_text(f"#!/bin/sh\nset -e\n{script}\n")

@@ -1,25 +1,38 @@
 """Builds uncompressed .deb packages for tests, without compiling and without a network.
 
-A package holds the petcd that this process imports: the checkout's sources, or the compiled wheel
-when the tests run on it.
+The current package holds the petcd that this process imports: the checkout's sources, or the
+compiled wheel when the tests run on it.
 """
 
 from __future__ import annotations
 
 import fcntl
 import hashlib
+import os
 import shutil
+import subprocess
+import sys
 import tempfile
+from collections.abc import Callable
 from importlib.metadata import distribution
 from pathlib import Path
 
 import petcd
 from package import deb, tree
+from package.environment import PYTHON
 from petcd.tools.compiling.wheel import description, pack
+from petcd.version import PETCD_VERSION
+from testkit.releases import extract_commit
 
 ROOT = Path(__file__).resolve().parents[1]
 CACHE = ROOT / ".cache" / "packages"
 DATE = 1_700_000_000
+_BUILD_RELEASE = f"""
+import pathlib, sys
+from package import deb, tree
+root, wheel, into = map(pathlib.Path, sys.argv[1:])
+deb.build(tree.make(root, wheel, bytecode=False), into, {DATE}, "none")
+"""
 
 
 def current_deb() -> Path:
@@ -29,18 +42,45 @@ def current_deb() -> Path:
     for path in sorted([*modules.rglob("*"), *ROOT.glob("package/*")]):
         if path.is_file() and path.suffix != ".pyc":
             digest.update(path.name.encode() + path.read_bytes())
-    directory = CACHE / f"current-{digest.hexdigest()[:16]}"
+
+    def build(work: Path, into: Path) -> None:
+        wheel = pack(modules.parent, description(distribution("petcd")), work)
+        deb.build(tree.make(work / "tree", wheel), into, DATE, "none")
+
+    return _cached("current", digest.hexdigest()[:16], build)
+
+
+def released_deb(version: str, commit: str) -> Path:
+    """Returns the package that a release's own code builds. Raises releases.MissingCommit."""
+
+    def build(work: Path, into: Path) -> None:
+        release = extract_commit(commit, "src", "package")
+        metadata = {
+            path.replace(PETCD_VERSION, version): text.replace(
+                f"Version: {PETCD_VERSION}".encode(), f"Version: {version}".encode()
+            )
+            for path, text in description(distribution("petcd")).items()
+        }
+        paths = [work / "tree", pack(release / "src", metadata, work), into]
+        env = {**os.environ, "PYTHONPATH": f"{release / 'src'}{os.pathsep}{release}"}
+        subprocess.run([sys.executable, "-Pc", _BUILD_RELEASE, *paths], env=env, check=True)
+
+    return _cached(version, commit, build)
+
+
+def _cached(kind: str, stamp: str, build: Callable[[Path, Path], None]) -> Path:
+    """Calls `build(work, into)` unless a package has this stamp. Keeps one package of each kind."""
+    directory = CACHE / f"{kind}-{stamp}-{PYTHON}"
     CACHE.mkdir(parents=True, exist_ok=True)
-    with open(CACHE / "current.lock", "w") as lock:
+    with open(CACHE / f"{kind}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not directory.exists():
-            for outdated in CACHE.glob("current-*"):
+            for outdated in CACHE.glob(f"{kind}-*"):
                 shutil.rmtree(outdated)
-            with tempfile.TemporaryDirectory(dir=CACHE) as name:
-                work = Path(name)
-                wheel = pack(modules.parent, description(distribution("petcd")), work)
-                (work / "deb-file").mkdir()
-                deb.build(tree.make(work / "tree", wheel), work / "deb-file", DATE, "none")
-                (work / "deb-file").rename(directory)
+            with tempfile.TemporaryDirectory(dir=CACHE) as work:
+                into = Path(work, "result")
+                into.mkdir()
+                build(Path(work), into)
+                into.rename(directory)
     [package] = directory.glob("*.deb")
     return package

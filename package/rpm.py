@@ -9,6 +9,7 @@ from pathlib import Path
 from package import scripts
 from package.environment import HOME, PYTHON
 from package.tree import DESCRIPTION, SETTINGS, SUMMARY, Contents, settle
+from petcd.tools.cluster_files.systemd_files import CONFIG_MODE
 from petcd.version import ETCD_VERSION
 
 # rpmbuild would look for what files need, strip them and compile bytecode: all that is done.
@@ -61,6 +62,7 @@ def build(contents: Contents, into: Path, date: int, payload: str = "w2.xzdio") 
     work = contents.root.with_name("rpm")
     work.mkdir()
     settle(contents.root, date)
+    (contents.root / SETTINGS.lstrip("/")).chmod(CONFIG_MODE)
     (work / "petcd.spec").write_text(spec(contents))
     package = into / f"petcd-{contents.version}-{contents.release}.{contents.machine}.rpm"
     folders = {

@@ -6,16 +6,21 @@
     removal              stops the member, and keeps its configuration and data
 
 petcd does not start on an existing etcd data directory until the operator requests a take-over. Red
-Hat's data directory is at the path that petcd's configuration uses. Debian's is not, so the script
-creates a symlink to it.
+Hat's data directory is at the path that petcd's configuration uses. For Debian's etcd, the script
+copies the settings, which lead petcd to that directory.
+
+The .deb creates etcd.conf from a template. If the file were a conffile, dpkg would stop at a
+question whenever both the operator and a release had changed it. rpm never asks.
 
 dpkg can run scripts for another root directory, which it passes in DPKG_ROOT. rpm has no such
 variable. rpm passes the number of versions that will remain installed in $1: 1 on first
 installation and 0 on final removal.
 """
 
-from petcd.tools.cluster_files.systemd_files import HARDENING
+from petcd.tools.cluster_files.systemd_files import CONFIG_FILE, HARDENING
 
+TEMPLATE_FILE = "/usr/share/petcd/etcd.conf"
+DEBIAN_ETCD_FILE = "/etc/systemd/system/etcd.service.d/00-debian-etcd.conf"
 UNRESTRICTED_FILE = "/etc/systemd/system/etcd.service.d/00-unrestricted.conf"
 _DEFAULTS = {name: "no" if value == "yes" else "" for name, value in HARDENING.items()}
 _DEFAULTS |= {"CapabilityBoundingSet": "~", "ProtectProc": "default"}
@@ -41,16 +46,41 @@ FORGET = """\
     if [ ! -e "$DPKG_ROOT/etc/systemd/system/etcd.service" ]; then
         rm -f "$DPKG_ROOT/etc/systemd/system/multi-user.target.wants/etcd.service"
     fi"""
-# Without the link petcd would found an empty cluster beside the data that clients expect.
-LINK_DATA = """\
-    theirs=$(sed -n 's/^ETCD_DATA_DIR=//p' "$DPKG_ROOT/etc/default/etcd" 2>/dev/null | tail -n 1)
-    theirs=$(echo "${theirs:-/var/lib/etcd/default}" | tr -d "\\"'")
-    ours=/var/lib/etcd/default.etcd
-    if [ -d "$DPKG_ROOT$theirs/member" ] && [ ! -e "$DPKG_ROOT$ours" ]; then
-        mkdir -p "$DPKG_ROOT/var/lib/etcd"
-        ln -sfn "$theirs" "$DPKG_ROOT$ours"
-        echo "petcd: $ours links to the existing etcd data in $theirs;"
-        echo "petcd: to convert that data, set ETCD_TAKE_OVER=true in /etc/etcd/etcd.conf"
+# Debian's unit sets a name and a data directory, reads /etc/default/etcd and expands DAEMON_ARGS.
+# With any of these missing, petcd would rename the member, or bootstrap an empty cluster next to
+# the data. An administrator's drop-ins sort after this one, and so keep their precedence. dpkg
+# rewrites a package's .list file on removal, so the newer file tells which package was here last.
+KEEP_DEBIAN_SETTINGS = f"""\
+    info="$DPKG_ROOT/var/lib/dpkg/info" units="$DPKG_ROOT/etc/systemd/system"
+    settings="$DPKG_ROOT{CONFIG_FILE}"
+    if [ -e "$info/etcd-server.list" ] && [ ! -e "$units/etcd.service" ] \\
+        && ! [ "$info/petcd.list" -nt "$info/etcd-server.list" ]; then
+        copy=$(
+            echo "# The settings of Debian's etcd-server package, read by systemd."
+            echo "# {TEMPLATE_FILE} lists all settings."
+            for default in "ETCD_NAME=$(uname -n)" ETCD_DATA_DIR=/var/lib/etcd/default; do
+                grep -rqsw --exclude={DEBIAN_ETCD_FILE.rpartition("/")[2]} "${{default%=*}}" \\
+                    "$units/etcd.service.d" || echo "$default"
+            done
+            [ ! -e "$DPKG_ROOT/etc/default/etcd" ] || cat "$DPKG_ROOT/etc/default/etcd"
+        )
+        if [ -e "$settings" ] && [ "$(cat "$settings")" != "$copy" ]; then
+            echo "petcd: cannot keep the settings of etcd-server, because {CONFIG_FILE}" >&2
+            echo "petcd: exists. Put the member's settings into /etc/default/etcd, move" >&2
+            echo "petcd: {CONFIG_FILE} away, and install petcd again." >&2
+            exit 1
+        fi
+        mkdir -p "$units/etcd.service.d" "${{settings%/*}}"
+        (umask 077 && printf '%s\\n' "$copy" >"$settings")
+        cat >"$DPKG_ROOT{DEBIAN_ETCD_FILE}" <<'END'
+# Written when petcd replaced Debian's etcd-server package, whose unit had these settings.
+[Service]
+Environment=ETCD_NAME=%H ETCD_DATA_DIR=/var/lib/etcd/default
+ExecStart=
+ExecStart=/usr/bin/etcd $DAEMON_ARGS
+END
+        echo "petcd: copied the settings from /etc/default/etcd to {CONFIG_FILE};"
+        echo "petcd: to convert etcd's data, add ETCD_TAKE_OVER=true to {CONFIG_FILE}"
     fi"""
 MAKE_USER = """\
     if ! grep -qs '^etcd:' "$DPKG_ROOT/etc/passwd"; then
@@ -75,8 +105,8 @@ STOP = _systemctl("--no-reload disable --now etcd.service")
 DEB = {
     "preinst": f"""\
 if [ "$1" = install ]; then
+{KEEP_DEBIAN_SETTINGS}
 {FORGET}
-{LINK_DATA}
 elif [ "$1" = upgrade ]; then
 {KEEP_UNRESTRICTED}
 fi""",
@@ -87,6 +117,9 @@ if [ "$1" = configure ]; then
     if [ -n "$2" ]; then
         {RESTART}
     else
+        if [ ! -e "$DPKG_ROOT{CONFIG_FILE}" ]; then
+            install -D -m 600 "$DPKG_ROOT{TEMPLATE_FILE}" "$DPKG_ROOT{CONFIG_FILE}"
+        fi
     {WELCOME}
     fi
     if [ -e "$DPKG_ROOT/var/lib/dpkg/info/etcd-server.postrm" ]; then
@@ -99,7 +132,8 @@ if [ "$1" = remove ]; then
 fi""",
     "postrm": f"""\
 if [ "$1" = purge ]; then
-    rm -f "$DPKG_ROOT{UNRESTRICTED_FILE}"
+    rm -f "$DPKG_ROOT{UNRESTRICTED_FILE}" "$DPKG_ROOT{DEBIAN_ETCD_FILE}"
+    rm -f "$DPKG_ROOT{CONFIG_FILE}"
 fi
 {RELOAD}
 if [ "$1" = purge ] && [ -e "$DPKG_ROOT/var/lib/etcd" ]; then

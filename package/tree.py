@@ -4,7 +4,8 @@
 usr/lib/petcd/                   petcd and its dependencies (environment.py)
 usr/bin/                         symlinks to petcd's commands
 usr/lib/systemd/system/          the systemd unit, as `petcd render` writes it
-etc/etcd/etcd.conf               a single-member configuration, as `petcd render` writes it
+etc/etcd/etcd.conf               a single-member configuration, as `petcd render` writes it;
+                                 the .deb has it as a template (scripts.py)
 usr/share/                       man pages, completion for bash, zsh and fish, the licence
 ```
 """
@@ -28,7 +29,6 @@ from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.systemd_files import (
     CONFIG_FILE,
-    CONFIG_MODE,
     STATE_DIR,
     environment_file,
     unit,
@@ -116,4 +116,3 @@ def settle(root: Path, date: int) -> None:
         if not path.is_symlink():
             path.chmod(0o755 if path.is_dir() or path.stat().st_mode & 0o100 else 0o644)
         os.utime(path, (date, date), follow_symlinks=False)
-    (root / SETTINGS.lstrip("/")).chmod(CONFIG_MODE)

@@ -69,7 +69,7 @@ def dpkg(tmp_path: Path) -> Callable[..., str]:
         (tmp_path / folder).mkdir(parents=True)
     for name in ("var/lib/dpkg/status", "etc/passwd", "etc/group", "etc/shadow", "etc/gshadow"):
         (tmp_path / name).touch()
-    forced = ("script-chrootless", "depends", "unsafe-io", "confold")
+    forced = ("script-chrootless", "depends", "unsafe-io")
     options = [f"--root={tmp_path}", *(f"--force-{name}" for name in forced)]
 
     def run(*words: str) -> str:
@@ -122,11 +122,6 @@ def test_the_deb_declares_its_dependencies_and_conflicts(package: Path) -> None:
     assert fields["Version"] == f"{PETCD_VERSION}-1.py{PYTHON[6:]}"
 
 
-def test_only_root_can_read_the_settings(package: Path) -> None:
-    listed = subprocess.check_output(["dpkg-deb", "--contents", package], text=True)
-    assert re.search(r"^-rw------- root/root .*/etc/etcd/etcd.conf$", listed, re.MULTILINE)
-
-
 def test_settings_and_data_outlive_upgrades_and_removals(
     package: Path, dpkg: Callable[..., str], tmp_path: Path
 ) -> None:
@@ -137,6 +132,9 @@ def test_settings_and_data_outlive_upgrades_and_removals(
     at_boot.symlink_to("/lib/systemd/system/etcd.service")  # left by a distribution's etcd
     assert "run: systemctl enable --now etcd" in dpkg("--install", str(package))
     assert not at_boot.is_symlink()
+    assert (
+        settings.stat().st_mode & 0o777 == 0o600 and 'ETCD_NAME="default"' in settings.read_text()
+    )
     assert re.match(
         r"etcd:x:\d+:\d+:etcd member:/var/lib/etcd:", (tmp_path / "etc/passwd").read_text()
     )
@@ -167,17 +165,13 @@ def test_an_upgrade_does_not_restrict_a_service_that_ran_without_hardening(
     assert not drop_in.exists()
 
 
-@pytest.mark.parametrize(
-    ("settings", "data"), [("", "/var/lib/etcd/default"), ('ETCD_DATA_DIR="/data"\n', "/data")]
-)
-def test_the_package_adopts_the_data_of_debians_etcd_instead_of_bootstrapping(
-    package: Path, dpkg: Callable[..., str], tmp_path: Path, settings: str, data: str
+def test_an_upgrade_does_not_recreate_deleted_settings(
+    package: Path, dpkg: Callable[..., str], tmp_path: Path
 ) -> None:
-    (tmp_path / "etc/default").mkdir()
-    (tmp_path / "etc/default/etcd").write_text(settings)
-    (tmp_path / data[1:] / "member").mkdir(parents=True)
-    assert f"the existing etcd data in {data};" in dpkg("--install", str(package))
-    assert (tmp_path / "var/lib/etcd/default.etcd").readlink() == Path(data)
+    dpkg("--install", str(package))
+    (tmp_path / "etc/etcd/etcd.conf").unlink()  # It would override a drop-in's variables.
+    dpkg("--install", str(package))
+    assert not (tmp_path / "etc/etcd/etcd.conf").exists()
 
 
 def test_the_same_input_gives_the_same_package(small: Contents, package: Path) -> None:
