@@ -65,6 +65,8 @@ host)
   mount -t cgroup2 none sys/fs/cgroup # shows only this host's cgroup
   mount -t tmpfs -o mode=755 none dev
   cp -a /dev/{null,zero,full,random,urandom,tty} dev
+  cat /proc/sys/kernel/random/uuid > dev/.boot_id # The journal tells boots apart by this ID.
+  mount --bind -o ro dev/.boot_id proc/sys/kernel/random/boot_id
   mkdir -p dev/pts .old
   mount -t devpts -o ptmxmode=666 none dev/pts
   ln -s pts/ptmx dev/ptmx

@@ -2,6 +2,7 @@
 
 import json
 import os
+import pty
 import shlex
 import signal
 import socket
@@ -14,6 +15,7 @@ import pytest
 
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.systemd_files import environment_file
+from testkit.polling import wait_until
 from testkit.ports import free_ports
 
 COMMAND = [sys.executable, "-m", "petcd.cli.etcd"]
@@ -34,7 +36,10 @@ class Unit:
         self.process = subprocess.Popen(COMMAND, env=environment, stderr=subprocess.DEVNULL)
 
     def report(self):
-        return self.reports.recv(100).decode()
+        """Returns the next notification other than a status."""
+        while (text := self.reports.recv(4096).decode()).startswith("STATUS="):
+            self.status = text.removeprefix("STATUS=")
+        return text
 
     def end(self):
         if self.process.poll() is None:
@@ -61,7 +66,7 @@ def test_a_member_notifies_systemd_of_readiness_and_of_stopping(start, tmp_path)
     client, peer = free_ports(2)
     place = MemberAddress("solo", "127.0.0.1", client, peer)
     unit = start(environment_file(place, [place], str(tmp_path / "data"), "t"))
-    assert unit.report() == "READY=1"
+    assert unit.report() == "READY=1" and unit.status == "serving clients"
     with urllib.request.urlopen(f"http://127.0.0.1:{client}/health", timeout=5) as answer:
         assert answer.status == 200
     unit.process.send_signal(signal.SIGTERM)
@@ -132,3 +137,58 @@ def test_the_audit_log_continues_in_a_new_file_after_sighup(start, tmp_path):
         assert answer.status == 200
     assert unit.end() == 0
     assert json.loads(log.read_text())["call"] == "GET /v2/keys"
+
+
+def alone(tmp_path):
+    """Returns the flags of a one-member cluster."""
+    client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
+    return [
+        *(f"--data-dir={tmp_path / 'data'}", f"--initial-cluster=default={peer}"),
+        *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+        *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("flag", "usual_code", "systemd_code", "cause"),
+    [
+        ("--no-such-flag", 2, 78, "no-such-flag"),
+        ("--name=other", 1, 78, "local name"),
+        ("--config-file=late.yaml", 1, 1, "no such file"),
+        ("--initial-root-password-file=late", 1, 1, "No such file"),
+    ],
+)
+def test_only_systemd_gets_the_exit_code_of_a_permanent_error(
+    tmp_path, flag, usual_code, systemd_code, cause
+):
+    def run(**variables):
+        env = {**os.environ, "JOURNAL_STREAM": "8:1", **variables}  # inherited, so not its stderr
+        command = [*COMMAND, *alone(tmp_path), flag]
+        return subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
+
+    ended = run(NOTIFY_SOCKET="")
+    assert ended.returncode == usual_code and "<2>" not in ended.stderr
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as systemd:
+        systemd.bind(str(tmp_path / "notify"))
+        assert run(NOTIFY_SOCKET=systemd.getsockname()).returncode == systemd_code
+        while not (report := systemd.recv(4096).decode()).startswith("STATUS=cannot start"):
+            pass
+    assert cause in report
+
+
+def test_a_member_in_a_terminal_stops_cleanly_on_sighup(tmp_path):
+    log, (screen, terminal) = tmp_path / "log", pty.openpty()
+    log.touch()
+    command = [*COMMAND, *alone(tmp_path), f"--log-outputs={log}"]
+    env = {**os.environ, "PETCD_COMMAND_PREFIX": ""}  # counts as a terminal in a container too
+    restore = lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL)  # noqa: E731  (under nohup)
+    with subprocess.Popen(command, env=env, stderr=terminal, preexec_fn=restore) as member:
+        try:
+            wait_until(lambda: "ready to serve" in log.read_text(), log.read_text)
+            member.send_signal(signal.SIGHUP)
+            assert member.wait(WAIT_S) == 0
+        finally:
+            member.kill()
+            os.close(screen)
+            os.close(terminal)
+    assert "received SIGHUP" in log.read_text() and "closed etcd server" in log.read_text()

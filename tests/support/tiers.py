@@ -41,6 +41,7 @@ LONG_FIRST = (
     "robustness/test_migration.py",
     "robustness/test_hazards.py",
     "robustness/test_kubernetes.py",
+    "robustness/test_systemd_hosts.py",
     "robustness/test_deployments.py",
     "robustness/test_cluster.py",
     "conformance/test_article.py",
@@ -62,6 +63,9 @@ EXTENDED = {
         "robustness/test_migration.py::test_a_cluster_moves_to_petcd_and_back_member_by_member[3.6",
         "conformance/test_article.py::test_on_three_members[flags",
         "robustness/test_colliding_ids.py",
+        "robustness/test_systemd_hosts.py::test_an_upgrade_asks_nothing_and_keeps_the_settings[0.3",
+        "robustness/test_systemd_hosts.py::test_replacing_debians_etcd_keeps_name_and_data[d",
+        "robustness/test_systemd_hosts.py::test_debians_etcd_is_not_replaced",
         "robustness/test_repair_with_older_release.py::test_a_mixed_cluster_repairs_or_says_why_it"
         "_cannot[http]",
         "robustness/test_migration.py::test_petcd_takes_over_killed_members_and_exchanges_snapshot"

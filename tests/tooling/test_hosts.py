@@ -12,7 +12,7 @@ from real_hosts import real_hosts, require_hosts
 from testkit.hosts.network import ROOT
 from testkit.polling import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]  # A test may have to build the image.
 
 OWNER = """
 import pathlib, sys

@@ -3,7 +3,8 @@
 `etcd_member` runs a member or a v2 proxy. `etcd_gateway` and `etcd_grpc_proxy` are the subcommands.
 
 The exit code is 0 after a clean shutdown and for --help and --version, 1 if the member cannot start
-or continue, and 2 for a command-line usage error.
+or continue, and 2 for a command-line usage error. Under systemd, an error that a restart cannot
+cure has the exit code 78.
 """
 
 import gc

@@ -15,17 +15,29 @@ import google_crc32c
 from petcd.cli import COMMAND_PREFIX_VARIABLE
 from petcd.cli.etcd_help import USAGE, flag_help
 from petcd.cli.serving import serve
-from petcd.server.config.flag_texts import ConfigError
+from petcd.cli.systemd import Notifier
+from petcd.server.config.flag_texts import ConfigError, UnavailableFile
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.hosting.host_process import OwnProcess
-from petcd.server.observability.log import Logger, reason
+from petcd.server.observability.log import Logger, print_line, reason
 from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
 from petcd.server.start.config_problems import report_problems
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.discovery.registry import ClusterFull
 from petcd.server.start.etcd_directory import is_freshly_restored
-from petcd.storage.errors import BackendCorrupt, StorageError, WalCorrupt, WalNotFound
+from petcd.storage.errors import (
+    BackendCorrupt,
+    DataDirForeign,
+    DataDirNewer,
+    StorageError,
+    Unfinished,
+    WalCorrupt,
+    WalError,
+    WalNotFound,
+)
+from petcd.storage.volumes import missing_member_volume
+from petcd.tools.cluster_files.systemd_files import PERMANENT_EXIT_CODE
 from petcd.tools.compiling import fallback
 from petcd.tools.compiling.hot_modules import are_compiled
 from petcd.version import ETCD_VERSION, PETCD_VERSION
@@ -50,6 +62,8 @@ REMOVAL_ADVICE = (
 UNUSABLE = (ConfigError, StorageError, DataUnusable, DecodeError, OSError)
 # How long a removed member keeps running. etcd also waits one second.
 REMOVAL_GRACE_S = 1.0
+REMOVED = "the member has been permanently removed from the cluster"
+VOLUME_POLL_S = 0.5
 
 
 def version_text() -> str:
@@ -179,14 +193,13 @@ class Member:
         self._process.may_rejoin = restarts
         self._server = Server(config, log, self._process)
         self._statefulset: StatefulSet | None = None
-        self._has_audit_log = bool(config.audit_log)
+        self._stops_on_hangup = is_interactive() and not config.audit_log
+        self._stop_status = ""
 
     async def start(self) -> None:
-        """Start the server. If an audit log is configured, SIGHUP reopens that log instead of
-        terminating the process."""
-        if self._has_audit_log:
-            loop = asyncio.get_running_loop()
-            loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
+        """Start the server."""
+        if not (self._stops_on_hangup and signal.getsignal(signal.SIGHUP) is signal.SIG_IGN):
+            asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._handle_hangup)
         if self._server.config.statefulset_credentials_dir:
             from petcd.server.hosting.statefulset import StatefulSet  # optional part
 
@@ -199,6 +212,21 @@ class Member:
         if self._statefulset is not None:
             self._statefulset.follow(self._server.engine)
 
+    def status(self) -> str:
+        """Return the text for `systemctl status`."""
+        if self.is_removed:
+            return REMOVED
+        return self._stop_status or self._server.status()
+
+    def _handle_hangup(self) -> None:
+        """Stop if the member's terminal has closed. Other senders of SIGHUP want a reload."""
+        if self._stops_on_hangup:
+            self._log.warn("received SIGHUP in a terminal; shutting down")
+            signal.raise_signal(signal.SIGTERM)
+        else:
+            self._server.reopen_logs()
+            self._log.info("received SIGHUP; a change of the settings needs a restart")
+
     def _end(self, removed: "asyncio.Future[None]") -> None:
         """Send SIGTERM to this process after the member has been removed from the cluster. The
         signal is delayed if the member still has to send its last messages."""
@@ -208,10 +236,12 @@ class Member:
 
     async def stop(self) -> None:
         """Stop the server gracefully."""
+        self._stop_status = "shutting down"
         self._process.may_restart = self._process.may_rejoin = False
         if self._statefulset is not None:
             await self._statefulset.leave()
         await self._server.stop()
+        self._stop_status = "stopped"
 
 
 def warn_of_slow_checksums(log: Logger) -> None:
@@ -255,7 +285,8 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
         # systemd's watchdog would interrupt a long repair, so systemd must restart the member.
         restarts = "WATCHDOG_USEC" not in os.environ
         try:
-            serve(Member(config, log, restarts=restarts), log, lambda: show("member"))
+            member = Member(config, log, restarts=restarts)
+            serve(member, log, lambda: show("member"), member.status)
             return
         except ClusterFull as error:
             if config.discovery.fallback != "proxy":
@@ -263,7 +294,46 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
             log.warn("discovery cluster is full, falling back to proxy", error=str(error))
     from petcd.server.hosting.proxy_mode import ProxyServer  # optional part
 
-    serve(ProxyServer(config, log), log, lambda: show("proxy"))
+    serve(ProxyServer(config, log), log, lambda: show("proxy"), lambda: "running as a v2 proxy")
+
+
+def wait_for_volumes(config: ServerConfig, log: Logger) -> None:
+    """Return once the volumes of the data directory and the WAL are mounted. Blocks.
+
+    There is no timeout, because a start without the data could only bootstrap an empty cluster,
+    serve an outdated copy, or replace this member.
+    """
+    notifier, logged = Notifier(os.environ), ""
+    while volume := missing_member_volume(config.data_dir, config.wal_dir):
+        advice = f"run `mount {volume}`, or remove its entry in /etc/fstab or its mount unit"
+        notifier.set_status(f"waiting for the volume at {volume}; {advice}")
+        if volume != logged:
+            log.warn("waiting for a volume to be mounted", mount_point=volume, advice=advice)
+            logged = volume
+        time.sleep(VOLUME_POLL_S)
+
+
+def is_permanent(error: BaseException, config: ServerConfig) -> bool:
+    """Return whether only an operator can cure the error of a start.
+
+    In doubt the result is False: a needless retry costs little, but a missing retry leaves the
+    cluster with one member less.
+    """
+    if isinstance(error, ConfigError | DataUnusable):
+        return error.is_permanent
+    if isinstance(error, WalCorrupt | BackendCorrupt):
+        return not config.join.urls  # With --join, a start rejoins once the cluster has a quorum.
+    return isinstance(error, MemberRemoved | WalError | DataDirForeign | DataDirNewer | Unfinished)
+
+
+def report_failure(cause: str, exit_code: int = 1, *, is_permanent: bool) -> int:
+    """Tell systemd why the start failed, and return the exit code.
+
+    Only systemd gets PERMANENT_EXIT_CODE. Other supervisors and scripts rely on etcd's codes.
+    """
+    notifier = Notifier(os.environ)
+    notifier.set_status(f"cannot start: {cause}")
+    return PERMANENT_EXIT_CODE if is_permanent and notifier.address else exit_code
 
 
 def run(arguments: list[str]) -> int:
@@ -284,26 +354,36 @@ def run(arguments: list[str]) -> int:
             rotation=config.log_rotation,
         )
     except ConfigError as error:
-        sys.stderr.write(f"{error}\n" + (USAGE if error.exit_code == 2 else ""))
-        return error.exit_code
+        print_line("fatal", str(error))
+        if error.exit_code == 2 and not Notifier(os.environ).address:
+            sys.stderr.write(USAGE)  # In `systemctl status`, these lines would displace the error.
+        may_appear = isinstance(error, UnavailableFile)
+        return report_failure(str(error), error.exit_code, is_permanent=not may_appear)
     except (OSError, ValueError) as error:
-        sys.stderr.write(f"etcd: cannot set up logging: {error}\n")
-        return 1
+        cause = f"cannot set up logging: {error}"
+        print_line("fatal", f"etcd: {cause}")
+        return report_failure(cause, is_permanent=not isinstance(error, OSError))
+    wait_for_volumes(config, log)
     config = report_problems(config, log)
     try:
         if config.bootstrap_only:
             asyncio.run(DataOnDisk(config, log).bootstrap_only())
         else:
             serve_member_or_proxy(config, log)
-    except MemberRemoved as error:
-        if not config.join.urls:
-            return 0  # as in etcd; the server has logged the removal
-        log.fatal("cannot start", error=str(error), data_dir=config.data_dir, advice=REMOVAL_ADVICE)
-        return 1
-    except (WalCorrupt, WalNotFound, BackendCorrupt) as error:
-        log.fatal("cannot start", error=str(error), advice=CORRUPTION_ADVICE)
-        return 1
-    except (*UNUSABLE, MemoryError) as error:
-        log.fatal("cannot start", error=reason(error))
-        return 1
+    except (*UNUSABLE, MemberRemoved, MemoryError) as error:
+        return exit_after(error, config, log)
     return 0
+
+
+def exit_after(error: Exception, config: ServerConfig, log: Logger) -> int:
+    """Report the error of a start, and return the exit code."""
+    details: dict[str, object] = {}
+    if isinstance(error, MemberRemoved):
+        if not config.join.urls:
+            # etcd exits with 0, after which systemd restarts a service that never became ready.
+            return report_failure(REMOVED, exit_code=0, is_permanent=True)
+        details = {"data_dir": config.data_dir, "advice": REMOVAL_ADVICE}
+    elif isinstance(error, WalCorrupt | WalNotFound | BackendCorrupt):
+        details = {"advice": CORRUPTION_ADVICE}
+    log.fatal("cannot start", error=reason(error), **details)
+    return report_failure(reason(error), is_permanent=is_permanent(error, config))

@@ -14,6 +14,8 @@ from typing import Any, Protocol
 from petcd.cli.systemd import ALIVE, READY, STOPPING, Notifier
 from petcd.transport.event_loop import new_event_loop
 
+STATUS_INTERVAL_S = 1.0
+
 
 class Service(Protocol):
     """A service that is started once and stopped once."""
@@ -32,13 +34,33 @@ class Log(Protocol):
     def warn(self, message: str, **fields: object) -> None: ...
 
 
-def serve(service: Service, log: Log, on_ready: Callable[[], None] = lambda: None) -> None:
-    """Run `service` until SIGINT or SIGTERM. Exceptions from its `start` propagate."""
+def serve(
+    service: Service,
+    log: Log,
+    on_ready: Callable[[], None] = lambda: None,
+    status: Callable[[], str] | None = None,
+) -> None:
+    """Run `service` until SIGINT or SIGTERM. Exceptions from its `start` propagate.
+
+    Under systemd, `status` is polled for the text that `systemctl status` shows.
+    """
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        runner.run(_serve(service, log, on_ready))
+        runner.run(_serve(service, log, on_ready, status))
 
 
-async def _serve(service: Service, log: Log, on_ready: Callable[[], None]) -> None:
+async def _serve(
+    service: Service, log: Log, on_ready: Callable[[], None], status: Callable[[], str] | None
+) -> None:
+    notifier = Notifier(os.environ)
+
+    def report_status() -> None:
+        if status is not None and notifier.address:
+            notifier.set_status(status())
+
+    def poll_status() -> None:
+        report_status()
+        loop.call_later(STATUS_INTERVAL_S, poll_status)
+
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(_exception_handler(log))
@@ -46,11 +68,13 @@ async def _serve(service: Service, log: Log, on_ready: Callable[[], None]) -> No
         loop.add_signal_handler(number, stopped.set)
     starting = asyncio.ensure_future(service.start())
     waiting = asyncio.ensure_future(stopped.wait())
+    if status is not None and notifier.address:
+        poll_status()
     await asyncio.wait((starting, waiting), return_when=asyncio.FIRST_COMPLETED)
-    notifier = Notifier(os.environ)
     try:
         if starting.done():
             starting.result()
+            report_status()
             _notify(notifier, READY, log)
             _ping_watchdog(loop, notifier, log)
             on_ready()
@@ -62,6 +86,7 @@ async def _serve(service: Service, log: Log, on_ready: Callable[[], None]) -> No
         waiting.cancel()
         _notify(notifier, STOPPING, log)
         await service.stop()
+        report_status()
 
 
 def _exception_handler(log: Log) -> Callable[[asyncio.AbstractEventLoop, dict[str, Any]], None]:

@@ -19,7 +19,7 @@ from petcd.base.near_names import nearest
 from petcd.base.saved_text import UnreadableText, decode, invisible_hint
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
-from petcd.server.config.flag_texts import ConfigError, Settings
+from petcd.server.config.flag_texts import ConfigError, Settings, UnavailableFile
 
 KeyPath = tuple[str, ...]
 
@@ -143,7 +143,7 @@ def _document(path: str) -> dict[str, Any]:
         with open(path, "rb") as file:
             text = _TRAILING_BLANKS.sub("", decode(file.read()))  # YAML rejects trailing tabs
     except OSError as error:
-        raise ConfigError(f"open {path}: {(error.strerror or str(error)).lower()}") from None
+        raise UnavailableFile(f"open {path}: {(error.strerror or str(error)).lower()}") from None
     except UnreadableText as error:
         raise ConfigError(f"{path}: {error}") from None
     try:

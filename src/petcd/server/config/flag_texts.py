@@ -28,11 +28,19 @@ _SIZES = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 
 
 class ConfigError(Exception):
-    """The configuration is invalid. An `exit_code` of 2 marks a command-line usage error."""
+    """The configuration is invalid. An `exit_code` of 2 marks a command-line usage error.
 
-    def __init__(self, message: str, exit_code: int = 1) -> None:
+    `is_permanent` marks a failed start that only other settings or other data can cure.
+    """
+
+    def __init__(self, message: str, exit_code: int = 1, *, is_permanent: bool = False) -> None:
         super().__init__(redact_urls(message))
         self.exit_code = exit_code
+        self.is_permanent = is_permanent
+
+
+class UnavailableFile(ConfigError):
+    """The settings cannot be loaded without a file or a volume, which may still appear."""
 
 
 class Mistake(NamedTuple):

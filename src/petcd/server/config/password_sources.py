@@ -9,7 +9,7 @@ from petcd.base.go_text.strings import trim_space
 from petcd.base.saved_text import UnreadableText, decode, from_os, variables
 from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX
 from petcd.server.config.flag_table import FLAGS
-from petcd.server.config.flag_texts import ConfigError, Settings
+from petcd.server.config.flag_texts import ConfigError, Settings, UnavailableFile
 
 FILE_BYTES_MAX = 4096
 ROOT_FLAG = FLAGS["initial-root-password-file"]
@@ -31,7 +31,7 @@ def read_password_file(source: str, path: str) -> str:
         return _only_line(f"{source} {path}", decode(data))
     except (OSError, UnreadableText) as error:
         why = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError(f"cannot read {source} {shown_path(path)}: {why}") from None
+        raise UnavailableFile(f"cannot read {source} {shown_path(path)}: {why}") from None
 
 
 def shown_path(path: str) -> str:

@@ -16,11 +16,12 @@ import re
 
 from petcd.base.go_text.strings import trim_space
 from petcd.server.config.flag_table import FLAGS
-from petcd.server.config.flag_texts import ConfigError, Mistake, Settings
+from petcd.server.config.flag_texts import ConfigError, Mistake, Settings, UnavailableFile
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.overload_flags import LIMIT_FLAGS, misread_name, read_limits
 from petcd.server.config.password_sources import ROOT_FLAG
 from petcd.storage.datadir import has_etcd_database
+from petcd.storage.volumes import missing_member_volume
 from petcd.storage.wal.log import Wal
 
 _NAME_LISTS = {
@@ -75,7 +76,8 @@ def _check_join(settings: Settings) -> None:
 def reject_without_data(errors: list[Mistake], data_dir: str, wal_dir: str) -> None:
     """Raise ConfigError if there are errors, unless a petcd member or proxy has run before."""
     if errors and not _has_data(data_dir, wal_dir):
-        raise ConfigError("\n".join(dict.fromkeys(error.text for error in errors)))
+        kind = UnavailableFile if missing_member_volume(data_dir, wal_dir) else ConfigError
+        raise kind("\n".join(dict.fromkeys(error.text for error in errors)))
 
 
 def _has_data(data_dir: str, wal_dir: str) -> bool:

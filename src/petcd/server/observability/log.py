@@ -4,7 +4,8 @@
 
 Lines go to standard error by default, or to files or standard output. As in etcd, lines with the
 same message text are sampled: in each second, the first 100 are written and then every 100th, so
-that a burst cannot fill the disk. Passwords in URLs are masked.
+that a burst cannot fill the disk. Passwords in URLs are masked. A line for systemd's journal begins
+with its syslog priority, which the journal removes from the text (sd-daemon(3)).
 
 A compiled function has no stack frame, so a module that mypyc compiles passes `caller=__name__`
 with each line. Such a caller has no line number.
@@ -24,6 +25,7 @@ from petcd.server.observability.log_thread import LogThread
 from petcd.storage.anchors import real_paths
 
 LEVELS = {"debug": 0, "info": 1, "warn": 2, "error": 3, "panic": 4, "fatal": 5}
+SYSLOG_PRIORITIES = {"debug": 7, "info": 6, "warn": 4, "error": 3, "panic": 2, "fatal": 2}
 SAMPLE_FIRST = 100
 SAMPLE_EVERY = 100
 
@@ -61,6 +63,7 @@ class Logger:
         self._level = LEVELS[level]
         self._style = style
         self._files = [_open(output, rotation) for output in outputs or ("default",)]
+        self._journals = [file for file in self._files if _is_journal(file)]
         self._thread: LogThread | None = None
         self._second = 0
         self._counts: dict[str, int] = {}
@@ -121,6 +124,7 @@ class Logger:
         else:
             record = {"level": level, "ts": stamp, "caller": caller, "msg": message, **named}
             line = json.dumps(record, default=str, separators=(",", ":")) + "\n"
+        line = f"<{SYSLOG_PRIORITIES[level]}>{line}"
         if self._thread is None:
             self._output(line)
         else:
@@ -130,7 +134,7 @@ class Logger:
         line = redact_urls(line)
         for file in self._files:
             try:
-                file.write(line)
+                file.write(line if file in self._journals else line.partition(">")[2])
                 file.flush()
             except (OSError, ValueError):
                 continue  # a full or closed log must not stop the server
@@ -153,6 +157,24 @@ def reason(error: BaseException) -> str:
     if isinstance(error, MemoryError):
         return "out of memory"
     return real_paths(str(error)) or type(error).__name__
+
+
+def print_line(level: str, text: str) -> None:
+    """Write plain text to standard error, with the priority of `level` if that is the journal."""
+    prefix = f"<{SYSLOG_PRIORITIES[level]}>" if _is_journal(sys.stderr) else ""
+    sys.stderr.write("".join(f"{prefix}{line}\n" for line in text.split("\n")))
+
+
+def _is_journal(file: TextIO | RotatedFile) -> bool:
+    """Whether `file` is the stream that systemd names. A child process inherits only the name."""
+    stream = os.environ.get("JOURNAL_STREAM")
+    if not stream or isinstance(file, RotatedFile):
+        return False
+    try:
+        status = os.fstat(file.fileno())
+    except (OSError, ValueError):
+        return False
+    return stream == f"{status.st_dev}:{status.st_ino}"
 
 
 def _open(output: str, rotation: Rotation | None) -> TextIO | RotatedFile:

@@ -87,7 +87,8 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
                 f"another initial member was bootstrapped {'without' if with_auth else 'with'} an "
                 "initial root password, unlike this member; give --initial-root-password-file to "
                 "all initial members or to none, or use --initial-cluster-state=existing to join "
-                "the running cluster as it is"
+                "the running cluster as it is",
+                is_permanent=True,
             )
     return FirstStart(identity, tuple(members), ())
 
@@ -135,7 +136,9 @@ async def check_restored(opened: Opened, client: HttpClient) -> None:
 def check_never_ran(cluster: RemoteCluster, member_id: int) -> None:
     """Raise ConfigError if the running cluster has a started member with this ID."""
     if any(member.id == member_id and member.client_urls for member in cluster.members):
-        raise ConfigError(f"member {format_id(member_id)} has already been bootstrapped")
+        raise ConfigError(
+            f"member {format_id(member_id)} has already been bootstrapped", is_permanent=True
+        )
 
 
 async def _check_advertised(config: ServerConfig, local: Sequence[str], log: LogLines) -> None:

@@ -4,6 +4,8 @@ All initial members get the same flag value and token, so each derives the same 
 """
 
 from collections.abc import Iterable, Sequence
+from ipaddress import ip_address
+from urllib.parse import urlsplit
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.base.go_text.strings import trim_space
@@ -24,11 +26,13 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
         name, equals, url = part.partition("=")
         # An empty name is valid, because a member that was added but never started has no name.
         if not equals or not url:
-            raise ConfigError(f'--initial-cluster: expected name=URL, not "{part}"')
+            raise ConfigError(
+                f'--initial-cluster: expected name=URL, not "{part}"', is_permanent=True
+            )
         found.setdefault(name, []).append(_checked(url.removesuffix("/")))
     urls = [url for of_member in found.values() for url in of_member]
     if len(set(urls)) != len(urls):
-        raise ConfigError(f"initial cluster {text} has duplicate url")
+        raise ConfigError(f"initial cluster {text} has duplicate url", is_permanent=True)
     return {name: tuple(sorted(of_member)) for name, of_member in found.items()}
 
 
@@ -36,7 +40,7 @@ def _checked(url: str) -> str:
     try:
         return read_peer_urls([url])[0]
     except BadPeerUrls as error:
-        raise ConfigError(f"error setting up initial cluster: {error}") from None
+        raise ConfigError(f"error setting up initial cluster: {error}", is_permanent=True) from None
 
 
 def initial_members(config: ServerConfig) -> dict[str, tuple[str, ...]]:
@@ -44,7 +48,8 @@ def initial_members(config: ServerConfig) -> dict[str, tuple[str, ...]]:
     cluster = parse_initial_cluster(config.initial_cluster)
     if config.name not in cluster:
         raise ConfigError(
-            f'couldn\'t find local name "{config.name}" in the initial cluster configuration'
+            f'couldn\'t find local name "{config.name}" in the initial cluster configuration',
+            is_permanent=True,
         )
     return cluster
 
@@ -61,18 +66,31 @@ def bootstrap_members(config: ServerConfig) -> list[MemberInfo]:
 def check_advertised(config: ServerConfig, local: Sequence[str]) -> None:
     """Raise ConfigError unless the advertised peer URLs match those in --initial-cluster."""
     advertised = sorted(config.initial_advertise_peer_urls)
+    # A host name may resolve to another address at the next start.
+    is_permanent = not any(map(_needs_dns, {*advertised} ^ {*local}))
     missing = [f"{config.name}={url}" for url in local if url not in advertised]
     if missing:
         raise ConfigError(
             f"--initial-cluster has {','.join(missing)} but missing from "
-            f"--initial-advertise-peer-urls={','.join(advertised)}"
+            f"--initial-advertise-peer-urls={','.join(advertised)}",
+            is_permanent=is_permanent,
         )
     missing = [url for url in advertised if url not in local]
     if missing:
         raise ConfigError(
             f"--initial-advertise-peer-urls has {','.join(missing)} but missing from "
-            f"--initial-cluster={','.join(f'{config.name}={url}' for url in local)}"
+            f"--initial-cluster={','.join(f'{config.name}={url}' for url in local)}",
+            is_permanent=is_permanent,
         )
+
+
+def _needs_dns(url: str) -> bool:
+    host = urlsplit(url).hostname or ""
+    try:
+        ip_address(host)
+    except ValueError:
+        return host != "localhost"
+    return False
 
 
 def is_outdated(config: ServerConfig, members: Iterable[MemberInfo]) -> bool:

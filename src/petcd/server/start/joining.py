@@ -305,7 +305,7 @@ def explain(error: ClientError) -> str:
             "--initial-root-password-file or ETCD_ROOT_PASSWORD must have root's current password"
         )
     if error.message.startswith(RETIRED):
-        raise ConfigError(f"cannot join the cluster: {error.message}")
+        raise ConfigError(f"cannot join the cluster: {error.message}", is_permanent=True)
     if isinstance(error, errors.Unimplemented):
         raise ConfigError(_not_a_member(error.message))
     if isinstance(error, errors.TRANSIENT) and not errors.is_transient(error):

@@ -47,7 +47,14 @@ COMMITTED_BYTES_MAX = 64 * 1024 * 1024
 
 
 class DataUnusable(Exception):
-    """The member cannot start from this data directory. The message says why."""
+    """The member cannot start from this data directory. The message says why.
+
+    `is_permanent` is False if a later start can succeed although no operator has intervened.
+    """
+
+    def __init__(self, message: str, *, is_permanent: bool = True) -> None:
+        super().__init__(message)
+        self.is_permanent = is_permanent
 
 
 class WriteAheadLog(Protocol):

@@ -23,7 +23,8 @@ def start_tracing(config: TracingConfig, log: LogLines) -> Tracer:
     except ModuleNotFoundError as error:
         raise ConfigError(
             f"--enable-distributed-tracing needs {error.name}, which is not installed; run: "
-            f"pip --python {sys.executable} install opentelemetry-sdk"
+            f"pip --python {sys.executable} install opentelemetry-sdk",
+            is_permanent=True,
         ) from None
     tracing: Tracer = provider.OpenTelemetry(config, log)
     return tracing

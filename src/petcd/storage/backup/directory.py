@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from petcd.storage.disk_space import DiskSpace
+from petcd.storage.volumes import missing_volume
 
 
 class BackupDirectory:
@@ -35,6 +36,8 @@ class BackupDirectory:
         """
         is_created = False
         if not self._mount_point:
+            if volume := missing_volume(self.path):
+                raise OSError(errno.ENODEV, "the backup's volume is not mounted; mount it", volume)
             try:
                 os.mkdir(self.path, 0o700)
                 is_created = True

@@ -21,6 +21,8 @@ STATE_DIR = "/var/lib/etcd/"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
 CONFIG_MODE = 0o600
 """The environment file can hold passwords. systemd reads it as root, not as the service's user."""
+PERMANENT_EXIT_CODE = 78
+"""A member's exit code under systemd after an error that a restart cannot cure (`EX_CONFIG`)."""
 # Data, backups, logs and sockets can be in any directory that the user may write, so these settings
 # omit ProtectSystem=strict, ProtectHome, PrivateTmp and RemoveIPC. Metrics read /proc/stat, which
 # ProcSubset would hide. pyOpenSSL fails under MemoryDenyWriteExecute.
@@ -56,6 +58,12 @@ Description=Etcd Server
 Documentation=https://etcd.io/docs/
 After=network-online.target local-fs.target remote-fs.target time-sync.target
 Wants=network-online.target
+# These are the default dependencies, except that multi-user.target does not wait for a quorum.
+DefaultDependencies=no
+Requires=sysinit.target
+After=sysinit.target basic.target
+Conflicts=shutdown.target
+Before=shutdown.target
 
 [Service]
 Type=notify
@@ -67,7 +75,11 @@ ExecStart={program}
 # Not `always`: a member that was removed from its cluster exits with 0 and must not restart.
 Restart=on-failure
 RestartSec=10s
-# A new cluster is ready only when a majority of its members have started, which can take any time.
+# The exit code for an error that a restart cannot cure, such as an invalid setting.
+RestartPreventExitStatus={PERMANENT_EXIT_CODE}
+# systemd would take this signal for a clean stop if it arrives before the member handles signals.
+RestartForceExitStatus=SIGHUP
+# The member waits for its volumes and for a quorum, which can take any time.
 TimeoutStartSec=infinity
 LimitNOFILE=65536
 

@@ -1,0 +1,85 @@
+"""Finds a volume that should hold a path, but is not mounted.
+
+Until its volume is mounted, a mount point is an ordinary directory on another disk. A member would
+find no data there, or an outdated copy, and the mount would later hide whatever it wrote.
+
+A volume counts if systemd's `RequiresMountsFor=` would count it: it has an entry in /etc/fstab or a
+mount unit. That setting itself cannot follow the member's configuration, shows no reason while it
+waits, and never starts the member once a mount has timed out.
+
+Sources: the manual pages fstab(5), systemd.mount(5), proc_pid_mountinfo(5) and sd_booted(3).
+"""
+
+import glob
+import os
+import re
+from collections.abc import Iterator
+
+_UNIT_FILES = ("etc/systemd/system/*.mount", "run/systemd/system/*.mount")
+
+
+def missing_volume(*paths: str, root: str = "/") -> str:
+    """Return the mount point of an unmounted volume that should hold one of `paths`, or "".
+
+    Always returns "" on a system without systemd, such as a container, which may ignore its fstab.
+    Accesses no volume that holds none of the paths, because a network file system can hang. `root`
+    is the directory that contains `etc`, `proc` and `run`.
+    """
+    mount_table = _read(os.path.join(root, "proc/self/mountinfo"))
+    if not (mount_table and os.path.isdir(os.path.join(root, "run/systemd/system"))):
+        return ""
+    forms = [f"{form(path)}/" for path in paths for form in (os.path.abspath, os.path.realpath)]
+    mounted = set(_mount_points(mount_table))
+    for target, source in sorted(_configured_volumes(root)):
+        holds_path = target.startswith("/") and any(f.startswith(f"{target}/") for f in forms)
+        if holds_path and source != target and os.path.realpath(target) not in mounted:
+            return target
+    return ""
+
+
+def missing_member_volume(data_dir: str, wal_dir: str) -> str:
+    """Return the mount point of an unmounted volume for a member's database or WAL, or ""."""
+    member = os.path.join(data_dir, "member")
+    return missing_volume(os.path.join(member, "snap"), wal_dir or os.path.join(member, "wal"))
+
+
+def _configured_volumes(root: str) -> Iterator[tuple[str, str]]:
+    """Yield the mount point and the source of each volume."""
+    for line in _read(os.path.join(root, "etc/fstab")).splitlines():
+        fields = line.split()
+        if len(fields) >= 2 and not fields[0].startswith("#"):
+            yield _path(fields[1]), _path(fields[0])
+    for pattern in _UNIT_FILES:
+        for name in glob.glob(pattern, root_dir=root):
+            text = _read(os.path.join(root, name))
+            values = dict(re.findall(r"(?m)^\s*(What|Where)\s*=\s*(.*\S)", text))
+            yield _path(values.get("Where", "")), _path(values.get("What", ""))
+
+
+def _mount_points(mount_table: str) -> Iterator[str]:
+    """Yield the mount points, except directories that are bound onto themselves.
+
+    systemd binds a service's writable directories onto themselves, with or without their volumes.
+    A Btrfs subvolume can look the same, but is a volume.
+    """
+    rows = {fields[0]: fields for line in mount_table.splitlines() if (fields := line.split())}
+    for _, parent_id, device, source, target, *options in rows.values():
+        parent = rows.get(parent_id)
+        if parent and parent[2] == device and f"subvol={source}" not in options[-1].split(","):
+            covered = os.path.join(parent[3], os.path.relpath(target, parent[4]))
+            if os.path.normpath(covered) == source:
+                continue
+        yield _path(target)
+
+
+def _path(field: str) -> str:
+    """Decode octal escapes, such as `\\040` for a space, and normalize the path."""
+    return os.path.normpath(re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), field))
+
+
+def _read(path: str) -> str:
+    try:
+        with open(path, "rb") as file:
+            return os.fsdecode(file.read())
+    except OSError:
+        return ""

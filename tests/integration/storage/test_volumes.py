@@ -1,0 +1,62 @@
+"""Which volumes count as missing, given a system's fstab, mount units and mount table."""
+
+from pathlib import Path
+
+import pytest
+
+from petcd.storage.volumes import missing_volume
+
+ROOT_MOUNT = "1 0 8:1 /@ / rw - btrfs /dev/sda1 rw,subvol=/@\n"
+FSTAB = "/dev/sda1 / btrfs defaults\n/dev/sdb /vol/ ext4 noauto 0 2\n/dev/sdc none swap sw\n"
+
+
+def missing(root: Path, path: str, fstab: str = FSTAB, mounts: str = "") -> str:
+    for name, text in {"etc/fstab": fstab, "proc/self/mountinfo": ROOT_MOUNT + mounts}.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    (root / "run/systemd/system").mkdir(parents=True, exist_ok=True)
+    return missing_volume(path, root=str(root))
+
+
+@pytest.mark.parametrize(
+    ("path", "volume"), [("/vol", "/vol"), ("/vol/etcd", "/vol"), ("/volume", ""), ("/", "")]
+)
+def test_only_a_volume_at_or_above_the_path_counts(tmp_path: Path, path: str, volume: str) -> None:
+    assert missing(tmp_path, path) == volume
+
+
+@pytest.mark.parametrize(
+    ("mount", "volume"),
+    [
+        ("2 1 8:16 / /vol rw - ext4 /dev/sdb rw", ""),
+        ("2 1 0:40 / /vol rw shared:7 - autofs systemd-1 rw", ""),
+        ("2 1 8:1 /@/srv/disk /vol rw - btrfs /dev/sda1 rw,subvol=/@", ""),
+        ("2 1 8:1 /@/vol /vol rw - btrfs /dev/sda1 rw,subvol=/@/vol", ""),
+        ("2 1 8:1 /@/vol /vol rw master:1 - btrfs /dev/sda1 rw,subvol=/@", "/vol"),
+    ],
+    ids=["disk", "automount", "bind", "subvolume", "bound-onto-itself"],
+)
+def test_which_mounts_are_the_volume(tmp_path: Path, mount: str, volume: str) -> None:
+    assert missing(tmp_path, "/vol/etcd", mounts=f"{mount}\n") == volume
+
+
+@pytest.mark.parametrize("fstab", ["#/dev/sdb /vol ext4", "/vol /vol none bind,noexec", "x\n\n"])
+def test_an_entry_that_adds_no_volume_is_ignored(tmp_path: Path, fstab: str) -> None:
+    assert missing(tmp_path, "/vol/etcd", fstab) == ""
+
+
+def test_links_and_escaped_spaces_are_resolved(tmp_path: Path) -> None:
+    (tmp_path / "data").symlink_to("/my vol/etcd")
+    (tmp_path / "point").symlink_to("/vol")
+    assert missing(tmp_path, f"{tmp_path}/data/member", r"/dev/sdb /my\040vol ext4") == "/my vol"
+    fstab, mount = f"/dev/sdb {tmp_path}/point ext4", "2 1 8:16 / /vol rw - ext4 /dev/sdb rw\n"
+    assert missing(tmp_path, f"{tmp_path}/point/etcd", fstab) == f"{tmp_path}/point"
+    assert missing(tmp_path, f"{tmp_path}/point/etcd", fstab, mount) == ""
+
+
+def test_a_mount_unit_counts_unless_systemd_does_not_run(tmp_path: Path) -> None:
+    (tmp_path / "etc/systemd/system").mkdir(parents=True)
+    (tmp_path / "etc/systemd/system/vol.mount").write_text("[Mount]\nWhat=/dev/sdb\nWhere = /vol\n")
+    assert missing(tmp_path, "/vol/etcd", fstab="") == "/vol"
+    (tmp_path / "run/systemd/system").rmdir()
+    assert missing_volume("/vol/etcd", root=str(tmp_path)) == ""
