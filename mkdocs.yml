@@ -75,6 +75,7 @@ nav:
       - Migrate from other clients: python/etcd3.md
       - API reference: python/api.md
   - Operating:
+      - Run in production: operating/production.md
       - Clusters: operating/cluster.md
       - Packages and systemd: operating/deployment.md
       - Containers: operating/containers.md

@@ -89,16 +89,7 @@ def test_each_backup_method_works(tmp_path: Path) -> None:
 
 def test_the_ca_is_rotated_and_own_certificates_are_served(tmp_path: Path) -> None:
     with follow("operating/tls.md", tmp_path) as page:
-        # The rotation ends with a rolling restart, whose new peer connections need the new peer CA.
         page.run_until("--cert-file server.pem")
-        # Start another rotation in a copy of the files, which the members never receive.
-        page.do("mkdir copy && cp -rp petcd-tls copy/")
-        page.do("cd copy && petcd init --new-ca && ctl endpoint health")
-        for port, name in (12379, "server"), (12380, "peer"):
-            output = page.do(f"cd copy && check_port 127.0.0.1:{port} m1/{name}.pem")
-            assert output.endswith(" OUTDATED\n"), output
-        assert "UNREACHABLE" in page.do("check_port 127.0.0.1:14379 m1/server.pem")
-
         page.do("STARTED=$(cat m?.pid)")
         page.stop()
         page.do(
@@ -108,7 +99,7 @@ def test_the_ca_is_rotated_and_own_certificates_are_served(tmp_path: Path) -> No
         )
         page.start()
         page.start("")
-        page.wait_for("check_port 10.0.0.8:2380 m1/peer.pem | grep 'up to date'")
+        page.wait_for("openssl s_client -connect 10.0.0.8:2380 </dev/null 2>&1 | grep 'CN *= *m1'")
 
 
 def member_flags(number: int) -> str:

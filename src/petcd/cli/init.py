@@ -1,4 +1,4 @@
-"""`petcd init`: generates the certificates and configuration files of a cluster that uses TLS.
+"""`petcd init`: generates the certificates and configuration files of a cluster.
 
 This module validates the flags. The module `init_actions` does the work that the flags request, and
 is imported only when needed.
@@ -9,7 +9,7 @@ import datetime
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
-from petcd.cli.framework.flags import BOOL, INT, STRING, STRINGS, Flag, FlagSet
+from petcd.cli.framework.flags import BOOL, INT, STRING, STRING_ARRAY, STRINGS, Flag, FlagSet
 
 DAYS_MAX = 3650
 
@@ -28,6 +28,21 @@ FLAGS = (
         "comma-separated names of clients to issue certificates for",
         guard=None,
     ),
+    Flag(
+        "backup-dir",
+        STRING,
+        "",
+        "members' backup directory; selects the production setup",
+        guard=None,
+    ),
+    Flag(
+        "set",
+        STRING_ARRAY,
+        [],
+        "etcd flag for all members, as NAME=VALUE; NAME= removes it",
+        guard=None,
+    ),
+    Flag("retire", STRING, "", "name of a member to take out of the cluster", guard=None),
     Flag("days", INT, 365, "validity period of new certificates, in days", guard=None),
     Flag(
         "config-dir",
@@ -73,6 +88,7 @@ ACTIONS = (
         "CA rotation step 1: sign with new CAs, and trust old and new CAs",
         guard=None,
     ),
+    Flag("commands", BOOL, False, "print the commands that install each member", guard=None),
     Flag("end-old-ca", BOOL, False, "CA rotation step 2: stop trusting the old CAs", guard=None),
 )
 
@@ -115,9 +131,14 @@ def selected_action(flags: FlagSet) -> str:
     action = selected[0] if selected else ""
     if flags.boolean("all") and action != "renew":
         raise UsageError("--all requires --renew")
-    conflicting = sorted(flags.given & {"member", "client", "config-dir", "data-dir"})
+    conflicting = sorted(flags.given & ({flag.name for flag in FLAGS} - {"days"}))
     if action and conflicting:
         raise UsageError(f"--{conflicting[0]} cannot be combined with --{action}")
+    for name in sorted(flags.given & {"backup-dir", "retire"}):
+        if not flags.string(name):
+            raise UsageError(f"--{name} is empty")
+    if "retire" in flags.given and (others := sorted(flags.given - {"retire"})):
+        raise UsageError(f"--{others[0]} cannot be combined with --retire")
     return action
 
 
@@ -125,21 +146,25 @@ INIT = Command(
     "init [directory]",
     run,
     """
-Generates everything that a TLS cluster needs in the directory (default: ./petcd-tls): one CA for
-client connections, one CA for peer connections, certificates, and a configuration file for each
-member. Then prints the commands that start the cluster.
+Describes a cluster in the directory (default: ./petcd-tls): one CA for client connections, one CA
+for peer connections, certificates, and a configuration file for each member. Each run prints the
+commands that apply its changes to the hosts.
+
+With --backup-dir, the cluster gets the production setup: authentication, an encrypted continuous
+backup, and members that replace themselves after a disk loss. `petcd install` installs those
+members. Without --backup-dir, the cluster has only TLS; you can pass the flag later.
 
 A member advertises the first host in its --member value. Its certificates cover all listed hosts.
-
-Only --renew, --new-ca and --end-old-ca overwrite existing files.""",
+Your own edits of a member's etcd.yaml are kept.""",
     (
         ("% init", "one member on this machine, and a client certificate for the user root"),
         (
-            "% init --member m1=10.0.0.1,node1.example --member m2=10.0.0.2 --member m3=10.0.0.3",
-            "a three-member cluster",
+            "% init --member m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3 --backup-dir /mnt/backup/etcd",
+            "a three-member cluster for production",
         ),
         ("% init --client alice", "add a client certificate to an existing directory"),
         ("% init --member m4=10.0.0.4", "add a member that will join the running cluster"),
+        ("% init --set backup-retention=7d", "change a setting of all members"),
         ("% init --renew", "renew certificates; running members reload them without a restart"),
     ),
     (*FLAGS, *ACTIONS),

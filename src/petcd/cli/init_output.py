@@ -9,9 +9,64 @@ from typing import Any
 
 from petcd.cli import COMMAND_PREFIX_VARIABLE
 from petcd.tools.cluster_files.folder import CONFIGURATION, Entry, Folder
-from petcd.tools.cluster_files.members import member_of
+from petcd.tools.cluster_files.members import directory_of, member_of
+from petcd.tools.cluster_files.production import ROOT_PASSWORD, SHELL_FILE
 
 Settings = Mapping[str, Any]
+STAGING_DIR = "/run/petcd"
+"""Receives a member's directory on its host. Only root can write to /run, and a boot empties it."""
+
+
+def install_lines(folder: Folder, names: Iterable[str] = (), *, is_new: bool = False) -> str:
+    """Return the commands that install the named members, or all members, on their hosts.
+
+    With `is_new`, the last command creates the cluster. A member that reads its files directly
+    from the `petcd init` directory has no command.
+    """
+    known, lines = folder.configurations(), []
+    for name in names or known:
+        values = known[name]
+        if member_of(values).is_local:
+            lines.append(_copy_line(folder, name, values))
+            continue
+        source = shlex.quote(folder.at(f"members/{name}"))
+        flag = " --new-cluster" * (is_new and name == list(known)[-1])
+        lines.append(
+            f"  {_ssh(values)} mkdir -p {STAGING_DIR} && scp -rq {source} "
+            f"{_scp_target(values, STAGING_DIR)} && "
+            f"{_ssh(values)} petcd install {STAGING_DIR}/{name}{flag}\n"
+        )
+    return "".join(lines)
+
+
+def bootstrap_line(folder: Folder) -> str:
+    """Return the command that creates a cluster whose members all run on this machine."""
+    values = next(iter(folder.configurations().values()))
+    path = shlex.quote(os.path.join(directory_of(values), CONFIGURATION))
+    return (
+        f"{install_lines(folder)}  {program_called('etcd')} --config-file {path} --bootstrap-only "
+        f"--initial-root-password-file {shlex.quote(folder.at(ROOT_PASSWORD))}\n"
+    )
+
+
+def root_line(folder: Folder, program: str, words: str) -> str:
+    """Return a command that calls the cluster as root, whatever variables the shell has."""
+    return f"  . {shlex.quote(folder.at(SHELL_FILE))} && {program_called(program)} {words}\n"
+
+
+def remove_line(folder: Folder, values: Settings) -> str:
+    """Return the command that removes the member with the peer URL in `values`."""
+    url = shlex.quote(member_of(values).place.peer_url)
+    find = f"{program_called('etcdctl')} member list | grep -F {url}, | cut -d, -f1"
+    return root_line(folder, "etcdctl", f"member remove $({find})")
+
+
+def stop_line(values: Settings) -> str:
+    """Return the command that keeps a retired member's host from running the member again.
+
+    If the removal has failed, the member is still running, and the command changes nothing.
+    """
+    return f"  {_ssh(values)} 'petcd utl set-aside && systemctl disable --now etcd'\n"
 
 
 def start_lines(folder: Folder, names: Iterable[str]) -> str:
@@ -19,7 +74,7 @@ def start_lines(folder: Folder, names: Iterable[str]) -> str:
     lines = []
     for name, values in folder.configurations().items():
         if name in names:
-            path = os.path.join(_place_of(values), CONFIGURATION)
+            path = os.path.join(directory_of(values), CONFIGURATION)
             program = program_called("etcd") if member_of(values).is_local else "etcd"
             where = "" if member_of(values).is_local else f" on {member_of(values).place.host}"
             lines.append(f"\nstart {name}{where}:\n{_copy_line(folder, name, values)}")
@@ -30,9 +85,19 @@ def start_lines(folder: Folder, names: Iterable[str]) -> str:
 def copy_lines(folder: Folder) -> str:
     """Return the shell commands that copy each member's files from the `petcd init` directory to
     the member's configuration directory. There is no command for a member that reads its files
-    directly from the `petcd init` directory."""
-    found = [_copy_line(folder, *each) for each in folder.configurations().items()]
-    return "".join(found)
+    directly from the `petcd init` directory. The host's configuration file is left alone."""
+    if folder.is_production:
+        return install_lines(folder)
+    lines = []
+    for name, values in folder.configurations().items():
+        source, place = folder.at(f"members/{name}"), directory_of(values)
+        if member_of(values).is_local:
+            command, target = "cp", f"{shlex.quote(place)}/"
+        else:
+            command, target = "scp", _scp_target(values, place)
+        if place != source:
+            lines.append(f"  {command} {shlex.quote(source)}/*.pem {target}\n")
+    return "".join(lines)
 
 
 def etcdctl_line(folder: Folder, client: str, words: str, without: str = "") -> str:
@@ -93,9 +158,14 @@ def program_called(name: str) -> str:
     return shlex.quote(sibling)
 
 
-def _place_of(values: Settings) -> str:
-    """Return the directory from which a member reads its certificates."""
-    return os.path.dirname(str(values["client-transport-security"]["cert-file"]))
+def _ssh(values: Settings) -> str:
+    # Without -n, ssh would consume the following commands of a pasted block.
+    return f"ssh -n root@{member_of(values).place.host}"
+
+
+def _scp_target(values: Settings, directory: str) -> str:
+    host = member_of(values).place.host
+    return shlex.quote(f"root@{f'[{host}]' if ':' in host else host}:{directory}/")
 
 
 def _copy_line(folder: Folder, name: str, values: Settings) -> str:
@@ -104,7 +174,7 @@ def _copy_line(folder: Folder, name: str, values: Settings) -> str:
 
     The command overwrites existing files in place, so they keep their owners.
     """
-    source, place = os.path.join(folder.path, "members", name), _place_of(values)
+    source, place = os.path.join(folder.path, "members", name), directory_of(values)
     if place == source:
         return ""
     source, above = shlex.quote(source), shlex.quote(os.path.dirname(place))

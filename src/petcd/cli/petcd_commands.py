@@ -48,6 +48,9 @@ ROOT = Group(
                 "init", "Generate TLS certificates and member configuration", "petcd.cli.init:INIT"
             ),
             _local(
+                "install", "Install or update a member on this host", "petcd.cli.install:INSTALL"
+            ),
+            _local(
                 "render",
                 "Generate the systemd files that run cluster members",
                 "petcd.cli.render:RENDER",

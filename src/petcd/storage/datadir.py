@@ -44,6 +44,10 @@ UNFINISHED: Final = ".member.part"
 """The start of the name of a `member` directory that is still being written."""
 RECOVERING: Final = ".recover"
 """The directory in which `petcd recover` prepares the new `member` directory."""
+INSTALLED: Final = ".installed"
+"""The file in which `petcd install` records whose data the directory holds."""
+BEFORE_RECOVERY: Final = "member.before-recover-"
+"""The start of the name of the original data that `petcd recover` keeps."""
 OLD_PREFIX: Final = "member.old-"
 """The start of the name of each directory with data that a member has set aside (`old_data`)."""
 _IGNORED_NAMES: Final = frozenset(("lost+found", "fixtures", "proxy"))
@@ -207,13 +211,16 @@ def _check_unused(path: str) -> list[str]:
     Raises DataDirForeign for a subdirectory, which may be another application's data, and
     Unfinished for the leftovers of an interrupted command.
     """
-    strays = []
-    for name in sorted(os.listdir(path)):
+    strays, names = [], sorted(os.listdir(path))
+    # Without set-aside data, a recovery's original may be in the middle of being moved back.
+    is_set_aside = any(name.startswith(OLD_PREFIX) for name in names)
+    kept = (".", OLD_PREFIX, BEFORE_RECOVERY) if is_set_aside else (".",)
+    for name in names:
         if name.startswith(UNFINISHED):
             raise Unfinished(path)
         if name == RECOVERING:
             raise DataDirUnusable(path, "`petcd recover` was interrupted; run that command again")
-        if name in _IGNORED_NAMES or name.startswith((".", OLD_PREFIX)):
+        if name in _IGNORED_NAMES or name.startswith(kept):
             continue
         if os.path.isdir(os.path.join(path, name)):
             raise DataDirForeign(

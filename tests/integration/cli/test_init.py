@@ -214,7 +214,7 @@ def test_ending_a_rotation_reports_no_renewal_and_asks_to_distribute_the_files(
     assert run([str(folder), "--end-old-ca"]) == 0
     output = capsys.readouterr().out
     assert "updated ca.key" in output and "renewed" not in output
-    assert "Distribute the files again" in output and output.count("scp -r") == 3
+    assert "Distribute the files again" in output and output.count("/*.pem ") == 3
     assert certificate(folder / "ca.key") == authority
 
 

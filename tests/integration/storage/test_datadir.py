@@ -163,3 +163,13 @@ def test_a_read_only_parent_is_a_clear_error(tmp_path: Path) -> None:
     with pytest.raises(DataDirUnusable, match="Permission denied"):
         DataDir(path=str(tmp_path / "x.etcd"))
     os.chmod(tmp_path, 0o700)
+
+
+def test_the_original_of_a_recovery_is_accepted_once_the_member_is_set_aside(
+    tmp_path: Path,
+) -> None:
+    (tmp_path / "member.before-recover-20300101-1").mkdir()
+    with pytest.raises(DataDirForeign):
+        DataDir(path=str(tmp_path))
+    (tmp_path / "member.old-1").mkdir()
+    DataDir(path=str(tmp_path)).close()

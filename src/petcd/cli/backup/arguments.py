@@ -13,9 +13,12 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import UsageError
 from petcd.cli.framework.flags import STRING, Flag, FlagSet
+from petcd.cli.installed_member import become_owner, find_member
 from petcd.storage.backup.candidates import explain
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import Ambiguous, BackupError
+from petcd.tools.cluster_files.installed import InstalledMember
+from petcd.tools.cluster_files.systemd_files import STATE_DIR
 
 KEY_FILE = Flag(
     "key-file", STRING, "", "encryption key file, from `petcd backup keygen`", guard=LENIENT
@@ -30,6 +33,27 @@ def directory_of(session: Session) -> str:
     if len(session.args) != 1 or not session.args[0]:
         raise UsageError("expected one argument, the backup directory")
     return session.args[0]
+
+
+def use_installed_backup(session: Session, member: InstalledMember | None) -> bool:
+    """Default the directory and --key-file to those of `member`. Return whether that applied."""
+    backup = member.config.backup if member else None
+    if backup is None:
+        return False
+    if backup.key_file and "key-file" not in session.flags.given:
+        session.flags.set(KEY_FILE, os.path.join(STATE_DIR, backup.key_file))
+    if session.args:
+        return False
+    session.args.append(os.path.join(STATE_DIR, backup.directory))
+    return True
+
+
+def directory_or_installed(session: Session) -> str:
+    """Return the backup directory. Without one, continue as this host's member, with its backup."""
+    member = None if session.args else find_member()
+    if member and use_installed_backup(session, member):
+        become_owner(member)
+    return directory_of(session)
 
 
 def keys_of(session: Session) -> Keys | None:

@@ -6,7 +6,7 @@ import json
 import os
 from contextlib import suppress
 
-from petcd.cli.backup.arguments import KEY_FILE, directory_of, keys_of, reported_errors
+from petcd.cli.backup.arguments import KEY_FILE, directory_or_installed, keys_of, reported_errors
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework import text_table
 from petcd.cli.framework.commands import Command
@@ -22,7 +22,7 @@ _HEADER = ("timeline", "first revision", "last revision", "first time", "last ti
 
 
 def run(session: Session) -> None:
-    directory, is_json = directory_of(session), wants_json(session.flags)
+    directory, is_json = directory_or_installed(session), wants_json(session.flags)
     with reported_errors():
         timelines = _branches(directory, keys := keys_of(session))
         if is_json:
@@ -90,7 +90,7 @@ def _point(mark: Mark) -> dict[str, object]:
 
 
 LIST = Command(
-    "list <directory>",
+    "list [directory]",
     run,
     """
 Shows the ranges of revisions and times that can be restored, oldest timeline first. An encrypted

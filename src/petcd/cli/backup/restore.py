@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
+import secrets
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import Final
 
 from petcd.cli.backup import undo
@@ -17,6 +18,7 @@ from petcd.cli.backup.arguments import (
     keys_of,
     reported_errors,
     scratch_of,
+    use_installed_backup,
 )
 from petcd.cli.backup.progress import ReadProgress
 from petcd.cli.backup.times import parse_time
@@ -25,6 +27,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.snapshot import CLUSTER_FLAGS, restored_config
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
+from petcd.cli.installed_member import become_owner, find_member, owner_of
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start.restore import (
     RestoreRejected,
@@ -37,8 +40,9 @@ from petcd.storage.backup.names import format_time
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import State, open_state
 from petcd.storage.directory_lock import DirectoryLock
-from petcd.storage.errors import StorageError
+from petcd.storage.errors import DataDirLocked, StorageError
 from petcd.storage.snapshots.file import save_buckets
+from petcd.tools.cluster_files.installed import InstalledMember, give_tree, make_owned
 from petcd.tools.special_files import is_stream
 
 # By default, the store continues at a multiple of this step that is more than one step above the
@@ -48,15 +52,17 @@ _DESTINATIONS: Final = ("data-dir", "snapshot", "prefix")
 
 
 def run(session: Session) -> None:
-    directory, flags, console = directory_of(session), session.flags, session.console
+    flags, console = session.flags, session.console
     target = _target_of(flags)
+    installed = _use_installed_member(session)
+    directory = directory_of(session)
     _check_flags(flags)
     with (
         reported_errors(),
         explained_choices(session),
         _rejections(),
         closing(ReadProgress(console)) as progress,
-        _destination(session) as lock,
+        _destination(session, installed) as lock,
     ):
         keys, scratch = keys_of(session), scratch_of(session)
         with open_state(directory, target, keys, scratch, progress.show) as state:
@@ -77,6 +83,52 @@ def run(session: Session) -> None:
             _write(flags, lock, state, bumped)
             _finish_reading(session, state, progress)
             _print_result(session, target, state, bumped)
+    if installed:
+        console.line("Next, run `systemctl start etcd` on this host, and then on the other hosts.")
+
+
+def _use_installed_member(session: Session) -> InstalledMember | None:
+    """Fill in the missing arguments from this host's member. Return it if it is the destination."""
+    flags = session.flags
+    destinations = flags.given & set(_DESTINATIONS)
+    member = None
+    if not session.args or not destinations:
+        member = find_member()
+    elif flags.string("data-dir"):
+        with suppress(CommandError):
+            member = find_member()
+    if member is None:
+        return None
+    path = flags.string("data-dir") if destinations else member.data_dir
+    if path and not flags.given & {"name", "initial-advertise-peer-urls", "initial-cluster"}:
+        name, urls = member.config.name, member.config.initial_advertise_peer_urls
+        _default(flags, "name", name)
+        _default(flags, "initial-advertise-peer-urls", ",".join(urls))
+        _default(flags, "initial-cluster", ",".join(f"{name}={url}" for url in urls))
+        _default(flags, "initial-cluster-token", secrets.token_hex(16))
+    if not path or os.path.realpath(path) != os.path.realpath(member.data_dir):
+        if not session.args:
+            use_installed_backup(session, member)
+        return None
+    _default(flags, "wal-dir", member.wal_dir)
+    flags.set(flags.flags["data-dir"], member.data_dir)
+    has_own_paths = bool(flags.given & {"key-file", "scratch-dir"})
+    if use_installed_backup(session, member) and not has_own_paths:
+        with reported_errors():
+            _make_data_dir(member)
+        become_owner(member)
+    return member
+
+
+def _default(flags: FlagSet, name: str, text: str) -> None:
+    if text and name not in flags.given:
+        flags.set(flags.flags[name], text)
+
+
+def _make_data_dir(member: InstalledMember) -> None:
+    if not os.geteuid():
+        for path in filter(None, (os.path.dirname(member.data_dir), *member[1:])):
+            make_owned(path, owner_of(member))
 
 
 def _target_of(flags: FlagSet) -> Target:
@@ -115,9 +167,15 @@ def _check_flags(flags: FlagSet) -> None:
 
 
 @contextmanager
-def _destination(session: Session) -> Iterator[DirectoryLock | None]:
+def _destination(
+    session: Session, installed: InstalledMember | None
+) -> Iterator[DirectoryLock | None]:
     """Check the destination before the backup is read, and yield the lock of a --data-dir."""
     flags = session.flags
+    if installed:
+        with _installed_target(flags, installed) as lock:
+            yield lock
+        return
     if flags.string("data-dir"):
         with locked_target(restored_config(flags)) as lock:
             yield lock
@@ -130,6 +188,22 @@ def _destination(session: Session) -> Iterator[DirectoryLock | None]:
         if not os.path.isdir(os.path.dirname(path) or "."):
             raise CommandError(ERROR, f"the directory of --snapshot {path} does not exist")
     yield None
+
+
+@contextmanager
+def _installed_target(flags: FlagSet, member: InstalledMember) -> Iterator[DirectoryLock]:
+    """Lock the installed member's directories, and give the restored files to its user."""
+    owner = owner_of(member)
+    _make_data_dir(member)
+    with ExitStack() as stack:
+        try:
+            lock = stack.enter_context(locked_target(restored_config(flags)))
+        except (RestoreRejected, DataDirLocked) as error:
+            advice = "run `systemctl stop etcd && etcdutl set-aside` on every host first"
+            raise CommandError(ERROR, f"{error}; to replace the cluster, {advice}") from None
+        yield lock
+        for path in filter(None, member[1:]) if not os.geteuid() else ():
+            give_tree(path, owner)
 
 
 def _check_users(flags: FlagSet, state: State) -> None:
@@ -205,11 +279,14 @@ def _rejections() -> Iterator[None]:
 
 
 RESTORE = Command(
-    "restore <directory>",
+    "restore [directory]",
     run,
     """
 Restores keys, leases, users and v2 data as of a revision or time, by default the latest state. If
 the timeline or the moment is doubtful, the command lists the candidates and changes nothing.
+
+On a host with an installed member, the defaults are that member's backup, key, data directory,
+name, peer URL and user. The member then starts as a new cluster, which the other members join.
 
 --data-dir creates the data directory for one member of a new cluster, with the cluster flags of
 `etcdutl snapshot restore`. --snapshot writes a snapshot file that both petcd and etcd can restore.
@@ -222,6 +299,7 @@ their data. --bump-revision 0 preserves the revision and the history instead.
 that prefix differ, asks for confirmation, and writes the old values as new revisions. It skips keys
 that change in the meantime, and keys whose lease has expired.""",
     (
+        ("% backup restore", "restore this host's stopped member from its own backup"),
         ("% backup restore /var/backups/etcd --data-dir new.etcd", "restore the latest state"),
         (
             '% backup restore /var/backups/etcd --to-time "10m ago" --data-dir new.etcd',

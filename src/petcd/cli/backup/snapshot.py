@@ -10,7 +10,7 @@ from petcd.base.go_text.units import SECOND
 from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
-    directory_of,
+    directory_or_installed,
     explained_choices,
     keys_of,
     reported_errors,
@@ -29,7 +29,7 @@ _POLL_S: Final = 0.2
 
 
 def run(session: Session) -> None:
-    directory, flags = directory_of(session), session.flags
+    directory, flags = directory_or_installed(session), session.flags
     with reported_errors(), explained_choices(session):
         branch = choose_lineage(directory, keys_of(session), flags.string("timeline"))[0]
         timeline = read_timeline(directory, branch.name)
@@ -56,7 +56,7 @@ def _await_snapshot(before: Timeline, request: str, timeout_s: float) -> BackupF
 
 
 SNAPSHOT = Command(
-    "snapshot <directory>",
+    "snapshot [directory]",
     run,
     """
 Makes a member or the `petcd backup run` that writes to <directory> take a full snapshot now, and

@@ -7,7 +7,7 @@ from contextlib import closing
 from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
-    directory_of,
+    directory_or_installed,
     explained_choices,
     keys_of,
     reported_errors,
@@ -23,7 +23,7 @@ from petcd.storage.backup.verification import Check, verify
 
 
 def run(session: Session) -> None:
-    directory, console = directory_of(session), session.console
+    directory, console = directory_or_installed(session), session.console
     timeline = session.flags.string("timeline")
     with reported_errors(), closing(ReadProgress(console)) as progress:
         report = verify(directory, keys_of(session), scratch_of(session), timeline, progress.show)
@@ -47,7 +47,7 @@ def _describe(check: Check) -> str:
 
 
 VERIFY = Command(
-    "verify <directory>",
+    "verify [directory]",
     run,
     """
 Checks the checksums of all files, and that no file is missing. Then restores each restorable range

@@ -26,7 +26,7 @@ from petcd.base.guards import (
     swallowed_text,
 )
 
-STRING, BOOL, INT, UINT, DURATION, STRINGS = range(6)
+STRING, BOOL, INT, UINT, DURATION, STRINGS, STRING_ARRAY = range(7)
 
 Value = str | bool | int | list[str]
 _TRUTH_WORDS = ("true", "false", "yes", "no")
@@ -109,6 +109,7 @@ _READERS: dict[int, Callable[[str], Value]] = {
     UINT: lambda text: parse_uint(text, 0),
     DURATION: parse_duration,
     STRINGS: _read_csv,
+    STRING_ARRAY: lambda text: [text],
 }
 
 

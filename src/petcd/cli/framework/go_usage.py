@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from petcd.base.go_text.quoting import quote
-from petcd.cli.framework.flags import BOOL, DURATION, INT, STRING, STRINGS, UINT, Flag
+from petcd.cli.framework.flags import BOOL, DURATION, INT, STRING, STRING_ARRAY, STRINGS, UINT, Flag
 
 _TYPES = {
     STRING: " string",
@@ -17,6 +17,7 @@ _TYPES = {
     UINT: " uint",
     DURATION: " duration",
     STRINGS: " strings",
+    STRING_ARRAY: " stringArray",
 }
 
 

@@ -1,6 +1,7 @@
 """The flags, steps and output of `petcd recover`."""
 
 import asyncio
+import os
 import re
 import secrets
 import shlex
@@ -11,6 +12,7 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, STRINGS, Flag
+from petcd.cli.installed_member import become_owner, find_member
 from petcd.core.cluster import format_id
 from petcd.core.member.apply import UnreadableEntry
 from petcd.server.config.environment import config_file_variable
@@ -132,6 +134,10 @@ def _member_config(session: Session) -> ServerConfig:
     """Read the member's settings as `etcd` does, except that a flag overrides its variable."""
     flags = session.flags
     given = [flag for flag in MEMBER_FLAGS if flag.name in flags.given]
+    names_member = given or {"ETCD_CONFIG_FILE", "ETCD_DATA_DIR", "ETCD_NAME"} & set(session.env)
+    if not names_member and not os.path.isdir("default.etcd") and (member := find_member()):
+        become_owner(member)
+        return member.config
     overridden = {FLAGS[flag.name].variable for flag in given}
     environment = {name: text for name, text in session.env.items() if name not in overridden}
     path = flags.string("config-file") or config_file_variable(environment)
@@ -241,14 +247,14 @@ def _print_plan(session: Session, survivor: Survivor, peers: Sequence[Peer]) -> 
 def _print_next_steps(session: Session) -> None:
     session.console.line("""
 Next steps:
-  1. Stop all other members of the old cluster, and wipe their data and WAL directories.
+  1. Stop all other members of the old cluster, and run `etcdutl set-aside` for each.
      With their old data they could form a second cluster that also accepts writes.
   2. Start this member with its usual configuration.
   3. Start each other member with --join and a client URL of this member.""")
 
 
 RECOVER = Command(
-    "recover --data-dir <directory>",
+    "recover",
     run,
     """
 Turns a stopped survivor of a permanent quorum loss into a new single-member cluster. The new
@@ -257,9 +263,10 @@ stays in the data directory. If the command is interrupted, run it again.
 
 The command queries the other members on their peer ports, so leave other survivors running. It
 fails without changing anything if the survivors are a quorum, or if another survivor or the backup
-is more recent. The member's settings come from the flags below or from its ETCD_* variables.""",
+is more recent. The member's settings come from the flags below or from its ETCD_* variables.
+Without either, the command recovers the member that is installed on this host.""",
     (
-        ("% recover --data-dir /var/lib/etcd --dry-run", "compare the survivors; change nothing"),
+        ("% recover --dry-run", "compare the survivors; change nothing"),
         ("% recover --config-file /etc/etcd/etcd.yaml", "recover the member of this file"),
         ("% recover --data-dir m1.etcd --survivor m2=7/5120", "also compare with a stopped m2"),
     ),

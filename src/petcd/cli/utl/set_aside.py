@@ -7,6 +7,8 @@ from contextlib import closing
 
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
+from petcd.cli.framework.flags import STRING, Flag
+from petcd.cli.installed_member import become_owner, find_member
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.cli.utl.verify import DIRECTORY_FLAGS, reported
@@ -15,7 +17,11 @@ from petcd.storage.old_data import begin_setting_aside, finish_setting_aside
 
 
 def run(session: Session) -> None:
-    path, wal_dir = need_data_dir(session), session.flags.string("wal-dir")
+    if not session.flags.given & {"data-dir", "wal-dir"} and (member := find_member()):
+        become_owner(member)
+        path, wal_dir = member.data_dir, member.wal_dir
+    else:
+        path, wal_dir = need_data_dir(session), session.flags.string("wal-dir")
     with reported(path):
         has_wal = os.path.isdir(wal_dir) and any(n.endswith(".wal") for n in os.listdir(wal_dir))
         if not has_wal and not os.path.isdir(os.path.join(path, "member")):
@@ -28,12 +34,15 @@ def run(session: Session) -> None:
 
 
 SET_ASIDE = Command(
-    "set-aside --data-dir <directory>",
+    "set-aside",
     run,
     """
 Moves the database and the WAL of a stopped member to member.old-NUMBER in its data directory. The
 member can then start with --join, or be restored. Nothing is deleted: member.old-NUMBER is itself a
-complete data directory.""",
+complete data directory. Without flags, the command uses this host's installed member.""",
     (("% set-aside --data-dir default.etcd", "keep the old data, and make room for new data"),),
-    DIRECTORY_FLAGS,
+    (
+        Flag("data-dir", STRING, "", "data directory of a stopped member", guard=None),
+        *DIRECTORY_FLAGS[1:],
+    ),
 )

@@ -32,7 +32,7 @@ from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
 from petcd.storage.bbolt.reader import BoltFile
-from petcd.storage.datadir import OLD_PREFIX, UNFINISHED
+from petcd.storage.datadir import BEFORE_RECOVERY, INSTALLED, OLD_PREFIX, UNFINISHED
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError
 from petcd.storage.journal import STATE_BUCKETS
@@ -41,7 +41,7 @@ from petcd.storage.snapshots.database_copy import read_database_copy
 from petcd.storage.snapshots.file import Bucket, check_digest, read_buckets
 from petcd.wire.internal import Metadata
 
-_NOT_IN_USE = (UNFINISHED, OLD_PREFIX, "member.before-recover-", "lost+found")
+_NOT_IN_USE = (UNFINISHED, INSTALLED, OLD_PREFIX, BEFORE_RECOVERY, "lost+found")
 
 
 class RestoreRejected(Exception):

@@ -40,6 +40,10 @@ _KEY = re.compile(
 )
 
 
+_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
+_OWN_ISSUERS = ("petcd client CA ", "petcd peer CA ")
+
+
 class Unusable(ValueError):
     """A PEM file lacks a usable key or certificate, or a CA has expired."""
 
@@ -197,6 +201,25 @@ class Authority:
 def common_name(name: x509.Name) -> str:
     """Return the common name (CN) of a subject or issuer."""
     return "".join(str(part.value) for part in name.get_attributes_for_oid(NameOID.COMMON_NAME))
+
+
+def certificates_in(pem: bytes) -> list[bytes]:
+    """Return each certificate of a PEM file as a PEM block."""
+    return [found + b"\n" for found in _CERTIFICATE.findall(pem)]
+
+
+def is_foreign(certificate: bytes) -> bool:
+    """Return whether a PEM certificate comes from the operator, and not from `petcd init`."""
+    try:
+        issuer = x509.load_pem_x509_certificate(certificate).issuer
+    except ValueError:
+        return False
+    return not common_name(issuer).startswith(_OWN_ISSUERS)
+
+
+def has_foreign_identity(pem: bytes) -> bool:
+    """Return whether the first certificate of a PEM file comes from the operator."""
+    return any(map(is_foreign, certificates_in(pem)[:1]))
 
 
 def _subject(name: str) -> x509.Name:

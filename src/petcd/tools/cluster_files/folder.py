@@ -9,10 +9,13 @@
                  peer.pem     its key and certificate for the peer port
                  peer-ca.pem  the CA certificates for verifying peers
 
+`production` adds the files for backup, authentication and self-replacement.
+
 `ca.key` and `peer-ca.key` determine which CAs the other files must trust, and which CA must have
 issued each certificate. A CA rotation replaces the CA's `.key` file first, then updates each of the
 other files atomically. If the rotation is interrupted, the certificates and trust bundles on disk
-still work together, and running the command again completes the rotation.
+still work together, and running the command again completes the rotation. Certificates that
+another CA has issued are the operator's, and are neither renewed nor removed from a trust bundle.
 """
 
 import contextlib
@@ -36,15 +39,27 @@ from petcd.tools.cluster_files.authority import (
     Authority,
     Identity,
     Unusable,
+    certificates_in,
     common_name,
+    has_foreign_identity,
+    is_foreign,
 )
-from petcd.tools.cluster_files.members import LOCAL, Member, configuration, member_of, settings
+from petcd.tools.cluster_files.members import (
+    LOCAL,
+    Member,
+    configuration,
+    directory_of,
+    member_of,
+    settings,
+)
 
 CONFIGURATION = "etcd.yaml"
+BACKUP_KEY = "backup.key"
+ROOT_CERTIFICATE = "root.pem"
 UNFINISHED = ".part"
 """The subdirectory in which `create` builds all files before it moves them into place. While this
 subdirectory exists, the files next to it may be incomplete."""
-CREATED = ("members", "clients", "ca.pem", "peer-ca.key", "ca.key")
+CREATED = ("members", "clients", "ca.pem", BACKUP_KEY, "peer-ca.key", "ca.key")
 """The top-level names that `create` produces, in the order in which it moves them into place.
 `ca.key` is last, so its presence shows that all other files are in place."""
 
@@ -68,7 +83,7 @@ ROLES = (
         "petcd client CA",
         "ca.key",
         ("ca.pem", "members/*/ca.pem"),
-        ("members/*/server.pem", "clients/*.pem"),
+        ("members/*/server.pem", "members/*/root.pem", "clients/*.pem"),
     ),
     Role("petcd peer CA", "peer-ca.key", ("members/*/peer-ca.pem",), ("members/*/peer.pem",)),
 )
@@ -121,14 +136,26 @@ class Folder:
 
     @property
     def exists(self) -> bool:
-        return os.path.exists(self._at(ROLES[0].key))
+        return os.path.exists(self.at(ROLES[0].key))
+
+    @property
+    def is_production(self) -> bool:
+        """Whether the members have the production setup, and not only TLS."""
+        return os.path.exists(self.at(BACKUP_KEY))
 
     # -- making and adding -------------------------------------------------------------------------
 
-    def create(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
+    def create(
+        self,
+        members: Sequence[Member],
+        clients: Sequence[str],
+        hosts: Hosts,
+        extend: Callable[["Folder"], None] = lambda part: None,
+    ) -> None:
         """Create all files of a new cluster, or none of them if a step fails.
 
         The directory may already exist if it is empty, for example because it is a mount point.
+        `extend` may change the files before they are moved into place.
         """
         is_new = not os.path.lexists(self.path)
         make_directory(self.path)
@@ -137,12 +164,14 @@ class Folder:
             if names and UNFINISHED not in names:
                 raise FolderError(f"{self.path} is not empty: choose another directory")
             self._clear()
-            part = Folder(self._at(UNFINISHED), self.now, self.lifetime)
+            part = Folder(self.at(UNFINISHED), self.now, self.lifetime)
             make_directory(part.path)
             try:
                 part._fill(members, clients, hosts, self.path)
+                extend(part)
                 for name in CREATED:
-                    os.rename(part._at(name), self._at(name))
+                    if os.path.exists(part.at(name)):
+                        os.rename(part.at(name), self.at(name))
                 os.rmdir(part.path)
             except BaseException:
                 self._clear()
@@ -154,44 +183,52 @@ class Folder:
     def _clear(self) -> None:
         """Remove the files of an interrupted `create`."""
         for name in (*CREATED, UNFINISHED):
-            OsFiles().remove(self._at(name))
+            OsFiles().remove(self.at(name))
 
     def _fill(
         self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts, final_path: str
     ) -> None:
         for role in ROLES:
-            self._write(role.key, Authority.make(role.title, self.now).identity.pem())
-        self._write("ca.pem", self._authority(ROLES[0]).trusted())
+            self.write(role.key, Authority.make(role.title, self.now).identity.pem())
+        self.write("ca.pem", self._authority(ROLES[0]).trusted())
         token = f"petcd-{secrets.token_hex(4)}"
         for member in members:
             values = _placed(member, members, hosts, final_path, token=token, state="new")
             self._add_member(member, values)
         for name in clients:
-            self._add_client(name)
+            self.add_client(name, f"clients/{name}.pem")
 
     def add(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
-        """Add clients, and at most one member that will join the running cluster."""
-        if len(members) > 1:
+        """Add clients, and members that will join the running cluster."""
+        if len(members) > 1 and not self.is_production:
             raise FolderError(
                 "members must join a running cluster one at a time: pass one --member"
             )
-        names = [f"clients/{name}.pem" for name in clients]
-        for name in [*names, *(f"members/{member.name}" for member in members)]:
-            if os.path.lexists(self._at(name)):
-                raise FolderError(f"{self._at(name)} already exists: use --renew to reissue it")
+        self.check_additions(members, clients)
         known = self.configurations()
+        if self.is_production:
+            hosts = _hosts_like(list(known.values()), hosts)
         for member in members:
             cluster = [*(member_of(values) for values in known.values()), member]
             token = next((str(each["initial-cluster-token"]) for each in known.values()), "")
             values = _placed(member, cluster, hosts, self.path, token=token, state="existing")
+            if self.is_production:
+                values = _like(list(known.values()), values)
             self._add_member(member, values)
         for name in clients:
-            self._add_client(name)
+            self.add_client(name, f"clients/{name}.pem")
+
+    def check_additions(self, members: Sequence[Member], clients: Sequence[str]) -> None:
+        """Raise FolderError if one of the members or clients already has files."""
+        names = [f"clients/{name}.pem" for name in clients]
+        for name in [*names, *(f"members/{member.name}" for member in members)]:
+            if os.path.lexists(self.at(name)):
+                raise FolderError(f"{self.at(name)} already exists: use --renew to reissue it")
 
     def _add_member(self, member: Member, values: dict[str, Any]) -> None:
         """Write a member's files to a temporary directory, then rename it into place."""
         part, final = f"members/.{member.name}.part", f"members/{member.name}"
-        shutil.rmtree(self._at(part), ignore_errors=True)
+        shutil.rmtree(self.at(part), ignore_errors=True)
         clients, peers = (self._authority(role) for role in ROLES)
         everywhere = list(dict.fromkeys([*member.hosts, *LOCAL]))
         # A member checks that the source address of an incoming peer connection is listed in the
@@ -206,17 +243,18 @@ class Folder:
             "peer.pem": self._sign(peers, member.name, hosts, PEER).pem(),
             CONFIGURATION: configuration(values),
         }
-        make_directory(self._at(part))
+        make_directory(self.at(part))
         for name, text in texts.items():
-            replace_file(self._at(f"{part}/{name}"), text)
+            replace_file(self.at(f"{part}/{name}"), text)
             self.written.append(f"{final}/{name}")
-        os.rename(self._at(part), self._at(final))
-        sync_directory(self._at("members"))
+        os.rename(self.at(part), self.at(final))
+        sync_directory(self.at("members"))
 
-    def _add_client(self, name: str) -> None:
-        make_directory(self._at("clients"))
+    def add_client(self, name: str, path: str) -> None:
+        """Issue a client certificate for the user `name` into the file `path`."""
+        make_directory(os.path.dirname(self.at(path)))
         identity = self._sign(self._authority(ROLES[0]), name, [], CLIENT)
-        self._write(f"clients/{name}.pem", identity.pem())
+        self.write(path, identity.pem())
 
     def _sign(
         self, authority: Authority, name: str, hosts: Sequence[str], uses: Sequence[Any]
@@ -245,7 +283,7 @@ class Folder:
         for role, authority in found.items():
             if not authority.former:
                 authority = authority.successor(role.title, self.now)
-                self._write(role.key, authority.identity.pem())
+                self.write(role.key, authority.identity.pem())
             self._reconcile(role, authority)
         if in_change and not self.written:
             raise FolderError("a CA rotation is already in progress: finish it with --end-old-ca")
@@ -256,14 +294,14 @@ class Folder:
         if not any(authority.former for authority in found.values()):
             raise FolderError("no CA rotation is in progress: start one with --new-ca")
         for role, authority in found.items():
-            for path in self._files(role.identities):
+            for path in self._issued(role.identities):
                 if not authority.has_signed(self._identity(path)):
-                    raise FolderError(f"{self._at(path)} was issued by the old CA: repeat --new-ca")
+                    raise FolderError(f"{self.at(path)} was issued by the old CA: repeat --new-ca")
         for role, authority in found.items():
             self._reconcile(role, authority.without_former())
             # Write the CA's `.key` file last. The rotation counts as finished once that file no
             # longer contains the old CA.
-            self._write(role.key, authority.without_former().identity.pem())
+            self.write(role.key, authority.without_former().identity.pem())
 
     def _reconcile(
         self, role: Role, authority: Authority, is_due: Callable[[Identity], bool] = lambda _: False
@@ -275,21 +313,22 @@ class Folder:
         it.
         """
         for path in self._files(role.trusted):
-            self._write(path, authority.trusted())
-        for path in self._files(role.identities):
+            foreign = filter(is_foreign, certificates_in(read(self.at(path))))
+            self.write(path, authority.trusted() + b"".join(foreign))
+        for path in self._issued(role.identities):
             old = self._identity(path)
             if is_due(old) or not authority.has_signed(old):
                 new = authority.renew(old, self.lifetime, self.now)
             else:
                 new = old._replace(others=authority.cross_certificates)
-            self._write(path, new.pem())
+            self.write(path, new.pem())
 
     # -- looking -----------------------------------------------------------------------------------
 
     def entries(self) -> list[Entry]:
         """List the CA certificates, followed by all other certificates."""
         paths = [role.key for role in ROLES]
-        paths += self._files([pattern for role in ROLES for pattern in role.identities])
+        paths += self._issued([pattern for role in ROLES for pattern in role.identities])
         return [self._entry(path) for path in paths]
 
     def _entry(self, path: str) -> Entry:
@@ -305,18 +344,19 @@ class Folder:
         names = [os.path.basename(path) for path in self._files(["clients/*.pem"])]
         return names[0].removesuffix(".pem") if names else "root"
 
-    def configurations(self) -> dict[str, dict[str, Any]]:
+    def configurations(self, group: str = "members") -> dict[str, dict[str, Any]]:
         """Read each member's configuration file. The result is keyed by member name."""
         found = {}
-        for path in self._files([f"members/*/{CONFIGURATION}"]):
+        for path in self._files([f"{group}/*/{CONFIGURATION}"]):
             try:
-                with open(self._at(path), "rb") as file:
+                with open(self.at(path), "rb") as file:
                     values = yaml.safe_load(file)
                 member_of(values)
+                directory_of(values)
             except (yaml.YAMLError, KeyError, TypeError, ValueError) as error:
                 reason = " ".join(str(error).split())
                 raise FolderError(
-                    f"{self._at(path)} is not a valid member configuration: {reason}"
+                    f"{self.at(path)} is not a valid member configuration: {reason}"
                 ) from None
             found[str(values["name"])] = values
         return found
@@ -324,24 +364,29 @@ class Folder:
     def _files(self, patterns: Sequence[str]) -> list[str]:
         return [path for each in patterns for path in sorted(glob.glob(each, root_dir=self.path))]
 
+    def _issued(self, patterns: Sequence[str]) -> list[str]:
+        paths = self._files(patterns)
+        return [path for path in paths if not has_foreign_identity(read(self.at(path)))]
+
     def _authority(self, role: Role) -> Authority:
         return Authority(self._identity(role.key))
 
     def _identity(self, path: str) -> Identity:
         try:
-            return Identity.read(_read(self._at(path)))
+            return Identity.read(read(self.at(path)))
         except Unusable as error:
-            raise FolderError(f"{self._at(path)} cannot be used: {error}") from None
+            raise FolderError(f"{self.at(path)} cannot be used: {error}") from None
 
     # -- files -------------------------------------------------------------------------------------
 
-    def _at(self, name: str) -> str:
+    def at(self, name: str) -> str:
+        """Return the absolute path of a file in the directory."""
         return os.path.join(self.path, name)
 
-    def _write(self, name: str, text: bytes) -> None:
+    def write(self, name: str, text: bytes) -> None:
         """Replace a file atomically, unless it already has this content."""
-        path = self._at(name)
-        if not os.path.exists(path) or _read(path) != text:
+        path = self.at(name)
+        if not os.path.exists(path) or read(path) != text:
             replace_file(path, text)
             self.written.append(name)
 
@@ -358,9 +403,45 @@ class Folder:
             os.close(fd)
 
 
-def _read(path: str) -> bytes:
+def read(path: str) -> bytes:
+    """Return a file's content. Raises OSError."""
     with open(path, "rb") as file:
         return file.read()
+
+
+def _hosts_like(others: Sequence[dict[str, Any]], hosts: Hosts) -> Hosts:
+    """Fill in the directories that all of the existing members use."""
+    configs = {os.path.dirname(directory_of(each)) for each in others}
+    datas = {os.path.dirname(str(each.get("data-dir", ""))) for each in others}
+    return Hosts(
+        hosts.config_dir or (configs.pop() if len(configs) == 1 else ""),
+        hosts.data_dir or (datas.pop() if len(datas) == 1 else ""),
+    )
+
+
+def _like(others: Sequence[dict[str, Any]], own: dict[str, Any]) -> dict[str, Any]:
+    """Return a new member's settings, with those that all of the existing members share."""
+    values = _with_shared(others, own)
+    del values["initial-cluster"], values["initial-cluster-state"]
+    values["join"] = values.get("join") or ",".join(
+        member_of(each).place.client_url for each in others
+    )
+    for each in others[:1]:
+        if each.get("backup-key-file") == os.path.join(directory_of(each), BACKUP_KEY):
+            values["backup-key-file"] = os.path.join(directory_of(own), BACKUP_KEY)
+            values.setdefault("backup-dir", each.get("backup-dir"))
+    return values
+
+
+def _with_shared(others: Sequence[Any], own: dict[str, Any]) -> dict[str, Any]:
+    values = dict(own)
+    for key, value in (others[0] if others else {}).items():
+        found = [each.get(key) for each in others]
+        if isinstance(own.get(key), dict) and all(isinstance(each, dict) for each in found):
+            values[key] = _with_shared(found, own[key])
+        elif key not in own and found.count(value) == len(found):
+            values[key] = value
+    return values
 
 
 def _placed(

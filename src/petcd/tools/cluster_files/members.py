@@ -7,14 +7,14 @@ The configuration is a YAML file for the `--config-file` flag of petcd or etcd.
 """
 
 import ipaddress
+import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-import yaml
-
 from petcd.tools.cluster_files.addresses import MemberAddress
+from petcd.tools.cluster_files.settings_file import dump
 
 CLIENT_PORT = 2379
 PORT_MAX = 65534
@@ -164,8 +164,12 @@ def _security(folder: str, identity: str, authority: str) -> dict[str, Any]:
 def configuration(values: Mapping[str, Any]) -> bytes:
     """Serialize settings as a YAML configuration file."""
     title = "# Start with: etcd --config-file FILE. Any etcd flag can be set here.\n"
-    text: str = yaml.safe_dump(dict(values), sort_keys=False, allow_unicode=True, width=1000)
-    return (title + text).encode()
+    return (title + dump(values)).encode()
+
+
+def directory_of(values: Mapping[str, Any]) -> str:
+    """Return the directory from which a member reads its certificates. Raises KeyError."""
+    return os.path.dirname(str(values["peer-transport-security"]["cert-file"]))
 
 
 def member_of(values: Mapping[str, Any]) -> Member:

@@ -29,7 +29,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.start.bootstrap import UNREADABLE
 from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.storage.anchors import real_paths
-from petcd.storage.datadir import RECOVERING, DataDir, check_data
+from petcd.storage.datadir import BEFORE_RECOVERY, RECOVERING, DataDir, check_data
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.files import make_directory, sync_directory
@@ -39,8 +39,6 @@ from petcd.storage.wal.preallocation import FIRST_SEGMENT_BYTES
 from petcd.tools.recover.checks import RecoveryRejected
 from petcd.tools.recover.survivor import Survivor, load, new_cluster_buckets, rebuild
 from petcd.wire.internal import Metadata
-
-ORIGINAL_PREFIX = "member.before-recover-"
 
 
 class SurvivorDirectory:
@@ -61,7 +59,7 @@ class SurvivorDirectory:
         return (
             not self._member.exists()
             and (self._staging / "member").is_dir()
-            and any(self._root.glob(ORIGINAL_PREFIX + "*"))
+            and any(self._root.glob(BEFORE_RECOVERY + "*"))
         )
 
     @contextmanager
@@ -128,7 +126,7 @@ class SurvivorDirectory:
         Raises StorageError, OSError.
         """
         original = (
-            self._root / f"{ORIGINAL_PREFIX}{time.strftime('%Y%m%d')}-{format_id(cluster_id)}"
+            self._root / f"{BEFORE_RECOVERY}{time.strftime('%Y%m%d')}-{format_id(cluster_id)}"
         )
         shutil.rmtree(self._staging, ignore_errors=True)
         try:

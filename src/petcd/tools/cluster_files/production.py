@@ -1,0 +1,182 @@
+"""The production setup of a `petcd init` directory, in addition to the files of `folder`.
+
+    backup.key                   encrypts the backup; its presence marks the production setup
+    root-password                the password with which `petcd install --new-cluster` creates root
+    etcdctl.env                  the variables that connect a shell to the cluster as root
+    members/NAME/backup.key      copies of the two files above
+                 root-password
+                 root.pem        the client certificate of root on the member's host
+    retired/NAME/                the files of a member that has left
+
+Every member has `join`, and none has `bootstrap-expect`. A member that starts without data can
+therefore never create a cluster, however many disks are lost or late, and however outdated its
+`join` list is. Only `--bootstrap-only` creates a cluster, at an operator's request.
+
+A member's `etcd.yaml` is never generated again: each operation edits only the keys that it is
+about. An interrupted operation can be repeated.
+"""
+
+import os
+import secrets
+import shlex
+import tempfile
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.settings import ServerConfig, load_config
+from petcd.storage.backup.encryption import create_key_file, load_keys
+from petcd.storage.backup.errors import BackupError
+from petcd.storage.files import OsFiles, make_directory, sync_directory
+from petcd.tools.cluster_files.folder import (
+    BACKUP_KEY,
+    CONFIGURATION,
+    ROOT_CERTIFICATE,
+    Folder,
+    FolderError,
+    read,
+)
+from petcd.tools.cluster_files.members import Member, directory_of, member_of
+from petcd.tools.cluster_files.settings_file import SettingsFile, listed
+
+ROOT_PASSWORD = "root-password"
+SHELL_FILE = "etcdctl.env"
+_BOOTSTRAP = ("initial-cluster", "initial-cluster-state", "bootstrap-expect")
+_NOT_SHARED = (
+    *("name", "data-dir", "wal-dir", "advertise-client-urls", "initial-advertise-peer-urls"),
+    *("initial-cluster-token", "config-file"),
+)
+_ONE_TIME = (*_BOOTSTRAP, "bootstrap-only", "force-new-cluster")
+
+
+def enable(folder: Folder, backup_dir: str) -> None:
+    """Give every member a backup and self-replacement, unless it has those settings already."""
+    files = _settings_files(folder)
+    urls = ",".join(member_of(file.values).place.client_url for file in files.values())
+    for file in files.values():
+        if file.values.get("backup-dir", backup_dir) != backup_dir:
+            raise FolderError(
+                f"{file.path} already has the backup-dir {file.values['backup-dir']}; pass that "
+                "directory, and then change it with --set backup-dir=DIRECTORY"
+            )
+        key_file = os.path.join(directory_of(file.values), BACKUP_KEY)
+        for key, value in ("join", urls), ("backup-dir", backup_dir), ("backup-key-file", key_file):
+            file.put(key, file.values.get(key) or value)
+        for key in _BOOTSTRAP:
+            file.put(key, None)
+    _save(folder, files)
+    if not folder.is_production:
+        create_key_file(folder.at(BACKUP_KEY))
+        folder.written.append(BACKUP_KEY)
+
+
+def change_settings(folder: Folder, changes: Mapping[str, str]) -> None:
+    """Set flags of `etcd` for all members. An empty text removes the flag."""
+    check_changes(changes)
+    files = _settings_files(folder)
+    for file in files.values():
+        for name, text in changes.items():
+            file.put_flag(name, text)
+        checked_config(file, {})
+    _save(folder, files)
+
+
+def check_changes(changes: Mapping[str, str]) -> None:
+    """Reject settings that are unknown, or that must not be the same on all members."""
+    for name, text in changes.items():
+        SettingsFile("", b"name: any\n").put_flag(name, text)
+        if name in _NOT_SHARED:
+            raise FolderError(f"cannot set {name} for all members; replace the member instead")
+        if text and name in _ONE_TIME:
+            raise FolderError(f"cannot set {name}: a restart could then create a second cluster")
+        if not text and name == "join":
+            raise FolderError("cannot remove join: a lost disk would then start an empty cluster")
+
+
+def checked_config(file: SettingsFile, environment: Mapping[str, str]) -> ServerConfig:
+    """Return the configuration that a member would read from `file`. Raises FolderError."""
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8") as copy:
+        copy.write(file.text)
+        copy.flush()
+        try:
+            config = load_config([], {**environment, "ETCD_CONFIG_FILE": copy.name})
+            return replace(config, config_file=file.path)
+        except ConfigError as error:
+            text = str(error).replace(copy.name, file.path)
+            raise FolderError(f"the member would not start: {text}") from None
+
+
+def change_join(folder: Folder, *, add: Iterable[Member] = (), drop: Iterable[Member] = ()) -> None:
+    """Add and remove client URLs in every member's `join`, and keep any other URLs."""
+    added, dropped = ([member.place.client_url for member in each] for each in (add, drop))
+    files = _settings_files(folder)
+    for file in files.values():
+        urls = dict.fromkeys([*listed(file.values.get("join")), *added])
+        remaining = [url for url in urls if url not in dropped]
+        file.put("join", ",".join(remaining or [member_of(file.values).place.client_url]))
+    _save(folder, files)
+
+
+def retire(folder: Folder, name: str) -> dict[str, Any]:
+    """Move a member's files to `retired`, and return its settings."""
+    known = folder.configurations()
+    if name not in known:
+        if name in (gone := folder.configurations("retired")):
+            return gone[name]
+        raise FolderError(f"{folder.path} has no member {name}; its members are {', '.join(known)}")
+    if len(known) == 1:
+        raise FolderError(f"cannot retire {name}, the last member; add another member first")
+    change_join(folder, drop=[member_of(known[name])])
+    make_directory(folder.at("retired"))
+    OsFiles().remove(folder.at(f"retired/{name}"))
+    os.rename(folder.at(f"members/{name}"), folder.at(f"retired/{name}"))
+    sync_directory(folder.at("members"))
+    return known[name]
+
+
+def complete(folder: Folder) -> None:
+    """Create the missing files of the production setup, and update the derived files."""
+    known = folder.configurations()
+    if not os.path.exists(folder.at(ROOT_PASSWORD)):
+        folder.write(ROOT_PASSWORD, secrets.token_hex(24).encode() + b"\n")
+    for path in ["clients/root.pem", *(f"members/{name}/{ROOT_CERTIFICATE}" for name in known)]:
+        if not os.path.exists(folder.at(path)):
+            folder.add_client("root", path)
+    for name in known:
+        check_keeps_keys(folder.at(BACKUP_KEY), folder.at(f"members/{name}/{BACKUP_KEY}"))
+        for secret in BACKUP_KEY, ROOT_PASSWORD:
+            folder.write(f"members/{name}/{secret}", read(folder.at(secret)))
+    urls = [url for values in known.values() for url in listed(values["advertise-client-urls"])]
+    text = shell_file(urls, folder.at("ca.pem"), folder.at("clients/root.pem"))
+    replace(folder, written=[]).write(SHELL_FILE, text)
+
+
+def check_keeps_keys(new: str, old: str) -> None:
+    """Raise FolderError if replacing the backup key file `old` with `new` would lose a key."""
+    try:
+        keys = set(load_keys(new).secrets)
+        if os.path.exists(old) and not keys >= set(load_keys(old).secrets):
+            raise FolderError(
+                f"{old} has a backup key that {new} lacks; add that line to {BACKUP_KEY} in the "
+                f"petcd init directory, or delete {old} if no backup needs the key"
+            )
+    except BackupError as error:
+        raise FolderError(str(error)) from None
+
+
+def shell_file(urls: Sequence[str], ca_file: str, pair_file: str) -> bytes:
+    """Return the shell script that sets the connection variables of `etcdctl` and `petcd`."""
+    values = {"ENDPOINTS": ",".join(urls), "CACERT": ca_file, "CERT": pair_file, "KEY": pair_file}
+    lines = [f"export ETCDCTL_{name}={shlex.quote(value)}\n" for name, value in values.items()]
+    return "".join(["# Generated by petcd. Load this file with: . FILE\n", *lines]).encode()
+
+
+def _settings_files(folder: Folder) -> dict[str, SettingsFile]:
+    names = [f"members/{name}/{CONFIGURATION}" for name in folder.configurations()]
+    return {name: SettingsFile(folder.at(name), read(folder.at(name))) for name in names}
+
+
+def _save(folder: Folder, files: Mapping[str, SettingsFile]) -> None:
+    for name, file in files.items():
+        folder.write(name, file.text.encode())

@@ -1,0 +1,158 @@
+"""What `petcd install` writes and refuses, for a host whose files are in a temporary directory."""
+
+import datetime
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from petcd_commands import run_init
+
+from petcd.tools.cluster_files import installation
+from petcd.tools.cluster_files.addresses import MemberAddress
+from petcd.tools.cluster_files.authority import Authority
+from petcd.tools.cluster_files.installation import Plan
+from petcd.tools.cluster_files.installed import Owner
+from petcd.tools.cluster_files.systemd_files import environment_file
+
+BACKUP = "--backup-dir=/b/etcd"
+
+
+class Site:
+    """The directory of `petcd init`, and one host."""
+
+    def __init__(self, root: Path) -> None:
+        self.root, self.etc = root, root / "etc"
+        self.environment, self.yaml = self.etc / "etcd.conf", self.etc / "m1/etcd.yaml"
+        self.etc.mkdir()
+
+    def create(self, *words: str, folder: str = "tls") -> None:
+        members = "--member=m1=10.0.0.1,m2=10.0.0.2"
+        places = f"--config-dir={self.etc}", f"--data-dir={self.root}/data"
+        self.init(members, *places, *words, folder=folder)
+
+    def init(self, *words: str, folder: str = "tls") -> None:
+        assert run_init([str(self.root / folder), *words]) == 0
+
+    def plan(self, name: str = "m1", folder: str = "tls") -> Plan:
+        return installation.plan(f"{self.root}/{folder}/members/{name}", str(self.environment))
+
+    def install(self) -> Plan:
+        plan, owner = self.plan(), Owner(os.getuid(), os.getgid())
+        os.makedirs(plan.member.data_dir, exist_ok=True)
+        installation.write_files(plan, owner)
+        installation.mark_data(plan, owner)
+        installation.record(plan)
+        return plan
+
+    def store_data(self, name: str = "m1") -> None:
+        (self.root / f"data/{name}.etcd/member/wal").mkdir(parents=True)
+        (self.root / f"data/{name}.etcd/member/wal/0-0.wal").touch()
+
+    def edit(self, line: str) -> None:
+        self.yaml.write_text(self.yaml.read_text() + line)
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Site:
+    site = Site(tmp_path)
+    site.create(BACKUP)
+    site.install()
+    site.store_data()
+    return site
+
+
+def test_only_a_changed_setting_needs_a_restart(site: Site) -> None:
+    assert not site.install().files
+    for words in ["--renew", "--all"], ["--new-ca"], ["--end-old-ca"], ["--member=m3=10.0.0.3"]:
+        site.init(*words)
+        plan = site.install()
+        assert plan.files and not plan.settings, words
+    site.init("--set=snapshot-count=7")
+    installation.write_files(site.plan(), Owner(os.getuid(), os.getgid()))  # then interrupted
+    assert site.install().settings == ["snapshot-count"] and not site.install().settings
+
+
+def test_the_host_s_edits_are_kept_or_reported_as_a_conflict(site: Site) -> None:
+    site.edit("# tuned\nsnapshot-count: 5  # small disk\n")
+    site.init("--set=max-txn-ops=200")
+    plan = site.install()
+    assert "# tuned\nsnapshot-count: 5  # small disk\nmax-txn-ops: 200\n" in site.yaml.read_text()
+    assert plan.notes == [f"kept this host's own snapshot-count in {site.yaml}"]
+    site.init("--set=snapshot-count=7")
+    with pytest.raises(ValueError, match="directory have changed snapshot-count"):
+        site.plan()
+    site.yaml.write_text(site.yaml.read_text().replace("snapshot-count: 5", ""))
+    assert site.install().member.config.snapshot_count == 7
+
+
+def test_the_host_s_own_ca_and_backup_key_are_not_lost(site: Site) -> None:
+    own = Authority.make("company CA", datetime.datetime.now(datetime.UTC)).trusted()
+    bundle, key = site.etc / "m1/ca.pem", site.etc / "m1/backup.key"
+    bundle.write_bytes(bundle.read_bytes() + own)
+    site.init("--new-ca")
+    site.install()
+    assert bundle.read_bytes() == (site.root / "tls/members/m1/ca.pem").read_bytes() + own
+    key.write_text("A" * 43 + "=\n" + key.read_text())
+    with pytest.raises(ValueError, match="has a backup key that"):
+        site.plan()
+
+
+def test_another_member_or_cluster_is_refused_over_existing_data(site: Site) -> None:
+    site.create(BACKUP, folder="other")
+    with pytest.raises(ValueError, match="runs the member m1, which has data"):
+        site.plan("m2")
+    with pytest.raises(ValueError, match="runs the member m1 of another cluster"):
+        site.plan(folder="other")
+    shutil.rmtree(site.etc)  # A new operating system finds the old data volume.
+    with pytest.raises(ValueError, match="has data that belongs to m1 of the cluster petcd-"):
+        site.plan(folder="other")
+    assert site.plan().member.has_data
+    (site.root / "data/m1.etcd/.installed").unlink()
+    with pytest.raises(ValueError, match="has data that is unknown"):
+        site.plan()
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "text"),
+    [("m1.etcd", "new.etcd", "move the data first"), (":2380", ":2390", "cannot change")],
+)
+def test_a_member_is_not_separated_from_its_data_or_its_peer_url(
+    site: Site, old: str, new: str, text: str
+) -> None:
+    path = site.root / "tls/members/m1/etcd.yaml"
+    path.write_text(path.read_text().replace(old, new))
+    with pytest.raises(ValueError, match=text):
+        site.plan()
+
+
+def test_a_host_that_was_installed_by_hand_gains_the_setup(tmp_path: Path) -> None:
+    site = Site(tmp_path)
+    site.create()
+    shutil.copytree(tmp_path / "tls/members/m1", site.etc / "m1")
+    site.environment.write_text(f'ETCD_CONFIG_FILE="{site.yaml}"\n')
+    site.edit("backup-dir: /mine\naudit-log: /audit\n")
+    site.store_data()
+    with pytest.raises(ValueError, match="has only the TLS setup"):
+        site.plan()
+    site.init(BACKUP)
+    for settings in ["join", "backup-key-file"], []:
+        plan = site.install()
+        config = plan.member.config
+        assert plan.settings == settings and len(config.join.urls) == 2
+        assert config.backup and config.backup.directory == "/mine" and config.audit_log
+
+
+def test_the_package_s_environment_file_is_taken_over_unless_it_is_in_use(tmp_path: Path) -> None:
+    site, alone = Site(tmp_path), MemberAddress("default", "localhost")
+    site.create(BACKUP)
+    text = environment_file(alone, [alone], f"{tmp_path}/data/default.etcd", "etcd-cluster")
+    site.environment.write_text(text + "ETCD_SNAPSHOT_COUNT=5\n")
+    with pytest.raises(ValueError, match="sets ETCD_SNAPSHOT_COUNT, which the member would ignore"):
+        site.plan()
+    site.environment.write_text(text + "ETCD_LEADER_PRIORITY=5\n")
+    config = site.plan().member.config
+    assert (config.name, config.leader_priority, config.notes) == ("m1", 5, ())
+    site.store_data("default")
+    with pytest.raises(ValueError, match="runs the member default, which has data"):
+        site.plan()
