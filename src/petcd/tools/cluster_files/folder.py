@@ -56,6 +56,7 @@ from petcd.tools.cluster_files.members import (
 CONFIGURATION = "etcd.yaml"
 BACKUP_KEY = "backup.key"
 ROOT_CERTIFICATE = "root.pem"
+JOIN_FILES = ("join-cert-file", "join-key-file")
 UNFINISHED = ".part"
 """The subdirectory in which `create` builds all files before it moves them into place. While this
 subdirectory exists, the files next to it may be incomplete."""
@@ -427,6 +428,9 @@ def _like(others: Sequence[dict[str, Any]], own: dict[str, Any]) -> dict[str, An
         member_of(each).place.client_url for each in others
     )
     for each in others[:1]:
+        for key in JOIN_FILES:
+            if each.get(key) == os.path.join(directory_of(each), ROOT_CERTIFICATE):
+                values[key] = os.path.join(directory_of(own), ROOT_CERTIFICATE)
         if each.get("backup-key-file") == os.path.join(directory_of(each), BACKUP_KEY):
             values["backup-key-file"] = os.path.join(directory_of(own), BACKUP_KEY)
             values.setdefault("backup-dir", each.get("backup-dir"))

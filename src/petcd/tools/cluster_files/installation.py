@@ -141,12 +141,11 @@ def write_files(plan: Plan, owner: Owner) -> None:
     make_shared(os.path.dirname(plan.place))
     make_shared(os.path.dirname(plan.environment_path))
     make_owned(plan.place, owner)
-    for_root = (plan.environment_path, plan.shell_path, os.path.join(plan.place, ROOT_CERTIFICATE))
     for path, content in plan.files.items():
         replace_file(path, content)
     # A directory that was copied straight to its place belongs to root.
     for path in (plan.place, *(os.path.join(plan.place, name) for name in _FILES)):
-        if path not in for_root and os.path.exists(path) and _is_private_to_root(path):
+        if os.path.exists(path) and _is_private_to_root(path):
             os.chown(path, *owner)
 
 

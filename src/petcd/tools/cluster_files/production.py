@@ -32,6 +32,7 @@ from petcd.storage.files import OsFiles, make_directory, sync_directory
 from petcd.tools.cluster_files.folder import (
     BACKUP_KEY,
     CONFIGURATION,
+    JOIN_FILES,
     ROOT_CERTIFICATE,
     Folder,
     FolderError,
@@ -63,6 +64,9 @@ def enable(folder: Folder, backup_dir: str) -> None:
         key_file = os.path.join(directory_of(file.values), BACKUP_KEY)
         for key, value in ("join", urls), ("backup-dir", backup_dir), ("backup-key-file", key_file):
             file.put(key, file.values.get(key) or value)
+        if not {"join-cert-file", "join-user"} & set(file.values):
+            for key in JOIN_FILES:
+                file.put(key, os.path.join(directory_of(file.values), ROOT_CERTIFICATE))
         for key in _BOOTSTRAP:
             file.put(key, None)
     _save(folder, files)

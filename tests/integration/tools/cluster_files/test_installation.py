@@ -136,7 +136,7 @@ def test_a_host_that_was_installed_by_hand_gains_the_setup(tmp_path: Path) -> No
     with pytest.raises(ValueError, match="has only the TLS setup"):
         site.plan()
     site.init(BACKUP)
-    for settings in ["join", "backup-key-file"], []:
+    for settings in ["join", "backup-key-file", "join-cert-file", "join-key-file"], []:
         plan = site.install()
         config = plan.member.config
         assert plan.settings == settings and len(config.join.urls) == 2
