@@ -71,7 +71,7 @@ class Base:
     Attributes:
         view: The database at that moment. The receiver must close the view.
         entries: The most recent applied Raft entries.
-        size_bytes: The size of the database.
+        size_bytes: The size of the data (see `storage.data_size`).
     """
 
     timeline_id: int

@@ -291,7 +291,7 @@ class Stream:
         self._base_thread.start()
 
     def _snapshot(self, base: Base, mark: Mark) -> None:
-        # A snapshot is smaller than the database, which has partly filled pages.
+        # Only a lower bound, because the size of the data includes the overhead of each row.
         self._to.directory.check(base.size_bytes // 2)
         path = write_snapshot(self._writer, base, mark, self._to.directory.check)
         self.snapshot_ms, self._snapshot_revision = mark.time_ms, mark.revision
