@@ -1,5 +1,8 @@
 """The parts of `petcd backup run` that need no server: times, fragments and history checks."""
 
+import socket
+from types import SimpleNamespace
+
 import pytest
 from commands import run
 
@@ -12,8 +15,10 @@ from petcd.tools.backup_agent.clock import Interval, RevisionClock
 from petcd.tools.backup_agent.events import RevisionAssembler
 from petcd.tools.backup_agent.history import History, divergence
 from petcd.tools.backup_agent.segments import Recorder
+from petcd.tools.backup_agent.source import Source
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, EventType, KeyValue
+from petcd.wire.retention import BACKUP_HEADER
 from petcd.wire.watch import WatchResponse
 
 
@@ -118,3 +123,18 @@ def test_a_revision_that_a_compaction_has_emptied_is_not_skipped_silently(tmp_pa
 def test_an_invalid_flag_is_named(flag: str, tmp_path) -> None:
     ran = run(program, "backup", "run", flag, tmp_path / "backup")
     assert ran.code == 2 and flag.partition("=")[0] in ran.err and not list(tmp_path.iterdir())
+
+
+def test_backups_on_two_hosts_with_one_path_hold_history_separately(monkeypatch) -> None:
+    holds = []
+
+    def unary(method, request, timeout_s, metadata, is_idempotent):
+        holds.append(dict(metadata)[BACKUP_HEADER])
+        return b""
+
+    for host in ("one", "two", "one"):
+        monkeypatch.setattr(socket, "gethostname", lambda host=host: host)
+        source = Source(SimpleNamespace(unary=unary), 1.0)
+        source.hold("/var/backups/etcd", 7)
+        source.status()
+    assert holds[0] == holds[2] != holds[1]

@@ -7,6 +7,7 @@ and may be called from any thread.
 from __future__ import annotations
 
 import os
+import socket
 import time
 from collections.abc import Generator
 from typing import Final, TypeVar
@@ -58,7 +59,9 @@ class Source:
 
     def hold(self, directory: str, revision: int) -> None:
         """With each later `status`, ask petcd not to compact `revision` early."""
-        self._hold = ((BACKUP_HEADER, b"%x %d" % (crc32(os.fsencode(directory)), revision)),)
+        # The name stays across restarts, but differs between hosts that use the same path.
+        name = crc32(os.fsencode(f"{socket.gethostname()}:{os.path.abspath(directory)}"))
+        self._hold = ((BACKUP_HEADER, b"%x %d" % (name, revision)),)
 
     def header(self) -> ResponseHeader:
         """Return the cluster's ID and current revision, from a linearizable read."""
