@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -127,6 +128,35 @@ def test_a_paused_backup_command_has_no_gap(stack, tmp_path):
     agent.send_signal(signal.SIGCONT)
     eventually(lambda: held(member) == [max(report(member).revisions)])
     assert agent.poll() is None and "gap" not in (tmp_path / "log").read_text()
+
+
+def accepts_v2_set(member):
+    url, body = f"http://127.0.0.1:{member.port}/v2/keys/beat", f"value={VALUE}".encode()
+    try:
+        urllib.request.urlopen(
+            urllib.request.Request(url, body, method="PUT"), None, WAIT_S
+        ).close()
+    except urllib.error.HTTPError as error:
+        error.close()
+        return False
+    return True
+
+
+def test_a_migrated_cluster_that_uncounted_v2_sets_have_filled_accepts_writes_again(stack):
+    member = Member("etcd", *FLAGS)
+    start(stack, member)
+
+    def restart(*flags):
+        member.stop()
+        member.kind, member.flags = "petcd", (*FLAGS, *flags)
+        asyncio.run(member.start())
+
+    restart("--take-over", "--auto-compaction-retention=0")
+    while accepts_v2_set(member):
+        pass
+    restart()
+    eventually(lambda: accepts_v2_set(member))
+    assert retention.EARLY in log_of(member)
 
 
 def test_doctor_reports_the_time_until_a_set_retention_fills_the_quota(stack):

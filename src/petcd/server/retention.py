@@ -24,6 +24,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from math import inf
+from random import Random
 from typing import Final, NamedTuple
 
 from petcd.core.cluster.kinds import HISTORY_LEVEL, level_of
@@ -56,6 +57,7 @@ BURST_SHARE: Final = 1 / 32
 # The shares of the quota from which a member warns, with a fixed and with the default retention.
 WARNING_SHARE: Final = 0.5
 DEFAULT_WARNING_SHARE: Final = 0.8
+V2_SAMPLES: Final = 256
 
 EARLY: Final = "compacting history early because the database is approaching its quota"
 OVERTAKEN: Final = "discarding history that a stalled or disconnected backup may need"
@@ -108,7 +110,7 @@ class Retention:
         self._is_deciding = self._is_settling = self._is_stopped = False
         self._wake_bytes = -inf  # the headroom at which the next check is due
         self._compact_revision = max(0, member.store.finished_compact_revision)
-        self._settled_bytes = self._v2_bytes = 0
+        self._settled_bytes = self._v2_bytes = self._v2_rejections = 0
         if self._kept:
             self._load()
 
@@ -183,6 +185,11 @@ class Retention:
     def _is_migrated(self) -> bool:
         return not self._is_fixed and self._member.applier.migration.keeps_etcd_defaults
 
+    @property
+    def _may_compact(self) -> bool:
+        # A CORRUPT alarm rejects compactions, so each check would only add an entry to the WAL.
+        return self._member.is_leader and not self._member.alarms.corrupt
+
     async def _check_soon(self) -> None:
         await self._tasks.sleep(0)
         self.check()
@@ -197,7 +204,18 @@ class Retention:
             self._compact_revision = min(self._compact_revision, stored.compact_revision)
             self._settled_bytes, self._v2_bytes = stored.settled_bytes, stored.v2_bytes
         elif self._is_migrated:
-            self._v2_bytes = self._member.applier.v2.noted_history_bytes()
+            self._v2_bytes = self._sample_v2_bytes()
+
+    def _sample_v2_bytes(self) -> int:
+        """Estimate the v2 history from its rows.
+
+        The count of written bytes misses what an older release wrote, or what a snapshot brought.
+        """
+        store, v2 = self._member.store, self._member.applier.v2
+        revisions = range(max(1, store.compact_revision) + 1, store.revision + 1)
+        # Even steps could coincide with the period of a workload.
+        chosen = Random(store.revision).sample(revisions, min(V2_SAMPLES, len(revisions)))
+        return sum(map(v2.written_bytes_at, chosen)) * len(revisions) // max(1, len(chosen))
 
     def _save(self) -> None:
         self._saved_s = now_s = self._now_s()
@@ -214,8 +232,11 @@ class Retention:
 
     def _follow_compaction(self) -> None:
         """Update the sizes. After a compaction, wait until the size reflects its deletes."""
-        revision = self._member.store.compact_revision
-        self._v2_bytes += self._member.applier.v2.take_written_bytes()
+        revision, v2 = self._member.store.compact_revision, self._member.applier.v2
+        self._v2_bytes += v2.take_written_bytes()
+        if len(v2.rejected) > self._v2_rejections and self._is_migrated:
+            self._v2_bytes = max(self._v2_bytes, self._sample_v2_bytes())
+        self._v2_rejections = len(v2.rejected)
         self._settled_bytes = min(self._settled_bytes, self._backend.size_in_use())
         if revision > self._compact_revision and not self._is_settling:
             self._is_settling = True
@@ -226,7 +247,8 @@ class Retention:
         # The estimate assumes that the v2 writes are spread evenly over the revisions.
         self._v2_bytes = self._v2_bytes * (newest - revision) // (newest - self._compact_revision)
         self._compact_revision, self._settled_bytes = revision, self._backend.size_in_use()
-        self._is_settling = False
+        self._member.applier.v2.rejected.clear()
+        self._is_settling, self._v2_rejections = False, 0
         self._runtime.measure_headroom()
         self._tasks.start(self._check_soon())
 
@@ -281,6 +303,7 @@ class Retention:
             quota_bytes=min(size for size in quotas if size > 0),
             v2_bytes=v2_bytes if self._is_migrated else None,
             holds=holds,
+            has_alarm=member.alarms.nospace,
         )
 
     # -- the actions --------------------------------------------------------------------------
@@ -293,7 +316,7 @@ class Retention:
 
     async def _compact_regularly(self) -> bool:
         now_s, store = self._now_s(), self._member.store
-        if not self._member.is_leader or self._is_migrated:
+        if not self._may_compact or self._is_migrated:
             return False
         revision = regular_revision(
             self._mode,
@@ -333,7 +356,7 @@ class Retention:
 
     def _early_revision(self, usage: Usage) -> int:
         reached = partial(self._ages.reached, self._now_s())
-        return early_revision(usage, reached) if self._member.is_leader else 0
+        return early_revision(usage, reached) if self._may_compact else 0
 
     async def _propose(self, revision: int) -> bool:
         """Return whether the compaction was applied. Otherwise, the next check decides again."""

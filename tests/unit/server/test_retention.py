@@ -11,6 +11,7 @@ from petcd.server import retention
 from petcd.server.durability.backup_holds import STALLED_S_MAX
 from petcd.server.membership import publication
 from petcd.wire.fast.hot import internal_request
+from petcd.wire.maintenance import AlarmAction, AlarmType
 from petcd.wire.v2request import Request
 from tests.unit.server.membership.test_member_changes import do
 
@@ -204,6 +205,16 @@ def test_an_idle_member_rarely_writes_its_database(load):
     assert 10 < len(rows) < 60
 
 
+def test_a_corrupt_alarm_suspends_compaction(load):
+    run = load(kept="1m")
+    run.run(5, fills_s=1e6)
+    run.leader.engine.runtime.propose_alarm(AlarmAction.ACTIVATE, AlarmType.CORRUPT)
+    run.cluster.run(100)
+    assert not run.log.of("automatic compaction")
+    run.leader.engine.runtime.propose_alarm(AlarmAction.DEACTIVATE, AlarmType.CORRUPT)
+    run.cluster.run_until(lambda: run.compacted, 5.0)
+
+
 def hold_on_follower(run, revision):
     """Return a function that reports a follower's backup, as its service does every second."""
     node = run.cluster[run.cluster.followers()[0]]
@@ -246,12 +257,12 @@ def migrated(load, monkeypatch):
     return run
 
 
-def beat(run, size_bytes, count=1, **fields):
+def beat(run, size_bytes, count=1, path="/beat", **fields):
     """Set a v2 key `count` times, 10 ms apart."""
     runtime = run.leader.engine.runtime
     for _ in range(count):
         request_id, outcome = runtime.next_request_id(), []
-        request = Request(Method="PUT", Path="/1/beat", Val="x" * size_bytes, **fields)
+        request = Request(Method="PUT", Path="/1" + path, Val="x" * size_bytes, **fields)
         data = internal_request(request_id, V2, request.encode())
         runtime.propose(request_id, data, list.append, outcome)
         run.cluster.run(0.01)
@@ -284,3 +295,27 @@ def test_v2_history_of_an_earlier_release_is_recognized(migrated):
     assert migrated.leader.member.alarms.nospace
     migrated.restart("a", is_retention_given=False, auto_compaction_retention="12h")
     migrated.cluster.run_until(lambda: not migrated.leader.member.alarms.nospace, 20.0)
+
+
+@pytest.mark.parametrize(
+    ("filled", "retried", "clears"),
+    [
+        ("/beat", "/beat", True),
+        ("/service/{}", "/service/1", True),
+        ("/beat", "/other", False),
+        ("/service/{}", "/other/1", False),
+    ],
+)
+def test_a_rejected_set_identifies_uncounted_v2_history(migrated, filled, retried, clears):
+    migrated.restart("a", is_retention_given=True, auto_compaction_retention="0")
+    for number in range(130):
+        beat(migrated, 32_000, path=filled.format(number % 5))
+    migrated.leader.engine.runtime.raise_nospace()
+    migrated.cluster.run(5)
+    migrated.restart("a", is_retention_given=False, auto_compaction_retention="12h")
+    migrated.cluster.run(5)
+    assert migrated.leader.member.alarms.nospace
+    beat(migrated, 10, path=retried)
+    migrated.cluster.run(20)
+    assert migrated.leader.member.alarms.nospace != clears
+    assert bool(migrated.compacted) == clears

@@ -388,6 +388,7 @@ class KeysHandler:
             PUT_OVERHEAD_BYTES + len(body) >= host.headroom_bytes
             and b"\x12\x06DELETE" not in body[:24]
         ):
+            host.member.applier.v2.note_rejected(body)
             host.raise_nospace()
             self._fail(context[0], NoSpace(), context[1])
             return

@@ -399,6 +399,7 @@ class Applier:
             self.v2_access.check_write(self._who, body)
         self._reject_if_corrupt()
         if self.alarms.nospace and not is_removal(body):
+            self.v2.note_rejected(body)
             raise NoSpace
         outcome = yield from self.v2.apply_steps(body, self.now_s)
         cost = PUT_OVERHEAD_BYTES + len(body)

@@ -56,6 +56,7 @@ class Usage(NamedTuple):
         settled_bytes: The lowest `used_bytes` since that compaction.
         quota_bytes: The smallest quota of all members.
         v2_bytes: The size of the v2 history if the cluster was migrated, and otherwise None.
+        has_alarm: Whether a NOSPACE alarm is active, so that no free space is usable.
     """
 
     revision: int
@@ -65,6 +66,7 @@ class Usage(NamedTuple):
     quota_bytes: int
     v2_bytes: int | None = None
     holds: Sequence[Hold] = ()
+    has_alarm: bool = False
 
 
 def regular_revision(
@@ -94,13 +96,22 @@ def early_revision(usage: Usage, reached: Reached) -> int:
     for hold in usage.holds:
         if hold.revision >= oldest and (hold.is_running or not is_urgent):
             limits.append(hold.revision)
-    return min(limits) if min(limits) > oldest else 0
+    # Otherwise, a nearly full database with few writes would be compacted at every check.
+    is_worthwhile = min(limits) == limits[0] or usage.has_alarm or _has_grown(usage, 1 / 16)
+    return min(limits) if min(limits) > oldest and is_worthwhile else 0
 
 
 def _needs_space(usage: Usage) -> bool:
-    used, quota, settled = usage.used_bytes, usage.quota_bytes, usage.settled_bytes
-    if usage.v2_bytes is not None and usage.v2_bytes < max(quota - used, V2_SHARE_MIN * quota):
+    used, quota = usage.used_bytes, usage.quota_bytes
+    free = 0 if usage.has_alarm else quota - used
+    if usage.v2_bytes is not None and usage.v2_bytes < max(free, V2_SHARE_MIN * quota):
         return False
     # A database whose current keys are large, but which does not grow, keeps its history.
-    has_grown = used - settled >= (quota - settled) / 4
+    has_grown = _has_grown(usage, 1 / 4)
     return used >= URGENT_SHARE * quota or (used >= EARLY_SHARE * quota and has_grown)
+
+
+def _has_grown(usage: Usage, share: float) -> bool:
+    """Return whether writes have taken `share` of the space that the last compaction left free."""
+    settled = usage.settled_bytes
+    return usage.used_bytes - settled >= (usage.quota_bytes - settled) * share

@@ -48,7 +48,6 @@ from petcd.core.member.v2.markers import note_old_markers
 from petcd.core.member.v2.nodes import Event, Node
 from petcd.core.member.v2.notes import Note, Notes
 from petcd.core.member.v2.stats import StoreStats
-from petcd.core.mvcc.revision import KEY_BUCKET, row_key
 from petcd.core.mvcc.store import Store
 from petcd.wire.fast.hot import decode_kv
 from petcd.wire.fast.v2hot import parse_plain_set
@@ -71,6 +70,7 @@ _UNKNOWN_METHOD: Final = "v2 method {} is not served"
 _LEASE_WORK: Final = 8
 # About what a v2 write stores besides its key and value.
 _ROW_BYTES: Final = 64
+_REJECTED_MAX: Final = 10_000
 
 
 class V2View:
@@ -81,6 +81,7 @@ class V2View:
         self.notes = Notes(backend)
         self.expiries = Expiries()
         self.stats = StoreStats()
+        self.rejected: set[int] = set()  # see `written_bytes_at`; differs between members
         self._backend = backend
         self._lessor = lessor
         self._now_s = 0.0
@@ -112,14 +113,28 @@ class V2View:
         written_bytes, self.stats.written_bytes = self.stats.written_bytes, 0
         return written_bytes
 
-    def noted_history_bytes(self) -> int:
-        """Return about how many bytes of uncompacted history have v2 metadata. Reads those rows."""
-        total_bytes = 0
-        for revision, _ in self.notes.scan():
-            if revision > self.store.compact_revision:
-                row = self._backend.get(KEY_BUCKET, row_key(revision, 0)) or b""
-                total_bytes += _ROW_BYTES + len(row)
-        return total_bytes
+    def note_rejected(self, body: bytes) -> None:
+        """Record the path of an encoded v2 write that was rejected for lack of space."""
+        path = path_in_log(Request.decode(body).Path)
+        if path is not None and len(self.rejected) < _REJECTED_MAX:
+            self.rejected.add(self._group_of(path))
+
+    def written_bytes_at(self, revision: int) -> int:
+        """Return about how many bytes a revision has, or 0 without evidence that v2 wrote it.
+
+        A `set` without options looks like a v3 put. Such a row counts only if a v2 client has
+        since failed to write the same key, or into the same directory that v2 has created.
+        """
+        kv = self.store.kv_at(revision, 0)
+        if kv is None:
+            return 0
+        is_noted = self.notes.get(revision) is not None
+        is_v2 = is_noted or self._group_of(decode_kv(kv)[0]) in self.rejected
+        return _ROW_BYTES + len(kv) if is_v2 else 0
+
+    def _group_of(self, key: bytes) -> int:
+        marker = key[: key.rfind(b"/") + 1]
+        return hash(marker if self.store.hides(marker) else key)
 
     def trim_step(self) -> bool:
         """Spend a few milliseconds deleting the v2 metadata of compacted revisions.
