@@ -285,7 +285,10 @@ class Adviser:
         yaml = _value(each, "config-file") if "config-file" in flags else ""
         edit = EDIT + (yaml or CONFIG_FILE)
         changes = [] if "join" in flags else [self._join(yaml)]
-        if self._survey.has_auth and "join-user" not in flags:
+        if yaml and "trusted-ca-file" in flags and not {"join", "join-cert-file"} & set(flags):
+            files = "join-cert-file and join-key-file to the root client certificate"
+            changes.append(f"{edit}  # set {files}, unless cert-file is valid for clients")
+        elif self._survey.has_auth and not {"join-user", "join-cert-file"} & set(flags):
             keys = "join-user: root and join-password-file"
             variables = "ETCD_JOIN_USER=root and ETCD_JOIN_PASSWORD_FILE"
             changes.append(f"{edit}  # set {keys if yaml else variables}")

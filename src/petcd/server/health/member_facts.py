@@ -87,7 +87,7 @@ def _certificate_files(client: ServerTls | None, peer: PeerTls) -> list[_Certifi
 
 
 def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, str]:
-    """Return the flags that advice needs. Only their presence matters for the last five."""
+    """Return the flags that advice needs. Only their presence matters for the last six."""
     paths = {
         **{file.use: file.path for file in files},
         "config-file": config.config_file,
@@ -104,6 +104,9 @@ def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, 
         "initial-advertise-peer-urls": next(iter(config.initial_advertise_peer_urls), ""),
         "join": "true" if config.join.urls else "",
         "join-user": "true" if config.join.user or config.initial_root_password else "",
+        "join-cert-file": "true"
+        if config.join.tls.cert_file != config.client_tls.cert_file
+        else "",
         "discovery": "true" if config.discovery.is_enabled else "",
         "statefulset": "true" if config.statefulset_credentials_dir else "",
         "peer-auto-tls": "true" if config.peer_auto_tls else "",

@@ -226,6 +226,14 @@ def test_advice_edits_the_configuration_file_that_the_member_uses() -> None:
     assert hosts(steps, "join .* sudoedit .*ETCD_CONFIG_FILE") == ["m3"]
 
 
+def test_advice_names_the_certificate_for_joining_unless_the_members_have_one() -> None:
+    members = up(1), up(2), down(3)
+    for name, expected in ("config-file", []), ("trusted-ca-file", ["m3"]), ("join-cert-file", []):
+        members[0].state.settings.append(d.Setting(name=name, value="/file"))
+        steps = [step for each in incidents(*members) for step in each.fallback]
+        assert hosts(steps, "join-cert-file") == expected, name
+
+
 def test_a_repair_that_cannot_reach_a_running_member_is_a_second_incident() -> None:
     corrupt = empty(1, "waiting")
     corrupt.state.reason = "the database is corrupt; no other member of this cluster responds"
