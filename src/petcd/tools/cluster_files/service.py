@@ -7,6 +7,7 @@ member is restarted only if the other members keep their quorum.
 import contextlib
 import fcntl
 import hashlib
+import json
 import os
 import pwd
 import re
@@ -187,6 +188,7 @@ def _create_cluster(plan: Plan, program: str, owner: Owner) -> None:
             variables={**plan.variables, "ETCD_ROOT_PASSWORD": password},
         )
     except InstallError as error:
+        _run("systemctl", "start", "--no-block", "etcd")  # The member waits for a cluster to join.
         raise InstallError(
             f"{error}\nInstall all other members before you pass --new-cluster. If the cluster "
             "exists already, repeat this command without --new-cluster."
@@ -240,6 +242,8 @@ def _run(*words: str, owner: Owner | None = None, variables: dict[str, str] | No
     )
     if done.returncode:
         reason = (done.stderr.strip().splitlines() or [f"exit code {done.returncode}"])[-1]
+        with contextlib.suppress(ValueError, LookupError, TypeError):
+            reason = json.loads(reason)["error"]  # from a log line of etcd
         raise InstallError(f"{os.path.basename(words[0])} failed: {reason}")
     return done.stdout.rstrip()
 
