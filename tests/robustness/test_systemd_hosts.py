@@ -4,6 +4,7 @@ The tests of the unit share two hosts, and each test begins with members that ha
 """
 
 import re
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -112,9 +113,9 @@ def test_a_member_waits_for_its_late_volumes_but_not_for_the_backups(host: Host)
     host.wait_for("journalctl -u etcd -p warning | grep 'volume is not mounted'")
     assert host.run("ls /backup") == ""
 
-    host.run(f"{PUT} later too")
+    shutil.rmtree(backup.files / "etcd")
     backup.attach()
-    host.run("systemctl start /backup; rm -r /backup/etcd")
+    host.run("systemctl start /backup")
     host.wait_for("petcd backup verify /backup/etcd")
     assert unit(host, "NRestarts") == "0"
 
@@ -129,7 +130,7 @@ def test_the_strict_drop_in_needs_no_backup_directory(host: Host) -> None:
 
 def test_a_member_without_a_quorum_says_so_and_does_not_hold_up_the_boot(pair: list[Host]) -> None:
     first, second = pair
-    assert unit(first, "StatusText") == "serving clients"
+    wait_for_unit(first, "StatusText", "serving clients")
     second.run("systemctl stop etcd")
     wait_for_unit(first, "StatusText", "no leader; not connected to h2")
     first.reboot()
@@ -180,7 +181,7 @@ def test_a_bad_setting_ends_as_a_failed_unit_that_shows_the_cause(
 def test_an_error_that_can_pass_is_retried(host: Host) -> None:
     configure(host, "ETCD_CONFIG_FILE=/etc/etcd/late.yaml")
     host.attempt("systemctl start etcd")
-    assert "late.yaml: no such file" in unit(host, "StatusText")
+    wait_for_unit(host, "StatusText", "late.yaml: no such file")
     host.write("/etc/etcd/late.yaml", "name: late\n")
     wait_for_unit(host, "SubState", "running")
 
