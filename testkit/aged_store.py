@@ -5,9 +5,9 @@ same keys and revisions. Requests cannot reach a high revision quickly, so
 `tests/support/aged_server.py` restores a snapshot first. `sim.rare_values` ages a simulated store.
 """
 
-import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterator
+import socket
+from collections.abc import Iterator
 from functools import partial
 from random import Random
 
@@ -37,12 +37,11 @@ VALUE_BYTES = (0, 100, 100, 500, 1_400, 2_100, 5_000)
 TIMEOUT_S = 60.0
 
 
-@contextlib.asynccontextmanager
-async def silent_peer_url() -> AsyncIterator[str]:
-    """Yield a peer URL for a learner that never starts. Its listener closes every connection."""
-    listener = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
-    with contextlib.closing(listener):
-        yield f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+@contextlib.contextmanager
+def silent_peer_url() -> Iterator[str]:
+    """Yield a peer URL for a learner that never starts. Its listener never responds."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield f"http://127.0.0.1:{listener.getsockname()[1]}"
 
 
 def _round(random: Random, number: int) -> Iterator[tuple[str, Message]]:
@@ -94,7 +93,7 @@ async def age(member: Server, *, keeps_keys: bool = True) -> int:
             await send(path, request)
         revision = await compact()
     for _ in range(REMOVED_MEMBERS):
-        async with silent_peer_url() as url:
+        with silent_peer_url() as url:
             reply = await async_wait_until(partial(add_learner, url), interval_s=0.2)
             learner = MemberAddResponse.decode(reply).member
             assert learner is not None

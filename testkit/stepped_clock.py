@@ -4,8 +4,7 @@ FILE holds the seconds that are added to the wall clock and to the monotonic clo
 timers that have become due run within `POLL_S`, and the timed waits of threads end soon after. The
 member sees what it would see after a long pause, and all members that share FILE step together.
 
-Only Python's clock functions are replaced. OpenSSL, file times and `time.perf_counter`, which
-measures work, keep the real time.
+Only Python's clock functions are replaced. OpenSSL and file times keep the real time.
 """
 
 import asyncio
@@ -123,7 +122,7 @@ def _install(path: Path) -> None:
 
     time.time = lambda: time_s() + offset[0]
     time.time_ns = lambda: time_ns() + int(offset[0] * 1e9)
-    time.monotonic = lambda: monotonic_s() + offset[0]
+    time.monotonic = time.perf_counter = lambda: monotonic_s() + offset[0]
     threading.Event.wait = wait  # type: ignore[method-assign]
     uvloop.Loop = _loop_class(offset)  # type: ignore[misc]
 

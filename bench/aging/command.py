@@ -8,16 +8,17 @@ from collections.abc import Awaitable, Callable
 import petcd
 from bench.aging.life import one_member, three_members
 from bench.aging.pages import value_sizes
-from bench.aging.rates import steady_rates
+from bench.aging.rates import cluster_rate, steady_rates
 from bench.aging.verdicts import Settings, Verdict
 from bench.scenario_options import add_build_options, scenario_options, select_build
 from testkit.polling import WaitTimeout
 from testkit.servers import ServerFailed
 
-DAYS = 90
+DAYS = 60
 DAYS_MIN = 10  # The backup directory grows for five days, until retention removes the first files.
 SCENARIOS: dict[str, Callable[[Settings], Awaitable[list[Verdict]]]] = {
     "rates": steady_rates,
+    "cluster-rate": cluster_rate,
     "one-member": one_member,
     "three-members": three_members,
     "value-sizes": value_sizes,

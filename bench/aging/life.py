@@ -24,6 +24,8 @@ WAL_SEGMENT_BYTES = 64_000_000
 MAX_WALS = 5  # the default
 # The segment that the member prepares, and one that waits for the next truncation.
 EXTRA_WALS = 2
+# A shorter run lowers the limits of the WAL and of the Raft log in memory, in order to reach them.
+DAYS_TO_FILL_LOGS = 60
 
 
 class Sample(NamedTuple):
@@ -47,7 +49,7 @@ class Figure(NamedTuple):
     title: str
     show: Callable[[float], str] = str
     allowance: int = 0
-    allowance_share: float = 0.0
+    is_per_member: bool = False
 
 
 FIGURES = {
@@ -57,8 +59,9 @@ FIGURES = {
     "file": Figure("database file", megabytes, 12_000_000),
     "memory": Figure("anonymous memory", megabytes, 20_000_000),
     "other_files": Figure("other files in the data directory"),
-    "backup": Figure("backup directory", megabytes, allowance_share=0.2),
-    "backup_files": Figure("files in the backup directory", allowance=15),
+    # A snapshot may be taken early and removed late.
+    "backup": Figure("backup directory", megabytes, 35_000_000, is_per_member=True),
+    "backup_files": Figure("files in the backup directory", allowance=12, is_per_member=True),
     "series": Figure("metric series", allowance=8),
     "descriptors": Figure("file descriptors", allowance=8),
     "leases": Figure("leases", allowance=3),
@@ -129,17 +132,18 @@ def peaks(samples: Sequence[Sample], field: str) -> tuple[int, int]:
     return max(values[:split]), max(values[split:])
 
 
-def judge(petcd: Life, etcd: Life, *, max_wals: int) -> list[Verdict]:
+def judge(petcd: Life, etcd: Life, *, members: int, max_wals: int) -> list[Verdict]:
     ratio = petcd.smallest_file / etcd.smallest_file
     sizes = f"{megabytes(petcd.smallest_file)}, etcd {megabytes(etcd.smallest_file)}"
     text = f"{sizes}: {ratio:.2f} times, at most {FILE_RATIO_MAX}"
     verdicts = [Verdict("compacted and defragmented file", text, ratio <= FILE_RATIO_MAX)]
-    for field, (title, show, allowance, share) in FIGURES.items():
+    for field, (title, show, allowance, is_per_member) in FIGURES.items():
         earlier, last = peaks(petcd.samples, field)
         text = f"{show(earlier)}, then {show(last)}"
         if etcd_peak := max(peaks(etcd.samples, field)):
             text += f"; etcd {show(etcd_peak)}"
-        verdicts.append(Verdict(title, text, last <= earlier * (1 + share) + allowance))
+        limit = earlier + allowance * (members if is_per_member else 1)
+        verdicts.append(Verdict(title, text, last <= limit))
     wal, etcd_wal = (max(peaks(life.samples, "wal")) for life in (petcd, etcd))
     bound = (max_wals + EXTRA_WALS) * WAL_SEGMENT_BYTES
     text = f"{megabytes(wal)}, at most {megabytes(bound)}; etcd {megabytes(etcd_wal)}"
@@ -147,12 +151,13 @@ def judge(petcd: Life, etcd: Life, *, max_wals: int) -> list[Verdict]:
 
 
 async def compare(members: int, settings: Settings) -> list[Verdict]:
-    # A day writes a tenth of a segment. A short run keeps fewer segments, so that it reaches them.
-    max_wals = MAX_WALS if settings.days >= 80 else 1
-    layout = Layout(members, (f"--max-wals={max_wals}",), settings.python, has_backup=True)
+    is_short = settings.days < DAYS_TO_FILL_LOGS
+    max_wals = 1 if is_short else MAX_WALS
+    flags = (f"--max-wals={max_wals}", "--snapshot-catchup-entries=100") if is_short else ()
+    layout = Layout(members, flags, settings.python, has_backup=True)
     async with asyncio.TaskGroup() as group:
         petcd, etcd = (group.create_task(live(kind, layout, settings)) for kind in ("petcd", ETCD))
-    return judge(petcd.result(), etcd.result(), max_wals=max_wals)
+    return judge(petcd.result(), etcd.result(), members=members, max_wals=max_wals)
 
 
 async def one_member(settings: Settings) -> list[Verdict]:

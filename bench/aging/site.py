@@ -29,8 +29,11 @@ HOUR_S = 3_600
 RETENTION_S = 12 * HOUR_S
 TIMEOUT_S = 60.0
 ROOT = "root"  # also the password
-# Without the second flag, each membership change waits for five seconds of real time.
-FLAGS = ("--quota-backend-bytes=0", "--strict-reconfig-check=false")
+FLAGS = (
+    "--quota-backend-bytes=0",  # the default
+    "--strict-reconfig-check=false",  # otherwise, a membership change waits for five real seconds
+    "--election-timeout=3000",  # so that a busy machine causes no election
+)
 
 
 class Layout(NamedTuple):
@@ -188,7 +191,7 @@ class Site:
         members = self.cluster.members
         async with self.client() as client:
             if len(members) == 1:
-                async with silent_peer_url() as url:
+                with silent_peer_url() as url:
                     await client.members.remove((await client.members.add(url, learner=True)).id)
                 return
             async with self.client(members[-1]) as own_client:

@@ -15,7 +15,7 @@ ETCD = Life([STEADY] * STEPS, 100 * MB)
 
 
 def missed(samples: list[Sample], smallest_file: int = 125 * MB) -> list[str]:
-    verdicts = judge(Life(samples, smallest_file), ETCD, max_wals=5)
+    verdicts = judge(Life(samples, smallest_file), ETCD, members=1, max_wals=5)
     return [verdict.name for verdict in verdicts if not verdict.is_met]
 
 
@@ -38,7 +38,7 @@ def test_a_file_of_more_than_125_percent_of_etcds_misses_its_target() -> None:
 
 
 def test_a_run_that_ends_before_the_backup_levels_off_is_rejected(capsys) -> None:
-    assert [options(words).days for words in ([], ["--quick"], ["--days=365"])] == [90, 10, 365]
+    assert [options(words).days for words in ([], ["--quick"], ["--days=365"])] == [60, 10, 365]
     with pytest.raises(SystemExit):
         options(["--days=9"])
     assert "--days must be at least 10" in capsys.readouterr().err
