@@ -5,4 +5,5 @@ workload   what the applications write between two steps
 life       months of that workload, and what must level off
 rates      steady writes under a small quota
 pages      the defragmented file for single value sizes
+verdicts   what a scenario is given, and what it reports
 """
