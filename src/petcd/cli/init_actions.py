@@ -27,6 +27,7 @@ from petcd.tools.cluster_files.members import Member, checked_name, member_of, m
 FOLDER = "petcd-tls"
 MEMBER = "m1=127.0.0.1"
 CLIENT = "root"
+_AUTH_ADVICE = "A running cluster keeps its users, and gets authentication only if you enable it.\n"
 
 
 def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
@@ -122,7 +123,7 @@ def _change(folder: Folder, flags: FlagSet) -> str:
     known = [member_of(values) for values in folder.configurations().values()]
     folder.check_additions(members, clients)
     if "backup-dir" in flags.given:
-        text = "" if folder.is_production else _key_advice(folder)
+        text = "" if folder.is_production else _key_advice(folder) + _AUTH_ADVICE
         production.enable(folder, _backup_dir(flags, [*known, *members]))
     production.change_settings(folder, changes)
     folder.add(members, clients, _hosts(flags))
@@ -231,12 +232,14 @@ def _renew(folder: Folder, *, everything: bool) -> str:
 
 def _change_authorities(folder: Folder) -> str:
     folder.change_authorities()
+    command = f"{program_called('petcd')} init {shlex.quote(folder.path)} --end-old-ca"
+    # The indented commands of a production setup can all be run at once, unlike this one.
+    finish = f" `{command}`." if folder.is_production else f":\n  {command}"
     return (
         f"{_renewal_summary(folder)}\n"
         "The new CAs have issued all certificates, and the old CAs are still trusted. Give each\n"
         "client its new certificate and ca.pem, and restart clients that do not reload them.\n"
-        "When all members and clients have their new files, finish the rotation with:\n"
-        f"  {program_called('petcd')} init {shlex.quote(folder.path)} --end-old-ca\n"
+        f"When all members and clients have their new files, finish the rotation with{finish}\n"
     )
 
 

@@ -52,6 +52,9 @@ def test_members_join_and_back_up_but_never_bootstrap_by_themselves(
         assert run(folder, *words) == 0
         output = capsys.readouterr().out
         assert "petcd install" in output and "--new-cluster" not in output
+    assert run(folder, "--new-ca") == 0
+    commands = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  ")]
+    assert all("petcd install" in line for line in commands)
 
 
 def test_a_tls_directory_gains_the_setup_and_keeps_the_operator_s_edits(tmp_path: Path) -> None:

@@ -144,7 +144,7 @@ def _check_cluster(plan: Plan, *, restarts: bool) -> bool:
             raise InstallError(
                 f"{', '.join(rejecting)} would reject the certificates in {plan.source}, which are "
                 "outdated or skip a step of a CA rotation; use the current petcd init directory, "
-                "and install each step on all members before the next step"
+                "or stop all members before you install the files"
             )
     if restarts and own in serving:
         voters = [member for member in serving[own] if not member.is_learner]
