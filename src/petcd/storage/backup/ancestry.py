@@ -93,7 +93,9 @@ def _replaces(child: Timeline, parent: Timeline) -> bool:
     if origin is None or origin.timeline != parent.name or child.name == parent.name:
         return False
     runs = parent.whole_runs | {file.run for file in parent.unreadable}
-    is_parent = origin.run in runs if origin.run else not parent.fork
+    # The run chooses between branches. A member with a backup directory of its own has only one
+    # branch, which lacks the run if the cluster was restored from another member's directory.
+    is_parent = origin.run in runs or not parent.fork
     return is_parent and parent.last_revision <= origin.last_revision
 
 

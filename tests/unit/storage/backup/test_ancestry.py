@@ -61,3 +61,16 @@ def test_an_encrypted_backup_gets_no_plaintext(tmp_path: Path, timeline: str) ->
     Backup(tmp_path, HISTORY, keys=Keys("a.key", (b"a" * 32,))).snapshot(0)
     with pytest.raises(KeyRejected, match="--backup-key-file"):
         Backup(tmp_path, HISTORY, timeline=timeline)
+
+
+def test_a_restore_from_another_member_s_directory_continues_this_directory(tmp_path: Path) -> None:
+    own = Backup(tmp_path, HISTORY)
+    own.snapshot(0)
+    own.segments(0, 20)
+    revision = HISTORY[20].mark.revision
+    origin = f"t/another-run/{revision}/{revision}"
+    Backup(tmp_path, HISTORY, timeline="restored", origin=origin).snapshot(20)
+    assert [one.name for one in choose_lineage(str(tmp_path), None)] == ["restored", "t"]
+    own.segments(20, 50)  # These writes are not in the restored cluster.
+    with pytest.raises(Ambiguous):
+        choose_lineage(str(tmp_path), None)
