@@ -6,6 +6,7 @@ import pwd
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.server.config.flag_texts import ConfigError
+from petcd.storage.volumes import missing_member_volume, missing_volume
 from petcd.tools.cluster_files.installed import (
     InstalledMember,
     Owner,
@@ -15,6 +16,9 @@ from petcd.tools.cluster_files.installed import (
     read_environment_file,
 )
 from petcd.tools.cluster_files.systemd_files import CONFIG_FILE, STATE_DIR
+
+MEMBER_VARIABLES = frozenset(("ETCD_CONFIG_FILE", "ETCD_DATA_DIR", "ETCD_NAME"))
+"""The variables with which a shell names a member."""
 
 
 def find_member() -> InstalledMember | None:
@@ -27,6 +31,22 @@ def find_member() -> InstalledMember | None:
         raise CommandError(ERROR, text) from None
     except (ConfigError, OSError, ValueError) as error:
         raise CommandError(ERROR, f"cannot read the installed member's settings: {error}") from None
+
+
+def check_data_volumes(member: InstalledMember) -> None:
+    """Raise CommandError if a later mount would hide a command's changes to the member's data."""
+    _reject_missing(missing_member_volume(member.data_dir, member.wal_dir))
+
+
+def check_backup_volume(directory: str) -> None:
+    """Raise CommandError if `directory` is in a bare mount point, with at best outdated files."""
+    _reject_missing(missing_volume(directory))
+
+
+def _reject_missing(volume: str) -> None:
+    if volume:
+        text = f"the volume at {volume} is not mounted; run `mount {volume}` first"
+        raise CommandError(ERROR, text)
 
 
 def owner_of(member: InstalledMember) -> Owner:

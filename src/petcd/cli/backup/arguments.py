@@ -13,7 +13,7 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import UsageError
 from petcd.cli.framework.flags import STRING, Flag, FlagSet
-from petcd.cli.installed_member import become_owner, find_member
+from petcd.cli.installed_member import become_owner, check_backup_volume, find_member
 from petcd.storage.backup.candidates import explain
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import Ambiguous, BackupError
@@ -45,6 +45,7 @@ def use_installed_backup(session: Session, member: InstalledMember | None) -> bo
     if session.args:
         return False
     session.args.append(os.path.join(STATE_DIR, backup.directory))
+    check_backup_volume(session.args[0])
     return True
 
 

@@ -27,7 +27,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.snapshot import CLUSTER_FLAGS, restored_config
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
-from petcd.cli.installed_member import become_owner, find_member, owner_of
+from petcd.cli.installed_member import become_owner, check_data_volumes, find_member, owner_of
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start.restore import (
     RestoreRejected,
@@ -110,6 +110,7 @@ def _use_installed_member(session: Session) -> InstalledMember | None:
         if not session.args:
             use_installed_backup(session, member)
         return None
+    check_data_volumes(member)
     _default(flags, "wal-dir", member.wal_dir)
     flags.set(flags.flags["data-dir"], member.data_dir)
     has_own_paths = bool(flags.given & {"key-file", "scratch-dir"})

@@ -12,7 +12,12 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, STRINGS, Flag
-from petcd.cli.installed_member import become_owner, find_member
+from petcd.cli.installed_member import (
+    MEMBER_VARIABLES,
+    become_owner,
+    check_data_volumes,
+    find_member,
+)
 from petcd.core.cluster import format_id
 from petcd.core.member.apply import UnreadableEntry
 from petcd.server.config.environment import config_file_variable
@@ -134,8 +139,9 @@ def _member_config(session: Session) -> ServerConfig:
     """Read the member's settings as `etcd` does, except that a flag overrides its variable."""
     flags = session.flags
     given = [flag for flag in MEMBER_FLAGS if flag.name in flags.given]
-    names_member = given or {"ETCD_CONFIG_FILE", "ETCD_DATA_DIR", "ETCD_NAME"} & set(session.env)
+    names_member = given or MEMBER_VARIABLES & set(session.env)
     if not names_member and not os.path.isdir("default.etcd") and (member := find_member()):
+        check_data_volumes(member)
         become_owner(member)
         return member.config
     overridden = {FLAGS[flag.name].variable for flag in given}
