@@ -135,6 +135,16 @@ def test_a_retired_address_leaves_every_list_and_returns_with_member_add(
     assert [run(folder, f"--retire={name}") for name in ("m1", "m2", "m3")] == [0, 0, 1]
 
 
+def test_a_repeated_retirement_spares_the_successor_at_the_same_address(
+    folder: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run(folder, "--retire=m3") == run(folder, "--member=m5=10.0.0.3") == 0
+    capsys.readouterr()
+    assert run(folder, "--retire=m3") == 1
+    printed = capsys.readouterr()
+    assert not printed.out and "m5 now has its address" in printed.err
+
+
 def test_a_rotation_keeps_the_operator_s_own_certificates(folder: Path) -> None:
     own = Authority.make("company CA", NOW)
     lifetime = datetime.timedelta(days=1)

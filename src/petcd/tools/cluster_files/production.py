@@ -127,6 +127,10 @@ def retire(folder: Folder, name: str) -> dict[str, Any]:
     known = folder.configurations()
     if name not in known:
         if name in (gone := folder.configurations("retired")):
+            # The printed commands find the member by its address.
+            url = member_of(gone[name]).place.peer_url
+            for other in (key for key in known if member_of(known[key]).place.peer_url == url):
+                raise FolderError(f"{name} is already retired, and {other} now has its address")
             return gone[name]
         raise FolderError(f"{folder.path} has no member {name}; its members are {', '.join(known)}")
     if len(known) == 1:
