@@ -35,6 +35,7 @@ from petcd.storage.errors import (
     WalCorrupt,
     WalError,
     WalNotFound,
+    WalSnapshotNotFound,
 )
 from petcd.storage.volumes import missing_member_volume
 from petcd.tools.cluster_files.systemd_files import PERMANENT_EXIT_CODE
@@ -323,6 +324,8 @@ def is_permanent(error: BaseException, config: ServerConfig) -> bool:
         return error.is_permanent
     if isinstance(error, WalCorrupt | BackendCorrupt):
         return not config.join.urls  # With --join, a start rejoins once the cluster has a quorum.
+    if isinstance(error, WalNotFound | WalSnapshotNotFound):
+        return not config.wal_dir  # With two volumes, the database's volume may be late.
     return isinstance(error, MemberRemoved | WalError | DataDirForeign | DataDirNewer | Unfinished)
 
 

@@ -74,7 +74,8 @@ def _empty_backend(data_dir: DataDir) -> LmdbBackend:
         raise DataUnusable(
             f"found the database {data_dir.db_path} (applied index {applied_index}) but no WAL in "
             f"{data_dir.wal_path}; start with the --wal-dir that this member used before, or "
-            "replace the member with `etcdctl member replace` if its WAL is lost"
+            "replace the member with `etcdctl member replace` if its WAL is lost",
+            is_permanent=False,  # The WAL's volume may still be mounted.
         )
     return backend
 

@@ -136,9 +136,8 @@ async def check_restored(opened: Opened, client: HttpClient) -> None:
 def check_never_ran(cluster: RemoteCluster, member_id: int) -> None:
     """Raise ConfigError if the running cluster has a started member with this ID."""
     if any(member.id == member_id and member.client_urls for member in cluster.members):
-        raise ConfigError(
-            f"member {format_id(member_id)} has already been bootstrapped", is_permanent=True
-        )
+        # Not permanent: the data may be on a volume that a script has yet to mount.
+        raise ConfigError(f"member {format_id(member_id)} has already been bootstrapped")
 
 
 async def _check_advertised(config: ServerConfig, local: Sequence[str], log: LogLines) -> None:
