@@ -9,6 +9,7 @@ import yaml
 from petcd_commands import run_init
 
 from petcd.server.config.settings import ServerConfig, load_config
+from petcd.storage.backup.encryption import create_key_file
 from petcd.tools.cluster_files.authority import SERVER, Authority
 
 THREE = "--member=m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3"
@@ -36,6 +37,16 @@ def values(folder: Path, name: str) -> Any:
 
 def contents(folder: Path) -> dict[Path, bytes]:
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def test_an_operators_backup_key_does_not_turn_on_the_production_setup(tmp_path: Path) -> None:
+    assert run(tmp_path / "tls", THREE) == 0
+    create_key_file(str(key := tmp_path / "tls/backup.key"))
+    secret = key.read_bytes()
+    assert run(key.parent, "--renew", "--all") == 0
+    assert not (key.parent / "members/m1/backup.key").exists()
+    assert run(key.parent, "--backup-dir=/b/etcd") == 0
+    assert (key.parent / "members/m1/backup.key").read_bytes() == secret
 
 
 def test_members_join_and_back_up_but_never_bootstrap_by_themselves(

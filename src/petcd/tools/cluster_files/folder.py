@@ -142,7 +142,11 @@ class Folder:
     @property
     def is_production(self) -> bool:
         """Whether the members have the production setup, and not only TLS."""
-        return os.path.exists(self.at(BACKUP_KEY))
+        # The key alone proves nothing, because an operator may keep a key of that name here.
+        return os.path.exists(self.at(BACKUP_KEY)) and any(
+            values.get("join") and values.get("backup-key-file")
+            for values in self.configurations().values()
+        )
 
     # -- making and adding -------------------------------------------------------------------------
 

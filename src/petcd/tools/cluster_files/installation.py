@@ -211,7 +211,7 @@ def _check_unused(variables: Mapping[str, str], new: SettingsFile, environment_p
     """Refuse to take the unit away from a member that has data."""
     try:
         other = member_with(variables)
-    except ConfigError as error:
+    except (ConfigError, ValueError) as error:
         if not os.path.exists(variables.get(_VARIABLE, environment_path)):
             return
         raise InstallError(

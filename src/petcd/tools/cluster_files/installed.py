@@ -8,6 +8,7 @@ import glob
 import os
 import pwd
 import re
+import shlex
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -83,8 +84,11 @@ def read_environment_file(path: str = CONFIG_FILE) -> str:
 
 
 def member_with(variables: Mapping[str, str]) -> InstalledMember:
-    """Return the member that the unit starts with these variables. Raises ConfigError."""
-    return member_from(load_config([], variables))
+    """Return the member that the unit starts with these variables.
+
+    `DAEMON_ARGS` has the flags of a member of Debian's etcd-server. Raises ConfigError, ValueError.
+    """
+    return member_from(load_config(shlex.split(variables.get("DAEMON_ARGS", "")), variables))
 
 
 def member_from(config: ServerConfig) -> InstalledMember:

@@ -1,6 +1,6 @@
 """The production setup of a `petcd init` directory, in addition to the files of `folder`.
 
-    backup.key                   encrypts the backup; its presence marks the production setup
+    backup.key                   encrypts the backup
     root-password                the password with which `petcd install --new-cluster` creates root
     etcdctl.env                  the variables that connect a shell to the cluster as root
     members/NAME/backup.key      copies of the two files above
@@ -70,7 +70,7 @@ def enable(folder: Folder, backup_dir: str) -> None:
         for key in _BOOTSTRAP:
             file.put(key, None)
     _save(folder, files)
-    if not folder.is_production:
+    if not os.path.exists(folder.at(BACKUP_KEY)):
         create_key_file(folder.at(BACKUP_KEY))
         folder.written.append(BACKUP_KEY)
 

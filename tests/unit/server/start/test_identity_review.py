@@ -177,7 +177,7 @@ def disk_is_full(*arguments):
 @pytest.mark.parametrize(
     ("is_provisional", "abandon", "ending"),
     [
-        (True, lambda *_: DataUnusable(), [DataUnusable]),
+        (True, lambda *_: DataUnusable("split"), [DataUnusable]),
         (True, disk_is_full, [OSError]),
         (False, pytest.fail, []),
     ],
@@ -202,7 +202,7 @@ async def test_a_leader_that_a_forced_member_does_not_know_ends_a_provisional_re
     peers, monkeypatch
 ):
     monkeypatch.setattr(identity_review, "is_provisional", lambda member: True)
-    monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable())
+    monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable("split"))
     running = Running(1)
     running.review.die(OtherHistory(4, "one-member cluster"))
     assert await running.endings() == [DataUnusable]
