@@ -49,11 +49,11 @@ def install_filter() -> int:
     return listener
 
 
-def open_pidfd() -> int:
-    """Return a descriptor for this process. Python builds for old kernels lack `os.pidfd_open`."""
-    pidfd: int = ctypes.CDLL(None, use_errno=True).syscall(PIDFD_OPEN, os.getpid(), 0)
+def open_pidfd(pid: int) -> int:
+    """Return a descriptor for a process. Python builds for old kernels lack `os.pidfd_open`."""
+    pidfd: int = ctypes.CDLL(None, use_errno=True).syscall(PIDFD_OPEN, pid, 0)
     if pidfd < 0:
-        sys.exit(f"cannot delay syncs: pidfd_open failed: {os.strerror(ctypes.get_errno())}")
+        sys.exit(f"pidfd_open failed: {os.strerror(ctypes.get_errno())}")
     return pidfd
 
 
@@ -82,7 +82,7 @@ def delay_syncs(path: str, *, listener: int, pidfd: int) -> None:
 
 
 def main(path: str, *command: str) -> None:
-    listener, pidfd = install_filter(), open_pidfd()
+    listener, pidfd = install_filter(), open_pidfd(os.getpid())
     if os.fork():
         os.execvp(command[0], command)
     delay_syncs(path, listener=listener, pidfd=pidfd)

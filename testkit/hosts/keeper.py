@@ -18,6 +18,7 @@ from pathlib import Path
 
 from testkit.hosts.image import own_cgroup
 from testkit.polling import wait_until
+from testkit.slow_syncs import open_pidfd
 
 BOOT = Path(__file__).with_name("boot.sh")
 PREFIX = "petcd-hosts."
@@ -56,7 +57,7 @@ def create_cgroup() -> Path:
 
 
 def main(owner: int, hosts: list[str]) -> None:
-    exits = [os.pidfd_open(owner)] if owner else []
+    exits = [open_pidfd(owner)] if owner else []
     cgroup = create_cgroup()
     try:
         Path("cgroup.new").write_text(str(cgroup))
@@ -64,7 +65,7 @@ def main(owner: int, hosts: list[str]) -> None:
         unshare = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child")
         command = ["setpriv", "--pdeathsig=KILL", *unshare, "bash", str(BOOT), "network", *hosts]
         with subprocess.Popen(command) as network:
-            select.select([*exits, os.pidfd_open(network.pid)], [], [])
+            select.select([*exits, open_pidfd(network.pid)], [], [])
             network.kill()
     finally:
         remove(cgroup)

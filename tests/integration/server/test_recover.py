@@ -179,7 +179,7 @@ def test_the_survivor_becomes_a_new_cluster_and_its_files_are_kept(make):
     assert "the logs of b, c were not compared" in output
     assert site.files(site.directory / "a") == original
     code, output = site.recover("a")
-    assert code == 0 and "wipe their data" in output
+    assert code == 0 and "etcdutl set-aside" in output
     assert f"any writes after revision {site.before['revision']}," in output
     [copy] = (site.directory / "a").glob("member.before-recover-*")
     assert site.files(copy) == original and str(copy) in output

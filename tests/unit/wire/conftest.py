@@ -34,6 +34,7 @@ PACKAGES = {
     "doctor": "petcd",
     "usage": "petcd",
     "joining": "petcd",
+    "retention": "petcd",
     "health": "grpc.health.v1",
     "lock": "v3lockpb",
     "election": "v3electionpb",

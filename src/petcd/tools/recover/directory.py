@@ -107,8 +107,11 @@ class SurvivorDirectory:
     def check_space(self, survivor: Survivor) -> None:
         """Raise RecoveryRejected if the new files do not fit next to the originals."""
         backend = survivor.backend
-        assert isinstance(backend, LmdbBackend), backend
-        needed = backend.space.live_bytes + FIRST_SEGMENT_BYTES
+        needed = FIRST_SEGMENT_BYTES
+        if isinstance(backend, LmdbBackend):
+            needed += backend.space.live_bytes
+        else:  # A rebuilt database has no file yet. Partly filled pages can double its size.
+            needed += 2 * backend.size_in_use()
         if self._is_wal_separate:
             needed += sum(path.stat().st_size for path in self._wal.glob("*.wal"))
         leftovers = sum(path.lstat().st_size for path in self._staging.rglob("*"))
