@@ -168,7 +168,7 @@ def test_doctor_reports_the_time_until_a_set_retention_fills_the_quota(stack):
     petcd_runner.run(words, {}, console := Console(output, output, output))
     console.flush()
     assert re.search(rb"time\s+until\s+full:\s+\d", output.getvalue()), output.getvalue()
-    assert retention.WARNING in log_of(member)
+    wait_until(lambda: retention.WARNING in log_of(member))
 
 
 def test_only_root_can_hold_history(stack):

@@ -93,7 +93,8 @@ def test_a_leftover_flag_on_a_member_of_another_release_does_not_stop_the_majori
         asyncio.run(stale.start())
         for member in majority:
             cluster.resume(member)
-        wait_until(lambda: all("permanently removed" in each.log() for each in majority))
+        logs = [member.folder / "log" for member in majority]
+        wait_until(lambda: all("permanently removed" in log.read_text() for log in logs))
         majority[0].kill()
         asyncio.run(majority[0].start())
         for member in majority:

@@ -95,6 +95,7 @@ class V2View:
         (`<path>/`) from v3 clients.
         """
         self.expiries.clear()
+        self.rejected.clear()
         self.notes.load()
         note_old_markers(self.store, self.notes, self._backend)
         for revision, note in self.notes.scan():
