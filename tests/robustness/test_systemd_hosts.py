@@ -113,7 +113,7 @@ def test_a_member_waits_for_its_late_volumes_but_not_for_the_backups(host: Host)
     host.wait_for("journalctl -u etcd -p warning | grep 'volume is not mounted'")
     assert host.run("ls /backup") == ""
 
-    shutil.rmtree(backup.files / "etcd")
+    shutil.rmtree(backup.files / "etcd", ignore_errors=True)  # The first run may have written none.
     backup.attach()
     host.run("systemctl start /backup")
     host.wait_for("petcd backup verify /backup/etcd")
