@@ -160,7 +160,10 @@ class Site:
                     return bool(await asyncio.to_thread(self.http, member, [("GET", "/readyz")]))
                 return False
 
-            await async_wait_until(serves, timeout_s=START_TIMEOUT_S, interval_s=0.02)
+            def describe(member: Server = member) -> str:
+                return f"{self.kind} member {member.name} is not ready: {member.log()}"
+
+            await async_wait_until(serves, describe, timeout_s=START_TIMEOUT_S, interval_s=0.02)
 
     # -- the operator -------------------------------------------------------------------------
 
