@@ -52,7 +52,7 @@ def _map(path: Path) -> "memoryview[float]":
 
 
 class _Timer:
-    """A timer that can be set anew after a step. uvloop's own timers follow the real clock."""
+    """A timer that can be rescheduled after a step. uvloop's own timers follow the real clock."""
 
     def __init__(
         self,
