@@ -48,7 +48,8 @@ network)
 host)
   top=$PWD
   mkdir -p "$1"/{files,work,root,disks}
-  mount -t overlay none -o "lowerdir=base,upperdir=$1/files,workdir=$1/work" "$1/root"
+  [ -e layer ] && lower=layer:base || lower=base
+  mount -t overlay none -o "lowerdir=$lower,upperdir=$1/files,workdir=$1/work" "$1/root"
   cd "$1/root"
   if [ ! -s etc/machine-id ]; then # the first boot
     echo "$1" > etc/hostname

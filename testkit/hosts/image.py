@@ -54,6 +54,11 @@ apt-get -qq download etcd-server etcd-client
 apt-get clean
 : > /etc/resolv.conf
 """
+_INSTALL = """
+umask 022; cd "$0"; mkdir files work root
+mount -t overlay none -o "lowerdir=$1,upperdir=files,workdir=work" root
+cp "$2" root/package.deb; chroot root dpkg --install /package.deb; rm root/package.deb
+"""
 
 
 class CommandFailed(Exception):
@@ -126,6 +131,21 @@ def base_image() -> Path:
             _run_with_private_mounts("chroot", str(partial / "root"), "bash", "-ec", _CUSTOMIZE)
             partial.rename(directory)
     return directory / "root"
+
+
+def package_layer(deb: Path) -> Path:
+    """Returns the files that installing `deb` adds to the image. They are cached next to `deb`."""
+    base = base_image()
+    directory = deb.with_name(f"{deb.stem}.{base.parent.name}")
+    with deb.open("rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not directory.exists():
+            partial = Path(f"{directory}.partial")
+            shutil.rmtree(partial, ignore_errors=True)
+            partial.mkdir(mode=0o700)
+            _run_with_private_mounts("sh", "-ec", _INSTALL, str(partial), str(base), str(deb))
+            partial.rename(directory)
+    return directory / "files"
 
 
 if __name__ == "__main__":

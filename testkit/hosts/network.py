@@ -3,6 +3,7 @@
 base      a link to the image
 cgroup    the path of the cgroup that contains all hosts, while they run
 hosts     their /etc/hosts
+layer     a link to files that every host has in addition to the image, if any
 log       the output of the keeper and of boot.sh
 shared/   what every host sees at /mnt
 NAME/     the files that one host has changed, and its volumes
@@ -23,7 +24,9 @@ ROOT = Path(__file__).resolve().parents[2]
 OPERATOR = "operator"
 
 
-def up(directory: Path, count: int, *, operator: bool, owner: int) -> subprocess.Popen[bytes]:
+def up(
+    directory: Path, count: int, *, operator: bool, owner: int, layer: Path | None = None
+) -> subprocess.Popen[bytes]:
     """Starts the hosts h1 to h`count` in a new directory, and returns their keeper process.
 
     Args:
@@ -31,11 +34,14 @@ def up(directory: Path, count: int, *, operator: bool, owner: int) -> subprocess
         count: The number of hosts, not counting the operator's.
         operator: Whether to also start the operator's machine.
         owner: The ID of a process whose exit ends the hosts. With 0, only `down` ends them.
+        layer: A result of `image.package_layer`, for hosts that start with a package installed.
     """
     addresses = {f"h{n}": f"10.0.0.{n}" for n in range(1, count + 1)}
     addresses |= {OPERATOR: "10.0.0.250"} if operator else {}
     directory.mkdir(mode=0o700, parents=True)
     (directory / "base").symlink_to(base_image())
+    if layer:
+        (directory / "layer").symlink_to(layer)
     for name in ("shared", *addresses):
         (directory / name).mkdir()
     (directory / "shared").chmod(0o755)
@@ -83,11 +89,11 @@ def down(directory: Path) -> None:
 
 @contextlib.contextmanager
 def running_hosts(
-    directory: Path, count: int, *, operator: bool = False
+    directory: Path, count: int, *, operator: bool = False, layer: Path | None = None
 ) -> Iterator[dict[str, Host]]:
     """Boots `count` hosts below `directory`. They also end if this process is killed."""
     directory /= "hosts"
-    keeper = up(directory, count, operator=operator, owner=os.getpid())
+    keeper = up(directory, count, operator=operator, owner=os.getpid(), layer=layer)
     try:
         hosts = connect(directory)
         for host in hosts.values():

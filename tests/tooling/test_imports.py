@@ -230,6 +230,7 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
     found = []
     public_interface = (
         *("bench/client_calls.py", "bench/embedded_calls.py", "bench/failover/host_program.py"),
+        "testkit/hosts/writer.py",
     )
     entry_points = (
         *(f"petcd.cli.{name}" for name in ("etcd", "etcdctl", "petcd_runner")),

@@ -1,0 +1,120 @@
+"""The cluster of docs/operating/production.md on real hosts, built with that page's commands.
+
+    with production_hosts(directory, current_deb()) as cluster:
+        cluster.install("--set snapshot-count=100")
+        cluster.start_load()
+        cluster.members["m1"].reboot()
+        cluster.wait_until_healthy()
+        assert cluster.admin("etcdctl put key value") == "OK\\n"
+        assert not cluster.lost_writes()
+
+The member mN runs on the host hN. Several clusters can run at once, in threads or processes.
+"""
+
+import contextlib
+import shutil
+import subprocess
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from testkit.hosts import manual
+from testkit.hosts.host import TIMEOUT_S, Host
+from testkit.hosts.image import package_layer
+from testkit.hosts.network import OPERATOR, running_hosts
+from testkit.polling import wait_until
+
+LOAD_PREFIX = "/app/load/"
+_CONNECT = ". petcd-tls/etcdctl.env\n"
+
+
+class ProductionCluster:
+    """Hosts, an admin machine, and the cluster that `install` creates on them.
+
+    Attributes:
+        hosts: All hosts except the admin machine, by hostname.
+        operator: The admin machine. It has the directory /root/petcd-tls.
+        members: The host of each member. A caller that adds or retires members updates this map.
+        shared: The directory that every host sees at /mnt.
+    """
+
+    def __init__(self, hosts: Mapping[str, Host], shared: Path) -> None:
+        self.hosts = {name: host for name, host in hosts.items() if name != OPERATOR}
+        self.operator = hosts[OPERATOR]
+        self.members = {f"m{n}": hosts[f"h{n}"] for n in (1, 2, 3)}
+        self.shared = shared
+
+    def install(self, flags: str = "") -> str:
+        """Creates the cluster, with additional `flags` for `petcd init`. Returns all output."""
+        _, describe = manual.blocks("Install a cluster")
+        return self.apply(f"{describe.script.rstrip()} {flags}")
+
+    def apply(self, script: str) -> str:
+        """Runs `petcd init` on the admin machine, and then each command that it prints."""
+        output = self.operator.run(script)
+        return output + "".join(map(self.operator.run, manual.printed_commands(output)))
+
+    def admin(self, script: str) -> str:
+        """Runs a script on the admin machine, connected as root. Raises CommandFailed."""
+        return self.operator.run(_CONNECT + script)
+
+    def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
+        """Runs a script on the admin machine, connected as root, and returns how it ended."""
+        return self.operator.attempt(_CONNECT + script)
+
+    def wait_until_healthy(self) -> None:
+        """Waits until every member serves clients. Asks systemd first, which costs little CPU."""
+        for host in self.members.values():
+            host.wait_for("systemctl show -P StatusText etcd | tee >(cat >&2) | grep '^serving'")
+        self.operator.wait_for(f"{_CONNECT}etcdctl endpoint health --cluster || ! sleep 2")
+
+    def start_load(self, client: str = "root", interval_s: float = 0.2) -> None:
+        """Writes new keys below LOAD_PREFIX until `stop_load`, and waits for the first write."""
+        shutil.copy(Path(__file__).with_name("writer.py"), self.shared)
+        self.operator.run(
+            "systemd-run --quiet --collect --unit=load --property=Restart=always "
+            f"/usr/lib/petcd/bin/python -I /mnt/writer.py {client} {LOAD_PREFIX} {interval_s} "
+            "/mnt/acknowledged"
+        )
+        self.wait_for_write()
+
+    def stop_load(self) -> None:
+        """Stops the writes. `acknowledged` keeps its record."""
+        self.operator.run("systemctl stop load")
+
+    def wait_for_write(self) -> None:
+        """Waits until the cluster acknowledges a write that the load sends after this call."""
+        wanted = len(self.acknowledged()) + 2
+        wait_until(
+            lambda: len(self.acknowledged()) >= wanted,
+            lambda: "no write succeeds:\n" + self.operator.run("journalctl -u load -n 5 -o cat"),
+            timeout_s=TIMEOUT_S,
+            interval_s=0.2,
+        )
+
+    def acknowledged(self) -> list[str]:
+        """Returns the keys of the acknowledged writes, in order. Each key is also its value."""
+        path = self.shared / "acknowledged"
+        return path.read_text().split("\n")[:-1] if path.exists() else []
+
+    def lost_writes(self, flags: str = "") -> list[str]:
+        """Returns the acknowledged keys that `etcdctl get` with these `flags` does not find."""
+        expected = self.acknowledged()
+        lines = self.admin(f"etcdctl get --command-timeout=60s --prefix {LOAD_PREFIX} {flags}")
+        found = dict(zip(lines.split()[::2], lines.split()[1::2], strict=True))
+        return [key for key in expected if found.get(key) != key]
+
+
+@contextlib.contextmanager
+def production_hosts(
+    directory: Path, deb: Path | None, count: int = 3
+) -> Iterator[ProductionCluster]:
+    """Boots `count` hosts and the admin machine below `directory`, and deletes them afterwards.
+
+    Every machine, also one from `Host.replace`, starts with the package `deb` installed.
+    """
+    layer = package_layer(deb) if deb else None
+    try:
+        with running_hosts(directory, count, operator=True, layer=layer) as hosts:
+            yield ProductionCluster(hosts, directory / "hosts" / "shared")
+    finally:
+        shutil.rmtree(directory / "hosts", ignore_errors=True)
