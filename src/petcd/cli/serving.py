@@ -8,6 +8,7 @@ A signal during startup cancels the startup. `stop` is always called.
 import asyncio
 import os
 import signal
+import traceback
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -98,18 +99,22 @@ def _exception_handler(log: Log) -> Callable[[asyncio.AbstractEventLoop, dict[st
                 "out of memory; a task was aborted",
                 what=context.get("message", ""),
             )
-        elif not _is_tls_write_after_close(context):
+        elif not _is_lost_tls_connection(context):
             loop.default_exception_handler(context)
 
     return handle
 
 
-def _is_tls_write_after_close(context: dict[str, Any]) -> bool:
-    """Return whether uvloop failed to flush TLS records because the socket was already closed.
+def _is_lost_tls_connection(context: dict[str, Any]) -> bool:
+    """Return whether uvloop reports an ordinary lost connection, which needs no traceback.
 
-    That is an ordinary lost connection, which the connection's protocol handles.
+    uvloop does so if it flushes TLS records to a closed socket, and if a handshake fails just as
+    the attempt to connect is cancelled.
     """
     error = context.get("exception")
+    if context.get("message") == "Future exception was never retrieved":
+        frames = traceback.walk_tb(error.__traceback__) if isinstance(error, OSError) else ()
+        return any("sslproto" in frame.f_code.co_filename for frame, _ in frames)
     return (
         context.get("message") == "Fatal error on SSL protocol"
         and isinstance(error, RuntimeError)

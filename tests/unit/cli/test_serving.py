@@ -14,6 +14,7 @@ CLOSED = "unable to perform operation on <TCPTransport closed=True>; the handler
     [
         ("Fatal error on SSL protocol", RuntimeError(CLOSED), False),
         ("Fatal error on SSL protocol", RuntimeError("a bug"), True),
+        ("Future exception was never retrieved", ConnectionResetError(), True),
         ("Exception in callback", RuntimeError(CLOSED), True),
     ],
 )
