@@ -44,6 +44,25 @@ class Disasters(Faults):
             self._require(not is_split, "a working cluster is split", survivor)
             self._serve(self._hosts)
             self._require_keys(self._hosts, b"recovered")
+        self._stale_member_is_forced(survivor)
+
+    def _stale_member_is_forced(self, stale: Host) -> None:
+        """Write to a forced member while its majority serves, but sends it no reports."""
+        cluster, majority = self._cluster, self._others(stale)
+        with self._on_copies():
+            self._run_terms(majority, b"missed")
+            stale.config = replace(stale.config, force_new_cluster=True)
+            self._serve([stale])
+            cluster.network.firewalled.add(stale.name)
+            self._serve(majority)
+            self._put(majority[0], b"kept")
+            for pause_s in (ELECTION_S / 2, 8 * ELECTION_S):
+                cluster.wait(pause_s)
+                response = cluster.call(stale, methods.PUT, PutRequest(key=b"stale"))
+                self._require(response is None, "a working cluster is split", stale)
+            cluster.network.firewalled.clear()
+            cluster.expect("a forced member must find its cluster", lambda: stale.error)
+            self._require_keys(majority, b"kept")
 
     def majority_rolled_back(self, intact: Host) -> None:
         """Run the other hosts from earlier copies of their disks, and then start `intact`."""

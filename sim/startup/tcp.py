@@ -23,6 +23,7 @@ class Network:
     Attributes:
         hosts: The host that each DNS name leads to.
         powered_off: The hosts that do not even refuse a connection.
+        firewalled: The hosts that accept connections, but cannot open any.
         changed_s: When the partition last changed.
         triggers: Each callback runs once, right after any process has sent data with this text.
     """
@@ -32,6 +33,7 @@ class Network:
         self.hosts: dict[str, str] = {}
         self.listeners: dict[tuple[str, int], tuple[SocketLoop, Factory]] = {}
         self.powered_off: set[str] = set()
+        self.firewalled: set[str] = set()
         self.changed_s = 0.0
         self.triggers: dict[bytes, Callable[[], object]] = {}
         self._isolated: set[str] = set()
@@ -164,7 +166,9 @@ class SocketLoop(EventLoop):
         """Connect to a port. Raises ConnectionRefusedError. There is no timeout."""
         network = self.network
         await asyncio.sleep(2 * network.latency_s)
-        while not network.reaches(self.name, network.hosts[dns_name]):
+        while self.name in network.firewalled or not network.reaches(
+            self.name, network.hosts[dns_name]
+        ):
             await asyncio.sleep(RETRANSMIT_S)
         if (listener := network.listeners.get((network.hosts[dns_name], port))) is None:
             raise ConnectionRefusedError(errno.ECONNREFUSED, "connection refused")

@@ -43,7 +43,7 @@ def report(sender: int = 2, standing: Standing = Standing.MEMBER, **fields) -> R
 class StoredMember:
     """The data of member 1, whose log ends at index 9 in term 2."""
 
-    id, term, applied_index = 1, 2, 9
+    id, term, applied_index, holds_proposals = 1, 2, 9, False
 
     def __init__(self, size: int = 3) -> None:
         self.membership = Membership(backend=MemoryBackend(), cluster_id=OWN.ClusterID, local_id=1)

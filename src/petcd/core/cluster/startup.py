@@ -396,9 +396,14 @@ def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> st
 def is_split_off(stored: Stored, reports: Sequence[Report]) -> bool:
     """Whether a quorum that lists this forced member serves clients, or has later writes.
 
-    The quorum's own lists count. None of its members stops for a provisional recovery.
+    None of that quorum's members stops for a provisional recovery.
     """
+    kept = [r for r in reports if (r.is_ready and r.has_leader) or r.last_write > stored.last_write]
+    return has_former_quorum(stored, kept)
+
+
+def has_former_quorum(stored: Stored, reports: Sequence[Report]) -> bool:
+    """Whether the senders list this forced member, and are a quorum by one of their own lists."""
     listing = [r for r in reports if r.cluster_id == stored.cluster_id and r.lists_urls]
-    kept = [r for r in listing if (r.is_ready and r.has_leader) or r.last_write > stored.last_write]
-    senders = {report.member_id for report in kept} - {stored.member_id}
-    return any(len(senders & each.voters) >= quorum(len(each.voters)) for each in kept)
+    senders = {report.member_id for report in listing} - {stored.member_id}
+    return any(len(senders & each.voters) >= quorum(len(each.voters)) for each in listing)

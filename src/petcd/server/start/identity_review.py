@@ -27,6 +27,7 @@ from petcd.core.cluster.startup import (
     Decision,
     Report,
     Standing,
+    has_former_quorum,
     is_split_off,
     reported_removal,
 )
@@ -41,7 +42,7 @@ from petcd.server.start.identity import IdentityCheck, MustRejoin
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.transport.http1.client import HttpClient
 
-CALLER_URLS_MAX = 32  # more than the peer URLs of any real cluster
+CALLERS_MAX = 32  # more than the members of any real cluster
 _WIPED = (
     "member {:x} has already been bootstrapped, and a peer still has the cluster's data. Mount "
     "this member's data volume, or replace the member. To start over, erase that peer's data"
@@ -75,7 +76,7 @@ class IdentityReview:
         self._joins = bool(config.join.urls)
         self._check = IdentityCheck(config, opened.member, peers)
         self._provisional_index = -1  # the last index if the recovery was provisional then, or 0
-        self._caller_urls: set[str] = set()  # A forced member has no other peer URLs.
+        self._callers: dict[int, Caller] = {}  # the first request of each removed peer
         state.is_provisional = self.is_provisional
         self._rejections: dict[int, tuple[bool | None, float]] = {}  # by peer, with the time
         self._has_news = asyncio.Event()
@@ -119,12 +120,29 @@ class IdentityReview:
         if is_wiped and not self._is_ending:
             self._end(Decision(Action.REFUSE, _WIPED.format(member.id)))
         elif self.is_provisional():
-            urls = self._caller_urls.union(caller.peer_urls)
-            if len(self._caller_urls) < len(urls) <= CALLER_URLS_MAX:
-                self._caller_urls = urls
-                self._has_news.set()
+            self._hold_writes_for(caller)
         elif is_peer and not timeline.rejects(caller.member_id, caller.claim):
             member.node.report_commit(caller.committed_index)
+
+    def _hold_writes_for(self, caller: Caller) -> None:
+        """Hold back the first write if the removed peer `caller` may have a quorum.
+
+        That peer may keep running while the recovery is provisional, whereas etcd would stop it
+        now. The first write would stop the peer later, and lose what its quorum has acknowledged
+        meanwhile. A commit index that advances shows such a quorum even if no report arrives.
+        """
+        first = self._callers.get(caller.member_id)
+        if first is None and len(self._callers) < CALLERS_MAX:
+            self._callers[caller.member_id] = caller
+        if first is None or caller.committed_index > first.committed_index:
+            if not self._member.holds_proposals:
+                self._log.warn(
+                    "holding back writes, because a removed member may still have a quorum",
+                    remote_peer_urls=caller.peer_urls,
+                    advice="if writes keep timing out, stop the removed members",
+                )
+            self._member.holds_proposals = True
+            self._has_news.set()
 
     def rejected(self, peer_id: int, is_provisional: bool | None) -> None:
         """Handle a peer's report of this member's removal. Peers repeat that report."""
@@ -164,10 +182,13 @@ class IdentityReview:
                 pause_s = config.request_timeout_s if is_settled else config.election_timeout_s
                 async with asyncio.timeout(pause_s):
                     await self._has_news.wait()
+            was_quiet = not self._has_news.is_set()
             self._has_news.clear()
             if self.is_provisional():
-                await self._yield_to_quorum()
-            elif not self.is_accepted or self._rejections or self._has_doubt():
+                await self._yield_to_quorum(was_quiet)
+                continue
+            self._member.holds_proposals = False
+            if not self.is_accepted or self._rejections or self._has_doubt():
                 await self._examine(await self._ask())
 
     async def _examine(self, reports: dict[str, Report]) -> None:
@@ -187,10 +208,20 @@ class IdentityReview:
         if decision.action not in (Action.RUN, Action.WAIT):
             self._end(decision)
 
-    async def _yield_to_quorum(self) -> None:
-        reports = await self._check.ask(sorted(self._caller_urls), removed=True)
-        if is_split_off(self._check.stored(), list(reports.values())) and self.is_provisional():
+    async def _yield_to_quorum(self, was_quiet: bool) -> None:
+        """Stop for a quorum of removed peers, and allow writes once there is no sign of one.
+
+        The members of a quorum that does not serve clients yet either elect a leader or stop.
+        """
+        urls = {url for caller in self._callers.values() for url in caller.peer_urls}
+        reports = list((await self._check.ask(sorted(urls), removed=True)).values())
+        stored = self._check.stored()
+        if is_split_off(stored, reports) and self.is_provisional():
             self._abandon()
+        elif has_former_quorum(stored, reports):
+            self._member.holds_proposals = self.is_provisional()
+        elif was_quiet and not self._has_news.is_set():
+            self._member.holds_proposals = False
 
     def _abandon(self) -> None:
         assert self._directory is not None

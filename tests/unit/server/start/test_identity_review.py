@@ -197,6 +197,35 @@ async def test_a_forced_member_yields_to_a_serving_quorum_until_its_first_write(
         assert await running.endings() == endings
 
 
+@pytest.mark.parametrize(
+    ("reporting", "commits", "holds"),
+    [
+        ((), False, False),
+        ((2,), False, False),
+        ((2, 3), False, True),  # a quorum that has yet to elect a leader
+        ((), True, True),  # a quorum that the forced member cannot reach
+        ((2,), True, True),
+    ],
+)
+@in_virtual_time
+async def test_a_forced_member_holds_back_writes_while_removed_peers_may_have_a_quorum(
+    peers, monkeypatch, reporting, commits, holds
+):
+    monkeypatch.setattr(identity_review, "is_provisional", lambda member: True)
+    running, states = Running(1, joins=False), []
+    assert await running.endings() == [] and not running.member.holds_proposals
+    for peer in reporting:
+        peers.reports[url(peer)] = report(peer, is_ready=False, lists_urls=True, voters={1, 2, 3})
+    for step in range(100):
+        for peer in (2, 3):
+            running.review.called(Caller(peer, [url(peer)], "", 9 + (commits and step > 2)))
+        await asyncio.sleep(0.1)
+        states.append(running.member.holds_proposals)
+    assert all(states[:9]) and set(states[11:]) == {holds}
+    peers.reports.clear()  # The operator stops the removed members.
+    assert await running.endings(2.1) == [] and not running.member.holds_proposals
+
+
 @in_virtual_time
 async def test_a_leader_that_a_forced_member_does_not_know_ends_a_provisional_recovery(
     peers, monkeypatch
