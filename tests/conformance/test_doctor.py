@@ -418,6 +418,15 @@ class TestPlainCluster:
             report = finding(ask, "slow_disk", "critical", member=name)
             assert not report.get("failure_tolerance")
 
+    def test_an_idle_member_that_could_not_store_a_write_is_not_healthy(
+        self, faulty: Faulty
+    ) -> None:
+        faulty.follower.set_faults(sync="hang")
+        for ask in faulty.both():
+            report = until(ask, lambda r: "a write to the WAL hangs" in json.dumps(r))
+            assert has(report, "member_failing", member=faulty.follower.name)
+            assert not report.get("failure_tolerance")
+
     def test_a_slow_network_is_reported(
         self, faulty: Faulty, monkeypatch: pytest.MonkeyPatch
     ) -> None:
@@ -582,6 +591,7 @@ def test_a_mixed_cluster_has_version_skew_and_checks_that_cannot_run() -> None:
             assert "(m1); etcd 3.5." in skew["params"]["versions"]
             assert skew["params"]["versions"].endswith("(m2); petcd 0.1.0 (m3)")
             assert reasons(report)["backups"] == "not_reported"
+            until(ask, lambda r: r.get("failure_tolerance") == 1)
             assert not has(report, "backup_missing")
         until(
             command(old), lambda report: not {"disk", "network", "quota"} & reasons(report).keys()

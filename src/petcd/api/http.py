@@ -2,6 +2,7 @@
 
     /health              {"health":"true","reason":""}, or 503 with the reason
     /livez, /readyz      "ok", or 503 with one line per check; ?verbose, ?exclude=NAME
+    /readyz?write        also checks that the member could store a write (petcd only)
     /livez/NAME          a single check
     /version             {"etcdserver":"...","etcdcluster":"...","petcd":"..."}
     /openapi.json        the OpenAPI description of the v3 API, if the JSON gateway is enabled
@@ -16,6 +17,7 @@ Response bodies and status codes match etcd 3.5. `wire.routes` says which port s
 to whom, and whether a request waits until the member is ready, as in etcd.
 """
 
+import asyncio
 import json
 import re
 from base64 import b64encode
@@ -100,6 +102,8 @@ class Facts(Protocol):
 
     def is_user(self, common_name: str) -> bool: ...
 
+    def check_write(self, verdict: Verdict) -> None: ...
+
     def shown_to(self, *, is_trusted: bool, addresses: Sequence[str]) -> MemberFacts: ...
 
 
@@ -115,6 +119,16 @@ class _Probe:
         self.is_verbose = is_verbose
         self.report = ""
         self.has_failed = False
+
+
+class _Awaited:
+    """A responder whose body is a future."""
+
+    def __init__(self) -> None:
+        self.body: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+
+    def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
+        self.body.set_result(body)
 
 
 class HttpEndpoints:
@@ -315,6 +329,13 @@ class HttpEndpoints:
         else:
             self._monitors[path](path, query, responder)
 
+    async def get(self, target: str) -> str:
+        """Return the body of a monitoring page, for a caller in this process."""
+        path, _, text = target.partition("?")
+        respond = _Awaited()
+        self._monitors[path](path, parse_qs(text, keep_blank_values=True), respond)
+        return (await asyncio.shield(respond.body)).decode()
+
     def _home(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
         if request.target == "/" and _is_navigation(request):
             respond.send(307, _TO_CONSOLE, b"")
@@ -389,6 +410,7 @@ class HttpEndpoints:
         _, kind, *one = path.split("/")
         excluded = set() if one else set(query.get("exclude", ()))
         wanted = [name for name in CHECKS[path] if name not in excluded]
+        wanted += ["write"] * (path == "/readyz" and "write" in query)
         self._next_check(_Probe(kind, wanted, respond, is_verbose="verbose" in query))
 
     def _next_check(self, probe: _Probe) -> None:
@@ -423,6 +445,8 @@ class HttpEndpoints:
             local = member.membership.local
             learner = local is not None and local.is_learner
             verdict("not supported for learner" if learner else None)
+        elif name == "write" and self._facts is not None:
+            self._facts.check_write(verdict)
         elif name == "linearizable_read":
             self._host.read(
                 lambda _, rejection: verdict(

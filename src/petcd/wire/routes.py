@@ -187,6 +187,7 @@ PEERS: Final = (
     Route(["/raft/snapshot"], _POST, PEER, OWN_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/raft/probing"], _ANY, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/version"], _GET, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
+    Route(["/readyz"], _GET, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/downgrade/enabled"], _GET, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/leases"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/leases/internal"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),

@@ -16,7 +16,16 @@ from petcd.api.doctor.findings import (
     setup,
     unchecked,
 )
-from petcd.api.doctor.survey import HEALTHY, LAGGING, NO_LEADER, NOT_STARTED, Survey, Surveyed
+from petcd.api.doctor.survey import (
+    FAILING,
+    HEALTHY,
+    NO_LEADER,
+    NOT_STARTED,
+    UNKNOWN,
+    WAITING,
+    Survey,
+    Surveyed,
+)
 from petcd.base.member_names import with_names
 
 _FAULT_CODES: dict[str, str] = {
@@ -44,6 +53,10 @@ def check_quorum(survey: Survey, _: Options) -> Results:
             yield unchecked("no_member_list")
         elif healthy == voters < 3:
             yield setup("no_failure_tolerance", healthy=healthy, voters=voters)
+        elif survey.count_voters(UNKNOWN):
+            yield unchecked("not_probed", (m for m in survey.voters if survey.health(m) == UNKNOWN))
+        elif healthy < survey.quorum and _is_stalled(survey):
+            yield finding("writes_stalled", CRITICAL, healthy=healthy, voters=voters)
         elif not survey.failure_tolerance:
             yield finding("no_failure_tolerance", WARNING, healthy=healthy, voters=voters)
     elif survey.is_listed and voting < survey.quorum:
@@ -52,6 +65,13 @@ def check_quorum(survey: Survey, _: Options) -> Results:
         yield finding("no_leader", CRITICAL)
     else:
         yield from _quorum_by_links(survey)
+
+
+def _is_stalled(survey: Survey) -> bool:
+    """Whether entries from before a failed health check are still uncommitted after that check."""
+    leader, has_failed = survey.leader, any(m.probe and m.probe.failure for m in survey.voters)
+    status = leader.status if leader and has_failed else None
+    return bool(leader and status and status.raftIndex < leader.state.last_index)
 
 
 def _quorum_by_links(survey: Survey) -> Results:
@@ -82,6 +102,8 @@ def check_members(survey: Survey, _: Options) -> Results:
         # petcd 0.3.0 gives this reason for every voter that is down, without a pending change.
         if reason not in (f"{m.member.ID:x}: the member does not respond" for m in survey.voters):
             yield finding("membership_waiting", WARNING, reason=with_names(reason, members))
+    if unknown := [each for each in survey.members if survey.health(each) == UNKNOWN]:
+        yield unchecked("not_probed", unknown)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
         yield unchecked("no_leader")
 
@@ -99,7 +121,10 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
     elif each.is_waiting and (has_fault or is_joining or each.has_leader or not each.runs_raft):
         reason = ": ".join(filter(None, (state.phase, state.reason)))
         yield finding("member_starting", WARNING, each, reason=reason)
-    elif health not in (HEALTHY, LAGGING) and survey.has_quorum:
+    elif health == FAILING and each.probe:
+        entries = survey.lag(each) or 0
+        yield finding("member_failing", WARNING, each, reason=each.probe.failure, entries=entries)
+    elif health in (NO_LEADER, WAITING) and survey.has_quorum:
         yield finding("member_without_leader", WARNING, each)
     elif each.is_waiting:
         yield finding("member_waiting", WARNING, each)

@@ -8,12 +8,11 @@ hide the failures that the checks look for.
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
 from petcd.api.doctor import pages
-from petcd.api.doctor.survey import KeyHash, NotCheckable, Survey, Surveyed, stored_members
+from petcd.api.doctor.survey import KeyHash, NotCheckable, Probe, Survey, Surveyed, stored_members
 from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio.connection import Connection
@@ -31,6 +30,7 @@ from petcd.wire.auth import (
 from petcd.wire.cluster import Member, MemberListRequest, MemberListResponse
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.doctor import MemberFacts
+from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse, StatusRequest, StatusResponse
 
 _Response = TypeVar("_Response", bound=Message)
@@ -375,19 +375,25 @@ class ClientSource:
             status.dbSizeQuota = before.dbSizeQuota
         return status
 
-    async def confirm_quorum(self) -> bool:
-        """Return whether a linearizable read succeeds."""
-        with suppress(e.ClientError):
-            await self._call(
-                self._follower(),
-                methods.MEMBER_LIST,
-                MemberListRequest(linearizable=True),
-                MemberListResponse,
-                needs_leader=True,
-                timeout_s=self._timeouts.dial_s,
-            )
-            return True
-        return False
+    async def probe(self, each: Surveyed) -> Probe | None:
+        """Return the result of `/readyz`, or of a read where that page does not exist."""
+        if (contact := self.contact_of(each.member.ID)) is None:
+            return None
+        timeout_s = max(self._timeouts.request_s, each.probe_timeout_s)
+        page = await pages.fetch(contact.endpoint, self._page_tls, pages.READYZ, timeout_s)
+        if page.error == "timed out":
+            return pages.timed_out(timeout_s)
+        if probe := pages.probe_in(page.text or page.failure):
+            return probe
+        try:
+            read = RangeRequest(key=b"health", count_only=True)
+            await self._call(contact, methods.RANGE, read, RangeResponse, timeout_s=timeout_s)
+        except e.ClientError as error:
+            if error.message == e.NOT_SUPPORTED_FOR_LEARNER:
+                return None
+            if error.message not in _DENIALS:  # A member checks the permission after the read.
+                return Probe(False, f"a linearizable read failed: {error.message}")
+        return Probe(True)
 
     async def has_auth(self) -> bool | None:
         """Return whether authentication is enabled, or None on failure."""

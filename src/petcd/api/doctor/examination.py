@@ -1,12 +1,12 @@
 """Collects the facts about a cluster from a source, and builds the report.
 
 Members respond at slightly different times, and the cluster keeps writing and compacting meanwhile.
-A member that seems to lag, and hashes that seem to differ, are therefore queried again.
+A member that seems to lag or to fail, and hashes that seem to differ, are therefore queried again.
 """
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
 from petcd.api.doctor.advice import Adviser
 from petcd.api.doctor.checks import CHECKS, LOCAL_CHECKS
@@ -27,8 +27,10 @@ from petcd.api.doctor.survey import (
     HEALTHY,
     LAGGING,
     NO_LEADER,
+    UNKNOWN,
     KeyHash,
     NotCheckable,
+    Probe,
     Source,
     Survey,
     Surveyed,
@@ -47,8 +49,10 @@ from petcd.wire.maintenance import StatusResponse
 
 CATCH_UP_S = 0.25
 """How long a member that seems to lag gets to catch up before it is queried again."""
+CATCH_UP_ROUNDS_MAX = 4
 HASH_ROUNDS_MAX = 6
 """A round fails only if a compaction interferes, but each round reads the whole key history."""
+_FOLLOWING = (UNKNOWN, LAGGING)
 
 
 async def examine(source: Source, options: Options) -> DoctorResponse:
@@ -57,13 +61,15 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
     survey.members.sort(key=lambda each: (each.name, each.member.ID))
     statuses = [each.status for each in survey.members if each.status is not None]
     survey.committed_index = max((status.raftIndex for status in statuses), default=0)
-    healths = {survey.health(each) for each in survey.members}
-    if survey.is_listed and (healths & {LAGGING, NO_LEADER} or survey.leader is None):
+    for round_ in range(CATCH_UP_ROUNDS_MAX if survey.is_listed else 0):
+        healths = {survey.health(each) for each in survey.members}
+        if LAGGING in healths or (not round_ and (NO_LEADER in healths or not survey.leader)):
+            await asyncio.sleep(CATCH_UP_S)
+            await _refresh(source, survey.members)
+    await observe(source.probe, survey)
+    if survey.count_voters(HEALTHY) < survey.quorum and survey.has_quorum:
         await asyncio.sleep(CATCH_UP_S)
-        await _refresh(source, survey.members)
-    if survey.is_listed and not survey.has_quorum:
-        # Members that do not respond here may still be reachable for the leader.
-        survey.is_quorum_confirmed = await source.confirm_quorum()
+        await _refresh(source, survey.members)  # shows whether the leader still commits
     complete = [
         each.facts
         for each in survey.members
@@ -79,6 +85,20 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
         except NotCheckable as error:
             survey.hashes = str(error)
     return report_of(survey, options)
+
+
+async def observe(probe: Callable[[Surveyed], Awaitable[Probe | None]], survey: Survey) -> None:
+    """Run the health check of every member that has a leader."""
+
+    async def check(each: Surveyed) -> None:
+        each.probe = await probe(each)
+        if each.probe and "leader changed" in each.probe.failure:  # etcd fails such a read.
+            each.probe = await probe(each)
+
+    await asyncio.gather(*(check(m) for m in survey.members if survey.health(m) in _FOLLOWING))
+    # Members that do not respond here may still be reachable for the leader.
+    if survey.is_listed and any(each.probe and each.probe.has_read for each in survey.members):
+        survey.is_quorum_confirmed = True
 
 
 async def _hashes_keeping_statuses(source: Source, survey: Survey) -> dict[Surveyed, KeyHash]:

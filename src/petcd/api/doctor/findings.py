@@ -21,7 +21,7 @@ _DATA = (
 _CUT_OFF = (*_DATA, "peer_tls_failed", "peer_url_unreachable")
 _ABSENT = (
     *("member_unreachable", "member_not_started", "member_starting"),
-    *("member_without_leader", "link_broken", "other_history"),
+    *("member_without_leader", "member_failing", "link_broken", "other_history"),
 )
 _OUTAGE = ("no_quorum", "quorum_lost", "no_leader")
 
@@ -35,6 +35,8 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "member_without_leader": _CUT_OFF,
     "link_broken": (*_CUT_OFF, "member_without_leader"),
     "member_lagging": (*_DATA, "slow_disk", "link_broken"),
+    "member_failing": (*_CUT_OFF, "slow_disk", "link_broken", "alarm_corrupt"),
+    "writes_stalled": (*_ABSENT, "member_lagging"),
     "cluster_unreachable": ("member_tls_failed",),
     "no_quorum": _ABSENT,
     "quorum_lost": _ABSENT,
@@ -159,7 +161,7 @@ def _root_of(effect: Found, found: Sequence[Found]) -> Found:
 
 
 def _concerns(cause: Found, effect: Found) -> bool:
-    if not cause.about or effect.code == "membership_waiting":
+    if not cause.about or effect.code == "membership_waiting" or cause.code == "alarm_corrupt":
         return True
     if not effect.about:
         return not all(each.member.isLearner for each in cause.about)

@@ -1,6 +1,7 @@
 """Reads a member's facts from the HTTP pages on its client URL, which need no login.
 
     /petcd/state  all facts, also while the member starts; only the state in petcd 0.3.0
+    /readyz       the health check; etcd and older petcd members ignore the parameter `write`
 
 The facts of etcd and of older petcd members come from these pages instead:
 
@@ -24,6 +25,7 @@ from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlencode
 
 from petcd.api.doctor import gauges
+from petcd.api.doctor.survey import Probe
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.tls import ClientTls
 from petcd.wire.codec import BOOL, DecodeError, Message
@@ -41,6 +43,7 @@ from petcd.wire.maintenance import StatusResponse
 
 _Facts = TypeVar("_Facts", bound=Message)
 
+READYZ = "/readyz?verbose&write&exclude=non_learner"
 PAGE_BYTES_MAX = 16 << 20
 HEARTBEAT_MS_DEFAULT = 100
 ELECTION_MS_DEFAULT = 1000
@@ -59,6 +62,8 @@ class Page(NamedTuple):
     text: str = ""
     certificate: bytes | None = None
     error: str = ""
+    failure: str = ""
+    """The body of a response with status 503."""
 
 
 class Metrics:
@@ -125,8 +130,8 @@ async def fetch(endpoint: Endpoint, tls: ClientTls | None, path: str, timeout_s:
             finally:
                 writer.transport.abort()
         head, _, body = response.partition(b"\r\n\r\n")
-        is_ok = head.split(b" ", 2)[1:2] == [b"200"]
-        return Page(body.decode("utf-8", "replace") if is_ok else "", certificate)
+        status, text = head[9:12], body.decode("utf-8", "replace")
+        return Page(text * (status == b"200"), certificate, failure=text * (status == b"503"))
     except (OSError, AddressError, ValueError, OverflowError) as error:
         return Page(error=str(error) or "timed out")
 
@@ -151,6 +156,18 @@ def _json_object(text: str) -> dict[str, Any]:
     except (ValueError, RecursionError):
         return {}
     return value if isinstance(value, dict) else {}
+
+
+def probe_in(text: str) -> Probe | None:
+    """Return the result in a response to `READYZ`, or None if the response is something else."""
+    failed = re.findall(r"^\[-\](.*)$", text, re.MULTILINE)
+    has_read = "[+]linearizable_read ok" in text
+    return Probe(has_read, "; ".join(failed)) if has_read or failed else None
+
+
+def timed_out(timeout_s: float) -> Probe:
+    """Return the result of a health check without a response."""
+    return Probe(False, f"no linearizable read within {timeout_s:g}s")
 
 
 def state_target(addresses: Iterable[str] = ()) -> str:

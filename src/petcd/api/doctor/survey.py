@@ -15,6 +15,14 @@ LAG_ENTRIES_MAX = 1000
 
 HEALTHY, LAGGING, NO_LEADER = "healthy", "lagging", "no_leader"
 WAITING, UNREACHABLE, NOT_STARTED = "waiting", "unreachable", "not_started"
+FAILING, UNKNOWN = "failing", "unknown"
+
+
+class Probe(NamedTuple):
+    """The result of a member's health check. A member can fail although it has served the read."""
+
+    has_read: bool
+    failure: str = ""
 
 
 def volumes_of(facts: MemberFacts) -> list[Volume]:
@@ -42,13 +50,15 @@ def stored_members(responses: Iterable[MemberFacts | None]) -> list[Member]:
 class Surveyed:
     """One member. If the member did not respond, `facts` is None and `error` says why.
 
-    `url` is the client URL at which the member has responded.
+    `url` is the client URL at which the member has responded. `probe` is None unless the
+    member's health check has run.
     """
 
     member: Member
     facts: MemberFacts | None = None
     error: str = ""
     url: str = ""
+    probe: Probe | None = None
 
     @property
     def name(self) -> str:
@@ -94,6 +104,11 @@ class Surveyed:
     def has_leader(self) -> bool:
         """Whether the member reports a leader."""
         return bool(self.status.leader) if self.status else self.state.has_leader
+
+    @property
+    def probe_timeout_s(self) -> float:
+        """The least time for a health check, which lets an election pass."""
+        return max(3.0, min(self.facts.election_ms, 10_000) * 3 / 1000 if self.facts else 0)
 
     @property
     def has_tls_error(self) -> bool:
@@ -179,7 +194,7 @@ class Survey:
     @property
     def has_quorum(self) -> bool:
         """Whether a majority of the voters follows a leader."""
-        following = self.count_voters(HEALTHY, LAGGING)
+        following = self.count_voters(HEALTHY, LAGGING, UNKNOWN)
         return self.is_quorum_confirmed or (self.leader is not None and following >= self.quorum)
 
     @property
@@ -244,14 +259,16 @@ class Survey:
         return None if status is None else max(0, self.committed_index - status.raftAppliedIndex)
 
     def health(self, each: Surveyed) -> str:
-        """Return HEALTHY, LAGGING, NO_LEADER, WAITING, UNREACHABLE or NOT_STARTED."""
+        """Return a member's health. Only a passed health check makes a member HEALTHY."""
         if each.facts is None:
             return UNREACHABLE if each.member.name else NOT_STARTED
         if each.is_waiting:
             return WAITING
         if each.status is not None and not each.status.leader:
             return NO_LEADER
-        return LAGGING if (self.lag(each) or 0) > LAG_ENTRIES_MAX else HEALTHY
+        if (self.lag(each) or 0) > LAG_ENTRIES_MAX:
+            return LAGGING
+        return UNKNOWN if each.probe is None else FAILING if each.probe.failure else HEALTHY
 
 
 class NotCheckable(Exception):
@@ -267,8 +284,8 @@ class Source(Protocol):
     async def status(self, each: Surveyed) -> StatusResponse | None:
         """Return the current status of a member that has responded, or None on failure."""
 
-    async def confirm_quorum(self) -> bool:
-        """Return whether a linearizable read succeeds."""
+    async def probe(self, each: Surveyed) -> Probe | None:
+        """Run the health check of a member that has responded. None means that it cannot run."""
 
     async def has_auth(self) -> bool | None:
         """Return whether authentication is enabled, or None on failure. May need a quorum."""

@@ -104,6 +104,11 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Check both members' peer URLs, firewall rules and peer certificates before you stop any "
         "member.",
     ),
+    "member_failing": (
+        "Member {member} responds, but fails its health check ({reason}; committed entries that "
+        "it has not applied: {entries}).",
+        "No other check explains this failure. Read the member's log before you stop any member.",
+    ),
     "member_repaired": (
         "Member {member} replaced its {fault} data with a copy from another member on {date} "
         "(self-repairs: {count}).",
@@ -136,6 +141,11 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "there.",
         "An election takes a few seconds. If the problem persists, check that a majority of the "
         "members is running, and that the members can reach each other's peer URLs.",
+    ),
+    "writes_stalled": (
+        "The leader cannot commit its entries, so writes fail (healthy voters: {healthy} of "
+        "{voters}).",
+        "Repair the unhealthy members.",
     ),
     "member_waiting": (
         "Member {member} responds, and waits for a quorum.",
@@ -280,6 +290,7 @@ REASONS: dict[str, str] = {
     "unreachable": "the member does not respond",
     "not_ready": "the member does not serve clients yet",
     "not_reported": "the member does not report this information",
+    "not_probed": "the member's health check is not accessible, so the member does not count",
     "not_measured": "the member has no measurement yet, or does not report it",
     "hidden_certificates": "the member does not report its peer and CA certificates",
     "not_requested": "this check runs only on request",

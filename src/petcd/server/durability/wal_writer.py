@@ -26,6 +26,9 @@ WAIT_S: Final = 0.001
 # If the average job takes longer than `WAIT_S`, the loop waits only this long. The short wait
 # releases the GIL, which the WAL thread needs until it has started the fsync.
 SHORT_WAIT_S: Final = 0.0002
+# `check` trusts a sync for this long, which bounds the writes that health checks can cause.
+CHECKED_S: Final = 3.0
+CHECK_POLL_S: Final = 0.02
 
 FREE: Final = 0
 WRITING: Final = 1
@@ -75,6 +78,7 @@ class WalWriter:
         self._batches = 0
         self._batches_s = 0.0
         self._taken_state: HardState | None = None
+        self._finished_s = float("-inf")
 
     @property
     def is_free(self) -> bool:
@@ -118,6 +122,16 @@ class WalWriter:
         self.take_hard_state()
         self.start(partial(self.append, self._taken_state, []), _do_nothing)
 
+    def check(self, timeout_s: float, verdict: Callable[[str | None], None]) -> None:
+        """Call `verdict` with None once a recent job has shown that the disk stores writes."""
+        if self._loop.time() - self._finished_s < CHECKED_S:
+            verdict(None)
+        elif timeout_s <= 0:
+            verdict("a write to the WAL hangs")
+        else:
+            self.is_probe_due = self._state == FREE
+            self._loop.call_later(CHECK_POLL_S, self.check, timeout_s - CHECK_POLL_S, verdict)
+
     def start(self, job: Callable[[], None], then: Callable[[], None]) -> None:
         """Run `job` in the WAL thread, and afterwards `then` on the loop.
 
@@ -148,6 +162,7 @@ class WalWriter:
         then = self._then
         assert then is not None
         self._state, self._then = FREE, None
+        self._finished_s = self._loop.time()
         then()
         if self._sync_s >= 0:
             write_s, sync_s, self._sync_s = self._write_s, self._sync_s, -1.0

@@ -178,6 +178,22 @@ class OwnFacts:
         return [expiry for file in self._files if (expiry := file.expiry()) is not None]
 
     @property
+    def member_id(self) -> int:
+        """The member's ID, or 0 until the data is loaded."""
+        return self._state.member.id if self._state.member else 0
+
+    def check_write(self, verdict: Callable[[str | None], None]) -> None:
+        """Call `verdict` with the reason why this member could not store a write, or with None."""
+        if (running := self._running()) is None:
+            verdict("the data is not loaded")
+        elif running.engine.context.memory.is_short:
+            verdict("the member is almost out of memory")
+        else:
+            running.engine.replication.wal_writer.check(
+                2 * self._config.election_timeout_s, verdict
+            )
+
+    @property
     def may_have_auth(self) -> bool:
         """Whether authentication is enabled, or may be enabled in data that is not loaded yet."""
         state, config = self._state, self._config

@@ -5,13 +5,14 @@ requests that name this cluster. Both still serve this page.
 """
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S
-from petcd.api.doctor.examination import report_of
+from petcd.api.doctor.examination import observe, report_of
 from petcd.api.doctor.findings import SETUP, Options
-from petcd.api.doctor.pages import facts_in_state, state_target
-from petcd.api.doctor.survey import Survey, Surveyed, stored_members
+from petcd.api.doctor.pages import READYZ, facts_in_state, probe_in, state_target, timed_out
+from petcd.api.doctor.survey import Probe, Survey, Surveyed, stored_members
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.health.member_facts import OwnFacts, withhold_names
@@ -27,15 +28,23 @@ CACHE_S = 1.0
 
 
 class OpenPages:
-    """Asks the other members until `close`."""
+    """Asks the other members until `close`. `get_own` serves one of this member's own pages."""
 
-    def __init__(self, config: ServerConfig, own: OwnFacts, peer_tls: ClientTls) -> None:
-        self.own, self._config = own, config
+    def __init__(
+        self,
+        config: ServerConfig,
+        own: OwnFacts,
+        peer_tls: ClientTls,
+        get_own: Callable[[str], Awaitable[str]],
+    ) -> None:
+        self.own, self._config, self._get_own = own, config, get_own
         tls = None
         if any(map(is_secure, (*config.join.urls, *config.advertise_client_urls))):
             with suppress(TlsError):
                 tls = ClientTls(config.join.tls, lambda why: None, verify=config.join.verify)
-        self._at_peers, self._at_clients = HttpClient(None, peer_tls), HttpClient(None, tls)
+        self._at_peers, self._at_clients = (
+            HttpClient(MEMBER_TIMEOUT_S, one) for one in (peer_tls, tls)
+        )
         self._report: asyncio.Task[DoctorResponse] | None = None
         self._expires_s = 0.0
 
@@ -55,6 +64,29 @@ class OpenPages:
         facts = next((each for each in results if isinstance(each, MemberFacts)), None)
         return Surveyed(member, facts, "" if facts else str([*results, "its URL is unknown"][0]))
 
+    async def probe(self, each: Surveyed) -> Probe | None:
+        """Run a member's health check, at the first of its URLs that offers one."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(each.probe_timeout_s):
+                if each.state.member_id == self.own.member_id != 0:
+                    return probe_in(await self._get_own(READYZ))
+                return await self._probe(each)
+        return timed_out(each.probe_timeout_s)
+
+    async def _probe(self, each: Surveyed) -> Probe | None:
+        requests = [(self._at_peers, url, READYZ) for url in each.member.peerURLs]
+        if each.facts and not each.facts.petcd_version:  # etcd responds after a linearizable read.
+            requests += [(self._at_peers, u, "/downgrade/enabled") for u in each.member.peerURLs]
+        requests += [(self._at_clients, url, READYZ) for url in each.member.clientURLs]
+        for client, url, target in requests:
+            with suppress(ExchangeFailed, OSError):
+                body = (await client.fetch(url, "GET", target, timeout_s=60)).body
+                if body in (b"true", b"false"):
+                    return Probe(True)
+                if probe := probe_in(body.decode(errors="replace")):
+                    return probe
+        return None
+
     async def public_report(self) -> DoctorResponse:
         """Return the incidents, with only what `/petcd/state` shows to an anonymous caller."""
         loop = asyncio.get_running_loop()
@@ -64,6 +96,7 @@ class OpenPages:
 
     async def _examine(self) -> DoctorResponse:
         survey = await self._survey()
+        await observe(self.probe, survey)
         self._expires_s = asyncio.get_running_loop().time() + CACHE_S
         if self.own.may_have_auth or any(facts.has_auth for _, facts in survey.responding):
             for number, each in enumerate(survey.members, 1):

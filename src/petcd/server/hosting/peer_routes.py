@@ -63,6 +63,7 @@ class PeerRoutes:
             "/version": self._version,
             "/downgrade/enabled": self._downgrade,
             http.STATE_PATH: serve_state,
+            "/readyz": serve_state,
             STATE_PATH: repair.handle,
             LOG_POSITION_PATH: partial(serve_log_position, member),
             FACTS_PATH: self._facts,

@@ -4,7 +4,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from petcd.api.doctor.client_source import ClientSource, Contact
-from petcd.api.doctor.examination import compare_hashes
+from petcd.api.doctor.examination import compare_hashes, observe
 from petcd.api.doctor.pages import Metrics, arguments_of
 from petcd.api.doctor.survey import NotCheckable
 from petcd.client.errors import ClientError, Unavailable
@@ -91,7 +91,9 @@ async def survey_cluster(source: ClientSource) -> Survey:
             raise contact.status_error
         else:
             survey.unreachable.append((each.member, str(contact.status_error)))
-    if not survey.unreachable and not await source.confirm_quorum():
+    if not survey.unreachable:
+        await observe(source.probe, found)
+    if not (survey.unreachable or found.is_quorum_confirmed):
         raise Unavailable("a linearizable read failed")
     return survey
 

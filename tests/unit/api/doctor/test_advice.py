@@ -10,7 +10,7 @@ import pytest
 from petcd.api.doctor import checks, pages
 from petcd.api.doctor.examination import own_findings, report_of
 from petcd.api.doctor.findings import CAUSES, Options
-from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.api.doctor.survey import Probe, Survey, Surveyed
 from petcd.api.doctor.texts import FINDINGS
 from petcd.server.health.disks import Trend
 from petcd.wire import doctor as d
@@ -39,7 +39,11 @@ def up(n: int, *, leader: int = 1, revision: int = 50, timeline: int = REAL) -> 
         settings=[d.Setting(name="data-dir", value=f"/data/m{n}")],
     )
     status = StatusResponse(leader=leader, raftTerm=2) if leader else None
-    return Surveyed(down(n).member, d.MemberFacts(state=state, status=status, disks=d.DiskFacts()))
+    return Surveyed(
+        down(n).member,
+        d.MemberFacts(state=state, status=status, disks=d.DiskFacts()),
+        probe=Probe(True),
+    )
 
 
 def empty(n: int, phase: str = "bootstrapping") -> Surveyed:

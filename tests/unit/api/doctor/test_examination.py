@@ -14,7 +14,7 @@ from petcd_commands import run_petcd
 from petcd.api.doctor import examination, pages
 from petcd.api.doctor.checks import CHECKS
 from petcd.api.doctor.findings import Options
-from petcd.api.doctor.survey import KeyHash, Survey, Surveyed
+from petcd.api.doctor.survey import KeyHash, Probe, Survey, Surveyed
 from petcd.api.doctor.texts import FINDINGS
 from petcd.cli import doctor as command
 from petcd.wire.cluster import Member
@@ -24,6 +24,7 @@ from petcd.wire.doctor import (
     DoctorResponse,
     MemberFacts,
     ScrubFacts,
+    StateFacts,
 )
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
@@ -48,7 +49,7 @@ class Scripted:
             for n, index in enumerate(first, 1)
         ]
         self.later, self.hashes = later, hashes
-        self.is_read_served = False
+        self.probes: dict[int, Probe | None] = {}
 
     async def survey(self) -> Survey:
         return Survey(self.members)
@@ -56,8 +57,8 @@ class Scripted:
     async def status(self, each: Surveyed) -> StatusResponse:
         return status(self.later[each.member.ID - 1])
 
-    async def confirm_quorum(self) -> bool:
-        return self.is_read_served
+    async def probe(self, each: Surveyed) -> Probe | None:
+        return self.probes.get(each.member.ID, Probe(True))
 
     async def has_auth(self) -> None:
         return None
@@ -91,9 +92,27 @@ def test_a_member_that_merely_responded_earlier_does_not_lag() -> None:
 
 def test_members_that_only_the_command_cannot_reach_are_not_a_lost_quorum() -> None:
     source = Scripted([5, None, None], [5], equal)
-    assert "no_quorum" in codes(report_of(source))
-    source.is_read_served = True
     assert report_of(source).status == "warning"
+    source = Scripted([5, None, None], [5], equal)
+    source.probes[1] = pages.timed_out(5)
+    assert "no_quorum" in codes(report_of(source))
+
+
+def test_only_a_member_that_passes_its_health_check_counts() -> None:
+    def report_with(*probes: Probe | None, last_index: int = 5) -> DoctorResponse:
+        source = Scripted([5] * 3, [5] * 3, equal)
+        source.members[0].facts.state = StateFacts(last_index=last_index)
+        source.probes = dict(zip((3, 2, 1), probes, strict=False))
+        return report_of(source)
+
+    failed = pages.timed_out(5)
+    assert report_with().failure_tolerance == 1
+    assert codes(report_with(failed)) == ["member_failing", "no_failure_tolerance"]
+    assert "writes_stalled" in codes(report_with(failed, failed, last_index=6))
+    assert "no_leader" in codes(report_with(failed, failed, failed))
+    unknown = report_with(None)
+    assert (codes(unknown), unknown.failure_tolerance) == ([], 0)
+    assert not {"quorum", "members"} & set(unknown.passed)
 
 
 @pytest.mark.parametrize(
@@ -239,4 +258,5 @@ def test_every_finding_is_documented_and_tested() -> None:
     assert {*FINDINGS, *CHECKS} <= set(re.findall(r"`(\w+)`", page))
     tests = (ROOT / "tests/conformance/test_doctor.py").read_text()
     tests += Path(__file__).with_name("test_advice.py").read_text()
+    tests += Path(__file__).read_text()
     assert FINDINGS.keys() <= set(re.findall(r'"(\w+)"', tests))

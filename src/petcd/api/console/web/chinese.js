@@ -230,6 +230,7 @@ export const CHINESE = {
   Voter: "投票成员",
   Lag: "落后条数",
   Lagging: "落后",
+  Failing: "故障",
   "No leader": "没有领导者",
   Unreachable: "无法访问",
   "Not started": "尚未启动",

@@ -6,6 +6,7 @@ import { t } from "./words.js";
 const STATES = {
   healthy: ["good", t("Healthy")],
   lagging: ["warn", t("Lagging")],
+  failing: ["bad", t("Failing")],
   no_leader: ["bad", t("No leader")],
   unreachable: ["bad", t("Unreachable")],
   waiting: ["warn", t("Waiting")],
@@ -16,8 +17,8 @@ const STATES = {
 export const hexId = (id = 0) => BigInt(id).toString(16);
 export const nameOf = (member) => member.name || hexId(member.ID);
 
-/** Whether a member of the health report follows a leader, or leads. */
-export const isUp = (member) => ["healthy", "lagging"].includes(member.health);
+/** Whether a member of the health report follows a leader, or leads, and has not failed its health check. */
+export const isUp = (member) => ["healthy", "lagging", "unknown"].includes(member.health);
 
 /** Sort members by name, so that m2 precedes m10. Members that have not started come last. */
 export const sorted = (members) => members.toSorted((a, b) =>
