@@ -53,6 +53,7 @@ class StoredMember:
         log.slice = lambda *bounds: []
         self.node = SimpleNamespace(raft=SimpleNamespace(log=log))
         timeline = SimpleNamespace(claim=lambda: "claim", peer_claim=lambda: "claim ids")
+        timeline.rejects = lambda member_id, claim: claim == "other"
         timeline.has_run_before = lambda claim: False
         self.applier = SimpleNamespace(timeline=timeline)
 

@@ -113,8 +113,10 @@ def _is_lost_tls_connection(context: dict[str, Any]) -> bool:
     """
     error = context.get("exception")
     if context.get("message") == "Future exception was never retrieved":
-        frames = traceback.walk_tb(error.__traceback__) if isinstance(error, OSError) else ()
-        return any("sslproto" in frame.f_code.co_filename for frame, _ in frames)
+        if not isinstance(error, OSError):
+            return False
+        files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
+        return not files or "sslproto" in files[0]  # A TCP reset has no traceback.
     return (
         context.get("message") == "Fatal error on SSL protocol"
         and isinstance(error, RuntimeError)

@@ -14,7 +14,8 @@ CLOSED = "unable to perform operation on <TCPTransport closed=True>; the handler
     [
         ("Fatal error on SSL protocol", RuntimeError(CLOSED), False),
         ("Fatal error on SSL protocol", RuntimeError("a bug"), True),
-        ("Future exception was never retrieved", ConnectionResetError(), True),
+        ("Future exception was never retrieved", ConnectionResetError(), False),
+        ("Future exception was never retrieved", RuntimeError("a bug"), True),
         ("Exception in callback", RuntimeError(CLOSED), True),
     ],
 )

@@ -30,7 +30,7 @@ async def wait_for_quorum(
         done, _ = await asyncio.wait(
             either, timeout=config.request_timeout_s, return_when=asyncio.FIRST_COMPLETED
         )
-        if not done:
+        if not done and not engine.member.holds_proposals:
             log.warn(
                 "failed to publish local member to cluster through raft",
                 local_member_id=member_id,

@@ -76,7 +76,8 @@ class IdentityReview:
         self._joins = bool(config.join.urls)
         self._check = IdentityCheck(config, opened.member, peers)
         self._provisional_index = -1  # the last index if the recovery was provisional then, or 0
-        self._callers: dict[int, Caller] = {}  # the first request of each removed peer
+        self._callers: dict[int, Caller] = {}  # the latest request of each removed peer
+        self._committing: set[int] = set()  # the callers whose commit index has advanced
         state.is_provisional = self.is_provisional
         self._rejections: dict[int, tuple[bool | None, float]] = {}  # by peer, with the time
         self._has_news = asyncio.Event()
@@ -115,13 +116,14 @@ class IdentityReview:
         Wiped members would otherwise replace that peer's data with an empty cluster.
         """
         member, timeline = self._member, self._member.applier.timeline
-        is_peer = member.membership.get(caller.member_id) is not None
         is_wiped = timeline.has_run_before(caller.claim) and member.store.revision == 1
         if is_wiped and not self._is_ending:
             self._end(Decision(Action.REFUSE, _WIPED.format(member.id)))
+        elif timeline.rejects(caller.member_id, caller.claim):
+            return
         elif self.is_provisional():
             self._hold_writes_for(caller)
-        elif is_peer and not timeline.rejects(caller.member_id, caller.claim):
+        elif member.membership.get(caller.member_id) is not None:
             member.node.report_commit(caller.committed_index)
 
     def _hold_writes_for(self, caller: Caller) -> None:
@@ -131,18 +133,22 @@ class IdentityReview:
         now. The first write would stop the peer later, and lose what its quorum has acknowledged
         meanwhile. A commit index that advances shows such a quorum even if no report arrives.
         """
-        first = self._callers.get(caller.member_id)
-        if first is None and len(self._callers) < CALLERS_MAX:
+        previous = self._callers.get(caller.member_id)
+        if previous is not None or len(self._callers) < CALLERS_MAX:
             self._callers[caller.member_id] = caller
-        if first is None or caller.committed_index > first.committed_index:
-            if not self._member.holds_proposals:
-                self._log.warn(
-                    "holding back writes, because a removed member may still have a quorum",
-                    remote_peer_urls=caller.peer_urls,
-                    advice="if writes keep timing out, stop the removed members",
-                )
-            self._member.holds_proposals = True
-            self._has_news.set()
+        if previous is not None:
+            if caller.committed_index <= previous.committed_index:
+                return
+            self._committing.add(caller.member_id)
+        if not self._member.holds_proposals:
+            self._log.warn(
+                "holding back writes, because a removed member may still have a quorum",
+                remote_peer_urls=caller.peer_urls,
+                advice="if writes keep timing out, the removed members have accepted newer writes. "
+                "To give those up, stop the removed members and restart this member",
+            )
+        self._member.holds_proposals = True
+        self._has_news.set()
 
     def rejected(self, peer_id: int, is_provisional: bool | None) -> None:
         """Handle a peer's report of this member's removal. Peers repeat that report."""
@@ -182,10 +188,9 @@ class IdentityReview:
                 pause_s = config.request_timeout_s if is_settled else config.election_timeout_s
                 async with asyncio.timeout(pause_s):
                     await self._has_news.wait()
-            was_quiet = not self._has_news.is_set()
             self._has_news.clear()
             if self.is_provisional():
-                await self._yield_to_quorum(was_quiet)
+                await self._yield_to_quorum()
                 continue
             self._member.holds_proposals = False
             if not self.is_accepted or self._rejections or self._has_doubt():
@@ -208,7 +213,7 @@ class IdentityReview:
         if decision.action not in (Action.RUN, Action.WAIT):
             self._end(decision)
 
-    async def _yield_to_quorum(self, was_quiet: bool) -> None:
+    async def _yield_to_quorum(self) -> None:
         """Stop for a quorum of removed peers, and allow writes once there is no sign of one.
 
         The members of a quorum that does not serve clients yet either elect a leader or stop.
@@ -218,10 +223,16 @@ class IdentityReview:
         stored = self._check.stored()
         if is_split_off(stored, reports) and self.is_provisional():
             self._abandon()
-        elif has_former_quorum(stored, reports):
-            self._member.holds_proposals = self.is_provisional()
-        elif was_quiet and not self._has_news.is_set():
-            self._member.holds_proposals = False
+        elif not self._has_news.is_set():  # Otherwise the reports are outdated.
+            callers = [report for report in reports if report.member_id in self._callers]
+            self._committing -= {
+                each.member_id for each in callers if () < each.last_write <= stored.last_write
+            }
+            self._member.holds_proposals = self.is_provisional() and (
+                bool(self._committing)
+                or any(each.has_leader and each.lists_urls for each in callers)
+                or has_former_quorum(stored, reports)
+            )
 
     def _abandon(self) -> None:
         assert self._directory is not None

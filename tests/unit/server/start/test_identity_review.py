@@ -164,7 +164,6 @@ async def test_of_two_processes_with_one_id_the_one_at_the_listed_url_keeps_runn
 async def test_only_a_member_of_the_same_history_reports_its_commit_index(peers):
     running = Running()
     node = running.member.node = Mock(raft=running.member.node.raft)
-    running.member.applier.timeline.rejects = lambda member_id, claim: claim == "other"
     for caller in (Caller(2, [], "", 20), Caller(3, [], "other", 30), Caller(4, [], "", 40)):
         running.review.called(caller)
     node.report_commit.assert_called_once_with(20)
@@ -198,32 +197,37 @@ async def test_a_forced_member_yields_to_a_serving_quorum_until_its_first_write(
 
 
 @pytest.mark.parametrize(
-    ("reporting", "commits", "holds"),
+    ("reporting", "fields", "commits", "holds", "holds_after_they_stop"),
     [
-        ((), False, False),
-        ((2,), False, False),
-        ((2, 3), False, True),  # a quorum that has yet to elect a leader
-        ((), True, True),  # a quorum that the forced member cannot reach
-        ((2,), True, True),
+        ((), {}, False, False, False),
+        ((2,), {"last_write": (3, 20)}, False, False, False),  # a survivor with later writes
+        ((2, 3), {}, False, True, False),  # a quorum that has yet to elect a leader
+        ((2,), {"has_leader": True}, False, True, False),  # petcd 0.4.0 sends no commit index
+        ((), {}, True, True, True),  # a quorum that the forced member cannot reach
+        ((2,), {"last_write": (3, 20)}, True, True, True),
+        ((2,), {"last_write": (2, 9)}, True, False, False),  # an election, but no write
     ],
 )
 @in_virtual_time
 async def test_a_forced_member_holds_back_writes_while_removed_peers_may_have_a_quorum(
-    peers, monkeypatch, reporting, commits, holds
+    peers, monkeypatch, reporting, fields, commits, holds, holds_after_they_stop
 ):
     monkeypatch.setattr(identity_review, "is_provisional", lambda member: True)
     running, states = Running(1, joins=False), []
-    assert await running.endings() == [] and not running.member.holds_proposals
+    running.review.called(Caller(3, [url(3)], "other"))  # a wiped member's new, empty cluster
+    assert not running.member.holds_proposals
     for peer in reporting:
-        peers.reports[url(peer)] = report(peer, is_ready=False, lists_urls=True, voters={1, 2, 3})
+        listing = report(peer, is_ready=False, lists_urls=True, voters={1, 2, 3})
+        peers.reports[url(peer)] = listing._replace(**fields)
     for step in range(100):
-        for peer in (2, 3):
-            running.review.called(Caller(peer, [url(peer)], "", 9 + (commits and step > 2)))
-        await asyncio.sleep(0.1)
+        running.review.called(Caller(2, [url(2)], "", 9 + (commits and step > 2)))
+        running.review.called(Caller(3, [url(3)], "", 9))
         states.append(running.member.holds_proposals)
-    assert all(states[:9]) and set(states[11:]) == {holds}
-    peers.reports.clear()  # The operator stops the removed members.
-    assert await running.endings(2.1) == [] and not running.member.holds_proposals
+        await asyncio.sleep(0.1)
+    assert states[0] and set(states[4:]) == {holds}
+    peers.reports.clear()
+    assert await running.endings(1.1) == []
+    assert running.member.holds_proposals == holds_after_they_stop
 
 
 @in_virtual_time
