@@ -8,10 +8,11 @@ renames or removes that file.
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 from contextlib import suppress
 from typing import Self
+
+from petcd.base.file_systems import lock_if_supported, sync_directory, sync_file
 
 
 class OutputFile:
@@ -30,16 +31,12 @@ class OutputFile:
     def publish(self, *, replace: bool = True) -> None:
         """Durably rename the file. Raises OSError, without `replace` also if the path exists."""
         self.file.flush()
-        os.fsync(self.file.fileno())
+        sync_file(self.file.fileno())
         if not replace and os.path.lexists(self._path):
             raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), self._path)
         os.replace(self.part, self._path)
         self._is_published = True
-        directory = os.open(os.path.dirname(self._path) or ".", os.O_RDONLY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        sync_directory(os.path.dirname(self._path))
 
     def __enter__(self) -> Self:
         return self
@@ -65,12 +62,8 @@ def _open_locked(path: str, flags: int) -> int:
 
 def _lock(fd: int, path: str) -> bool:
     try:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        lock_if_supported(fd)
         # The previous writer may have published or removed the file since it was opened here.
         return os.path.samestat(os.fstat(fd), os.stat(path))
     except (BlockingIOError, FileNotFoundError):
         return False
-    except OSError as error:
-        if error.errno in (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP):
-            return True  # A backup must be possible on a file system without locks.
-        raise

@@ -227,7 +227,8 @@ class Supervisor:
 def _is_locked(data_dir: str) -> bool:
     """Return whether a member holds the lock of `petcd.storage.datadir.DataDir`."""
     try:
-        with open(os.path.join(data_dir, "member", "lock"), "rb") as file:
+        # NFS grants an exclusive lock only on a file that is open for writing.
+        with open(os.path.join(data_dir, "member", "lock"), "r+b") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             # Closing the file would not release the lock if another thread has forked meanwhile.
             fcntl.flock(file, fcntl.LOCK_UN)

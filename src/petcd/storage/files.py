@@ -20,12 +20,14 @@ import errno
 import fcntl
 import os
 import shutil
-import stat
 import sys
 from typing import Final, Protocol
 
+from petcd.base.file_systems import sync_directory as sync_directory
+from petcd.base.file_systems import sync_file
 from petcd.base.output_file import OutputFile
 from petcd.storage.anchors import confirm
+from petcd.storage.ownership import copy_access
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
@@ -187,7 +189,7 @@ class OsFiles:
 
     def sync_dir(self, path: str) -> None:
         """Sync the directory's entries with fsync."""
-        sync_directory(path)
+        sync_directory(path, is_required=True)
 
 
 class UnsyncedFile(OsFile):
@@ -226,9 +228,7 @@ def replace_file(path: str, data: bytes) -> None:
     with OutputFile(confirm(path)) as output:
         output.file.write(data)
         with contextlib.suppress(FileNotFoundError):
-            before = os.stat(path)
-            os.chown(output.part, before.st_uid, before.st_gid)
-            os.chmod(output.part, stat.S_IMODE(before.st_mode))
+            copy_access(output.part, os.stat(path))
         output.publish()
 
 
@@ -248,18 +248,4 @@ def make_directory(path: str) -> None:
     sync_directory(parent)
 
 
-def sync_directory(path: str) -> None:
-    """Make a directory's entries durable with fsync. Raises OSError."""
-    fd = os.open(path or ".", os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
-
-
-def _full_sync(fd: int) -> None:
-    """Sync with F_FULLFSYNC. On macOS, plain fsync leaves the data in the drive's cache."""
-    fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # type: ignore[attr-defined,unused-ignore]
-
-
-sync_data = _full_sync if sys.platform == "darwin" else os.fdatasync
+sync_data = sync_file if hasattr(fcntl, "F_FULLFSYNC") else os.fdatasync

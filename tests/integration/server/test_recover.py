@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from member_content import ask, describe, fill
 from petcd_commands import run_petcd
+from shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
 
 from petcd.client import methods
 from petcd.client.errors import ClientError
@@ -459,3 +460,14 @@ def test_a_frozen_member_is_not_assumed_lost(scheme, monkeypatch):
         query = peers.query_peers([member], local_id=1, cluster_id=3, timeline=timeline, tls=tls)
         [peer] = asyncio.run(query)
     assert peer.state is peers.State.UNKNOWN and "accepts connections" in peer.problem
+
+
+@needs_root
+def test_a_user_with_only_group_access_can_recover(make):
+    site = make()
+    with shared_copy(site.directory / "a") as directory:
+        assert site.recover("a")[0] == 0  # imports what the user may be unable to read
+        with as_user(USER):
+            code, output = site.recover(directory)
+        assert code == 0, output
+        assert_both_can_write(directory / "member")

@@ -5,7 +5,6 @@ This module handles flags, signals and the lock on the directory. `backup_agent.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import signal
 import threading
@@ -13,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
+from petcd.base.file_systems import lock_if_supported
 from petcd.base.go_text.units import SECOND
 from petcd.cli.backup.arguments import (
     KEY_FILE,
@@ -113,7 +113,7 @@ def _locked(directory: str) -> Iterator[None]:
     fd = os.open(os.path.join(directory, LOCK_FILE), os.O_RDWR | os.O_CREAT, 0o600)
     try:
         try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_if_supported(fd)
         except BlockingIOError:
             text = f"another `petcd backup run` is writing to {directory}"
             raise CommandError(ERROR, f"{text}; stop it, or use another directory") from None

@@ -16,11 +16,11 @@ import shutil
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from stat import S_IMODE
 from threading import Lock, Thread
 from typing import Final
 
 from petcd.server.config.log_flags import Rotation
+from petcd.storage.ownership import copy_access
 
 DAY_S: Final = 86_400
 _PART: Final = ".part"
@@ -145,8 +145,7 @@ def _opener_like(other: os.stat_result) -> Callable[[str, int], int]:
     def opener(path: str, flags: int) -> int:
         fd = os.open(path, flags, 0o600)
         with suppress(OSError):
-            os.fchown(fd, other.st_uid, other.st_gid)
-            os.fchmod(fd, S_IMODE(other.st_mode))
+            copy_access(path, other)
         return fd
 
     return opener

@@ -45,6 +45,7 @@ from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirLocked, DataDirUnusable
 from petcd.storage.files import OsFiles, make_directory, sync_directory
 from petcd.storage.name_swap import exchange
+from petcd.storage.ownership import hand_over
 from petcd.storage.snapshots.file import read_buckets
 from petcd.storage.wal.segment import list_segments, select_segments
 
@@ -132,7 +133,7 @@ def take_over(lock: DirectoryLock, progress: Progress = lambda rows: None) -> Pl
             wal_copy = os.path.join(data_dir, _WAL_COPY) if wal_dir else os.path.join(part, "wal")
             _copy_wal(done.segments, wal_copy)
             for path in (part, wal_copy):
-                _chown_tree(path, os.stat(member))
+                hand_over(path, os.stat(member))
             lock.check()
             _swap_into_place(data_dir, part, member)
             if wal_dir:
@@ -159,7 +160,9 @@ def describe_plan(plan: Plan, data_dir: str) -> dict[str, Any]:
 @contextmanager
 def _block_member_start(data_dir: str) -> Iterator[None]:
     """Hold the lock that etcd takes on its database. Raises DataDirLocked if etcd is running."""
-    fd = os.open(os.path.join(data_dir, "member", "snap", "db"), os.O_RDONLY | os.O_CLOEXEC)
+    path = os.path.join(data_dir, "member", "snap", "db")
+    # NFS grants an exclusive lock only on a file that is open for writing.
+    fd = os.open(path, os.O_RDWR if os.access(path, os.W_OK) else os.O_RDONLY)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield
@@ -199,19 +202,6 @@ def _copy_wal(segments: tuple[str, ...], directory: str) -> None:
 def _new_file(directory: str, path: str) -> int:
     name = os.path.join(directory, os.path.basename(path))
     return os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-
-
-def _chown_tree(directory: str, owner: os.stat_result) -> None:
-    """Change the owner of `directory` and everything in it to that of etcd's `member` directory.
-
-    `owner` is the `os.stat` result of etcd's directory. The change matters when the take-over runs
-    as root but the member runs as another user.
-    """
-    if os.geteuid() == owner.st_uid:
-        return
-    for path, _, names in os.walk(directory):
-        for name in ("", *names):
-            os.chown(os.path.join(path, name), owner.st_uid, owner.st_gid)
 
 
 def _is_leftover(path: str) -> bool:

@@ -34,6 +34,7 @@ from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.files import make_directory, sync_directory
 from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.ownership import copy_access, hand_over
 from petcd.storage.snapshots.store import STAGED
 from petcd.storage.wal.preallocation import FIRST_SEGMENT_BYTES
 from petcd.tools.recover.checks import RecoveryRejected
@@ -136,7 +137,7 @@ class SurvivorDirectory:
             self._write_new_member(survivor, cluster_id)
             if self._is_wal_separate:
                 self._stage_separate_wal()
-            self._chown_staging()
+            hand_over(self._staging, self._member.stat())
             if self._is_wal_separate:
                 os.rename(self._staging / "old-wal", f"{original}.wal")
                 sync_directory(str(self._root))
@@ -174,13 +175,6 @@ class SurvivorDirectory:
         sync_directory(str(staged))
         sync_directory(str(self._staging))
 
-    def _chown_staging(self) -> None:
-        """Give the new files to the member's user, in case the command runs as root."""
-        owner = self._member.stat()
-        if os.geteuid() != owner.st_uid:
-            for path in (self._staging, *self._staging.rglob("*")):
-                os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
-
     def finish(self) -> None:
         """Move the new files into place. Repeatable after an interruption. Raises OSError."""
         sync_directory(str(self._root))
@@ -212,10 +206,9 @@ def _no_data(config: ServerConfig) -> RecoveryRejected:
 def _copy_segments(source: Path, target: Path) -> None:
     """Durably copy all WAL segments, with their owner and permissions."""
     for segment in source.glob("*.wal"):
-        copy, owner = target / segment.name, segment.stat()
+        copy = target / segment.name
         shutil.copy(segment, copy)
+        copy_access(copy, segment.stat())
         with copy.open("rb") as file:
-            if os.geteuid() != owner.st_uid:
-                os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
             os.fsync(file.fileno())
     sync_directory(str(target))

@@ -1,5 +1,6 @@
 """Converting an etcd data directory is atomic."""
 
+import errno
 import fcntl
 import hashlib
 import os
@@ -11,6 +12,7 @@ from typing import Any
 
 import pytest
 from commands import run
+from shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
 from stored_data import unpack, v2_keys
 
 import petcd.cli.etcdctl
@@ -324,3 +326,22 @@ def test_unsupported_data_is_rejected_and_not_modified(
     with pytest.raises(module.TakeOverError, match=why):
         take_over(str(directory), "")
     assert digests(directory) == before
+
+
+@needs_root
+def test_a_user_with_only_group_access_can_take_over(etcds: tuple[Path, Any]) -> None:
+    with shared_copy(etcds[0]) as directory:
+        with as_user(USER):
+            take_over(str(directory), "")
+        assert_both_can_write(directory / "member")
+
+
+def test_a_take_over_can_lock_on_nfs(etcds: tuple[Path, Any], monkeypatch: Any) -> None:
+    def flock(fd: int, operation: int, real: Any = fcntl.flock) -> None:
+        if fcntl.fcntl(fd, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDONLY:
+            raise OSError(errno.EBADF, "not open for writing")
+        real(fd, operation)
+
+    monkeypatch.setattr(fcntl, "flock", flock)
+    take_over(str(etcds[0]), "")
+    assert not needs_take_over(str(etcds[0]))
