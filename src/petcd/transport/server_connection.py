@@ -14,9 +14,6 @@ engines make all protocol decisions, and the `Listener` runs the timers.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import socket
-import sys
 import time
 from collections.abc import Callable
 from typing import NamedTuple, cast
@@ -25,6 +22,7 @@ from wsgiref.handlers import format_date_time
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import CLIENT, STEP_S, Scheduler
 from petcd.transport.buffer_budget import BufferBudget, Progress
+from petcd.transport.delivery import Delivery
 from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder, SinkOpener
 from petcd.transport.http1.head import HttpError
 from petcd.transport.http1.server import Http1ServerEngine
@@ -73,8 +71,6 @@ _NO_TLS = "the client speaks TLS (https://), this port does not (http://)"
 _DETECTION_BYTES = 3
 """How many bytes identify the protocol. The HTTP/2 preface starts with `PRI`, and no supported
 HTTP/1.1 request does."""
-_ACKNOWLEDGED = slice(120, 128)
-"""The position of the field `tcpi_bytes_acked` in Linux's `struct tcp_info`."""
 
 
 def _no_http(request: HttpRequest, respond: HttpResponder) -> None:
@@ -106,8 +102,9 @@ class ServerConnection(ScheduledConnection):
         self.draining = False
         self.progress = Progress()
         self.evicted_until = 0.0  # an evicted client has until this time to read the reason
+        self._delivery = Delivery()
         self.taken = 0
-        """The value of `_delivered_bytes` at the last timeout check (`sweep`). That value grows
+        """The value of `Delivery.measure` at the last timeout check (`sweep`). That value grows
         whenever the client receives data, so comparing the two shows whether the client is still
         reading. This attribute is updated only while the socket's send buffer is full or the
         connection is closing."""
@@ -174,7 +171,7 @@ class ServerConnection(ScheduledConnection):
     def on_closing(self) -> None:
         self.since = self.time()
         assert self.transport is not None
-        self.taken = _delivered_bytes(self.transport, self.written_bytes)
+        self.taken = self._delivery.measure(self.transport, self.written_bytes)
 
     # -- protocols -------------------------------------------------------------------------------
 
@@ -235,7 +232,7 @@ class ServerConnection(ScheduledConnection):
         engine, transport = self.engine, self.transport
         assert transport is not None
         if self.closing or self.paused:
-            before, self.taken = self.taken, _delivered_bytes(transport, self.written_bytes)
+            before, self.taken = self.taken, self._delivery.measure(transport, self.written_bytes)
             if self.taken > before:
                 self.since = now
                 if isinstance(engine, Http1ServerEngine):
@@ -266,7 +263,7 @@ class ServerConnection(ScheduledConnection):
         if engine is None or transport is None or self.closing or self.is_held():
             return None
         if self.paused or engine.queued_bytes:
-            return _delivered_bytes(transport, self.written_bytes)
+            return self._delivery.measure(transport, self.written_bytes)
         return self.received_bytes + self.written_bytes if engine.kept_bytes else None
 
     def evict(self, why: str) -> None:
@@ -480,19 +477,3 @@ class ConnectionGroup:
         if self.on_rejected is not None:
             for why, (peer, count) in rejections.items():
                 self.on_rejected(why, peer, count)
-
-
-def _delivered_bytes(transport: asyncio.Transport, written_bytes: int) -> int:
-    """Return a number that grows whenever the client receives data.
-
-    On Linux, this is the kernel's count of acknowledged bytes. Elsewhere, it is what has left
-    asyncio's write buffer. That count shows progress only coarsely, because the kernel takes more
-    data from asyncio only when a third of the kernel's own multi-megabyte buffer is free.
-    """
-    sock = transport.get_extra_info("socket")
-    if sys.platform == "linux" and sock is not None and sock.family != socket.AF_UNIX:
-        with contextlib.suppress(OSError):  # the socket is closed
-            info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ACKNOWLEDGED.stop)
-            if len(info) == _ACKNOWLEDGED.stop:  # Linux 4.1 and later
-                return int.from_bytes(info[_ACKNOWLEDGED], sys.byteorder)
-    return written_bytes - transport.get_write_buffer_size()

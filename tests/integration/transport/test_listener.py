@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from petcd.base.scheduler import Scheduler
+from petcd.transport import delivery
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.http2 import frame_format as f
@@ -525,8 +526,14 @@ def test_no_tls_connection_stays_half_closed(shop: Shop) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="TCP_INFO")
-def test_a_very_slow_reader_is_not_treated_as_stalled() -> None:
+@pytest.mark.parametrize("is_counted", [True, False], ids=["Linux", "gVisor"])
+def test_a_very_slow_reader_is_not_treated_as_stalled(
+    monkeypatch: pytest.MonkeyPatch, is_counted: bool
+) -> None:
     """Also while the kernel asks for no more."""
+    if not is_counted:
+        read_info = delivery._tcp_info
+        monkeypatch.setattr(delivery, "_tcp_info", lambda of: read_info(of)[:120] + bytes(8))
 
     async def run() -> None:
         listener = Listener(Router(), lambda _, respond: respond.send(200, [], bytes(16 << 20)))
@@ -542,7 +549,11 @@ def test_a_very_slow_reader_is_not_treated_as_stalled() -> None:
         for second in range(1, 20):
             await reader.readexactly(1 << 18)
             connection.sweep(now + second)
-        assert listener.connections
+        assert listener.connections and connection.since > now + 15
+        await asyncio.sleep(0.5)  # for the last acknowledgements
+        for second in range(20, 28):
+            connection.sweep(now + second)
+        assert connection.transport.is_closing()
         writer.close()
         await listener.close()
 

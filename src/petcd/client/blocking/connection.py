@@ -381,6 +381,8 @@ def _enable_timed_reads(sock: socket.socket) -> int:
     try:
         timeout = struct.pack("ll", 0, int(RECEIVE_S * 1e6))
         sock.setsockopt(sockets.SOL_SOCKET, sockets.SO_RCVTIMEO, timeout)
+        # macOS ignores MSG_DONTWAIT in `send`, which then returns after this millisecond.
+        sock.setsockopt(sockets.SOL_SOCKET, sockets.SO_SNDTIMEO, struct.pack("ll", 0, 1000))
     except OSError:
         return 0
     sock.setblocking(True)

@@ -9,11 +9,14 @@ Each limit is compared with the usage that the kernel counts against that limit:
     RLIMIT_AS (`ulimit -v`)                  all mappings
 
 The database's mapped pages do not count as resident memory, because the kernel can evict them.
+gVisor does not report those pages, so the smallest upper bound is used there: the resident memory,
+the private writable mappings, or the anonymous memory of the whole sandbox.
 Without /proc, as on macOS, the usage is unknown and is taken to be 0. Source: proc(5),
 getrlimit(2) and the kernel's cgroup documentation.
 """
 
 import os
+import re
 import resource
 from collections.abc import Callable
 from pathlib import Path
@@ -25,6 +28,8 @@ from petcd.server.process.cgroups import directories, numbers
 from petcd.server.process.loop_and_clocks import Loop
 
 USAGE = Path("/proc/self/statm")
+STATUS = Path("/proc/self/status")
+MACHINE = Path("/proc/meminfo")
 CGROUP_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")
 # One part in `RESERVE_PARTS` of each limit, up to `RESERVE_BYTES_MAX`, does not count as free. The
 # reserve lets a member that rejects writes still delete keys, compact and replicate.
@@ -51,7 +56,20 @@ def usage() -> Sizes:
         return Sizes(0, 0, 0)
     virtual, resident, mapped_files, _, _, data = pages[:6]
     page_bytes = resource.getpagesize()
+    if not mapped_files:  # Only gVisor reports none, and it counts the database as resident.
+        data_bytes = _figure(STATUS, b"VmData")
+        bounds = (resident * page_bytes, data_bytes, _figure(MACHINE, b"AnonPages"))
+        return Sizes(min(filter(None, bounds), default=0), data_bytes, virtual * page_bytes)
     return Sizes((resident - mapped_files) * page_bytes, data * page_bytes, virtual * page_bytes)
+
+
+def _figure(file: Path, name: bytes) -> int:
+    """Return the bytes in the line `name: N kB` of a file, or 0 if the figure is unavailable."""
+    try:
+        found = re.search(rb"\b%b:\s*(\d+) kB" % name, file.read_bytes())
+    except OSError:
+        return 0
+    return int(found[1]) << 10 if found else 0
 
 
 def limits() -> Sizes:

@@ -9,7 +9,7 @@ import pytest
 from petcd.base.memory_budget import MIB
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
-from petcd.server.process import cgroups
+from petcd.server.process import cgroups, memory_limits
 from petcd.server.process.memory_limits import MemoryMonitor, Sizes, free_bytes, limits
 
 V2 = "0::/system.slice/etcd.service\n"
@@ -83,3 +83,16 @@ def test_the_monitor_follows_the_usage_and_a_resized_container():
 def test_a_budget_that_is_too_small_is_rejected():
     with pytest.raises(ConfigError, match="must be at least 4194304"):
         load_config([], {"ETCD_MEMORY_BUDGET_BYTES": "512"})
+
+
+@pytest.mark.parametrize(("sandbox_mib", "used_mib"), [(80, 80), (900, 120)])
+def test_the_mapped_database_does_not_count_on_gvisor(monkeypatch, tmp_path, sandbox_mib, used_mib):
+    files = {
+        "USAGE": "900000 500000 0 0 0 0 0\n",
+        "STATUS": f"VmRSS:\t2000000 kB\nVmData:\t{120 << 10} kB\n",
+        "MACHINE": f"Cached:  2000000 kB\nAnonPages:  {sandbox_mib << 10} kB\n",
+    }
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+        monkeypatch.setattr(memory_limits, name, tmp_path / name)
+    assert memory_limits.usage()[:2] == (used_mib * MIB, 120 * MIB)
