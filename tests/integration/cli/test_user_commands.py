@@ -86,3 +86,10 @@ def test_a_name_that_is_not_text_is_sent_as_it_is(user) -> None:
     ran = user("add", "\udcff:pw")
     assert (ran.code, ran.out) == (0, "User \udcff created\n")
     assert user.asked[0].encode().startswith(b"\x0a\x01\xff")
+
+
+@pytest.mark.parametrize("words", [("add", "u:${PW}"), ("passwd", "u", "--interactive=false")])
+def test_a_placeholder_as_a_password_is_used_with_a_warning(user, words) -> None:
+    ran = user(*words, stdin=b"${PW}\n")
+    assert (ran.code, user.asked[0].password) == (0, "${PW}")
+    assert "looks like a placeholder" in ran.err

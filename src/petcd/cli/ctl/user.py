@@ -6,6 +6,7 @@ As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefin
 from __future__ import annotations
 
 from petcd.base.guards import LENIENT, LENIENT_SECRET
+from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.password import ask_password, read_password
 from petcd.cli.ctl.role import role_get
@@ -52,6 +53,7 @@ def _name(session: Session, command: str) -> str:
 
 def run_add(session: Session) -> None:
     name, password = _new_user(session)
+    _warn_of_placeholder(session, password)
     request = AuthUserAddRequest(
         name=name,
         password=password,
@@ -93,9 +95,15 @@ def _new_password(session: Session, name: str) -> str:
     return password
 
 
+def _warn_of_placeholder(session: Session, password: str) -> None:
+    if is_placeholder(password):
+        session.warn(f"the new password {PLACEHOLDER}")
+
+
 def run_passwd(session: Session) -> None:
     name = _name(session, "passwd")
     request = AuthUserChangePasswordRequest(name=name, password=_new_password(session, name))
+    _warn_of_placeholder(session, request.password)
     response = session.call(
         methods.USER_CHANGE_PASSWORD, request, AuthUserChangePasswordResponse, timed=False
     )

@@ -9,6 +9,7 @@ from petcd.base.near_names import nearest
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import FLAGS, IGNORED
 from petcd.server.config.flag_texts import ConfigError, Settings, find_flag
+from petcd.server.config.removed_settings import replacement_of
 
 _QUOTING_ADVICE = "; this word follows a password, so check that the password is quoted"
 
@@ -47,7 +48,7 @@ def parse_arguments(arguments: Sequence[str]) -> tuple[Settings, list[str]]:
 
 
 def _is_secret(flag: Flag | None) -> bool:
-    return flag is not None and flag.is_secret
+    return flag is not None and (flag.is_secret or flag.name == "auth-token")
 
 
 def _fault_text(error: FlagFault, previous: Flag | None) -> str:
@@ -55,4 +56,5 @@ def _fault_text(error: FlagFault, previous: Flag | None) -> str:
     reason, _, word = str(error).partition(": ")
     if _is_secret(previous) and not (word.startswith("-") and nearest(word, FLAGS)):
         return f"{reason}: {MASK}{_QUOTING_ADVICE}"
-    return f"{reason}: {redact_argument(word)}"
+    advice = f"; use --{flag.name}" if (flag := replacement_of(word)) else ""
+    return f"{reason}: {redact_argument(word)}{advice}"

@@ -20,6 +20,7 @@ from petcd.base.saved_text import UnreadableText, decode, invisible_hint
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings, UnavailableFile
+from petcd.server.config.removed_settings import note_removed, replacement_of
 
 KeyPath = tuple[str, ...]
 
@@ -108,6 +109,9 @@ def _unknown_key(
         # etcd accepts only null in place of a section.
         settings.note_mistake(flag, text, etcd_differs=value is not None)
         return []
+    if (flag := replacement_of("-".join(map(redact_name, keys)))) is not None:
+        source = f"{'.'.join(map(redact_name, keys))} in {path}"
+        return note_removed(settings, flag, source, ".".join(flag.yaml_path)) if value else []
     flag, named = _meant(keys)
     shown = list(map(redact_name, named))
     # In braces, a password or its part after a comma is read as a key without a value.

@@ -13,6 +13,7 @@ from petcd.server.config.flag import Flag
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings
 from petcd.server.config.password_sources import ROOT_FLAG, ROOT_VARIABLES
+from petcd.server.config.removed_settings import note_removed, replacement_of
 
 # The variable with which Bitnami's etcd image decides whether it needs a root password.
 _ALLOW_OPEN = "ALLOW_NONE_AUTHENTICATION"
@@ -74,6 +75,9 @@ def _unknown_variable(settings: Settings, name: str, environment: Mapping[str, s
     if link := _SERVICE_LINK.fullmatch(name):
         if f"{link[1]}_SERVICE_HOST" in environment:
             return []
+    elif (flag := replacement_of(_PREFIX.sub("", shown, count=1))) is not None:
+        is_set = trim_space(environment.get(name, environment.get(MARK + name, "")))
+        return note_removed(settings, flag, shown, flag.variable) if is_set else []
     else:
         flag = FLAGS.get(nearest(_PREFIX.sub("", shown, count=1), FLAGS))
         if flag is not None and flag.guard is not None:

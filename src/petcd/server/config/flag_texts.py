@@ -9,6 +9,7 @@ from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse
 from petcd.base.go_text.redaction import redact_argument, redact_urls
 from petcd.base.go_text.units import DurationFault, parse_duration
 from petcd.base.guards import blank_text, is_blank, replaced_text
+from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_values import read_duration_s, read_list, read_urls
@@ -52,6 +53,7 @@ class Mistake(NamedTuple):
         is_error: False if the mistake is only a warning.
         is_blank: Whether one source has a blank value. Another source may have a value.
         is_unset: Whether a source asks for the protection, but does not set the flag.
+        is_placeholder: Whether the root password is a placeholder, which harms only a new cluster.
     """
 
     setting: str
@@ -59,6 +61,7 @@ class Mistake(NamedTuple):
     is_error: bool
     is_blank: bool = False
     is_unset: bool = False
+    is_placeholder: bool = False
 
 
 class Settings:
@@ -79,6 +82,8 @@ class Settings:
             self.note_mistake(flag, replaced_text(source))
         if is_blank(text):
             self.note_blank(flag, source, text)
+        if flag.is_secret and is_placeholder(text):
+            self.mistakes.append(Mistake(flag.name, f"{source} {PLACEHOLDER}", is_error=False))
         if flag.name != "backup-hook" and not flag.is_secret:
             self._note_later_settings(source, text)
 

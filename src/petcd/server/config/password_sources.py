@@ -2,14 +2,15 @@
 
 import os
 import unicodedata
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from petcd.base.go_text.redaction import MASK, redact_name
 from petcd.base.go_text.strings import trim_space
+from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.base.saved_text import UnreadableText, decode, from_os, variables
 from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX
 from petcd.server.config.flag_table import FLAGS
-from petcd.server.config.flag_texts import ConfigError, Settings, UnavailableFile
+from petcd.server.config.flag_texts import ConfigError, Mistake, Settings, UnavailableFile
 
 FILE_BYTES_MAX = 4096
 ROOT_FLAG = FLAGS["initial-root-password-file"]
@@ -36,7 +37,8 @@ def read_password_file(source: str, path: str) -> str:
 
 def shown_path(path: str) -> str:
     """Mask the path of a secret's file if it leads to no directory, and so may be the secret."""
-    return path if os.path.exists(path) or os.path.isdir(os.path.dirname(path)) else MASK
+    has_directory = os.path.isdir(os.path.dirname(path).rstrip("/"))  # base64 can start with "/"
+    return path if os.path.exists(path) or has_directory else MASK
 
 
 def _only_line(source: str, text: str) -> str:
@@ -74,7 +76,21 @@ def initial_root_password(settings: Settings, environment: Mapping[str, str]) ->
         raise ConfigError(
             f"{source} cannot be used with an empty --auth-token, because no client could log in"
         )
+    if is_placeholder(password):
+        text = (
+            f"the root password in {source} {PLACEHOLDER}; correct the deployment, or, to use this "
+            "password on purpose, create the cluster with another password and then run "
+            "`etcdctl user passwd root`"
+        )
+        settings.mistakes.append(Mistake(ROOT_FLAG.name, text, is_error=True, is_placeholder=True))
     return password
+
+
+def reject_placeholder(errors: Iterable[Mistake]) -> None:
+    """Raise ConfigError if a placeholder would become the root password of a new cluster."""
+    for error in errors:
+        if error.is_placeholder:
+            raise ConfigError(error.text, is_permanent=True)
 
 
 def _read(source: str, text: str) -> str:

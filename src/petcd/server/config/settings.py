@@ -4,6 +4,7 @@
 Every problem raises a `ConfigError` with a one-line message and an exit code.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any
@@ -271,7 +272,12 @@ def _validated(
         config = replace(config, join=_as_root(config.join, password))
     mistakes = find_mistakes(settings, has_root_password=bool(password))
     errors = [each for each in mistakes if each.is_error]
-    reject_without_data(errors, config.data_dir, config.wal_dir)
+    # A member that joins or takes over a cluster may need that cluster's password, whatever it is.
+    # If the member bootstraps after all, `reject_placeholder` stops it.
+    has_member = os.path.isdir(os.path.join(config.data_dir, "member"))
+    may_exist = config.join.urls or config.initial_cluster_state == "existing" or has_member
+    fatal = [each for each in errors if not (each.is_placeholder and may_exist)]
+    reject_without_data(fatal, config.data_dir, config.wal_dir)
     notes += dict.fromkeys(each.text for each in mistakes if not each.is_error)
     config = replace(config, config_file=settings.text("config-file"))
     return replace(config, initial_root_password=password, notes=tuple(notes), errors=tuple(errors))

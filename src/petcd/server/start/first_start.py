@@ -24,6 +24,7 @@ from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.versions import NEWEST, major_minor
 from petcd.core.member.meta import load_conf_state, load_wal_start
 from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.password_sources import reject_placeholder
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.rafthttp.remote_requests import (
@@ -80,7 +81,8 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
     with_auth = bool(config.initial_root_password)
     identity = identity_of(config, members, with_auth=with_auth)
     urls = remote_urls(members, config.name)
-    for running in await clusters_at(client, urls, identity.ClusterID):
+    clusters = await clusters_at(client, urls, identity.ClusterID)
+    for running in clusters:
         check_never_ran(running, local.id)
         if running.cluster_id == identity_of(config, members, with_auth=not with_auth).ClusterID:
             raise ConfigError(
@@ -90,6 +92,8 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
                 "the running cluster as it is",
                 is_permanent=True,
             )
+    if all(running.cluster_id != identity.ClusterID for running in clusters):
+        reject_placeholder(config.errors)
     return FirstStart(identity, tuple(members), ())
 
 

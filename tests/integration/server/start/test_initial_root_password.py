@@ -171,3 +171,25 @@ def test_a_production_server_takes_the_flag_and_a_test_server_takes_users(machin
     urls = {"listen_client_urls": a.url, "listen_peer_urls": a.peer}
     with petcd.Server(data_dir=a.directory, initial_root_password_file=path, **urls):
         assert is_closed(a) and logs_in(a)
+
+
+def test_no_kind_of_bootstrap_makes_a_placeholder_the_password(machines, secure):
+    a, b, c = machines("abc")
+    flags = secure("<no value>")
+    with pytest.raises(ConfigError, match="placeholder"):
+        a.start(*expecting([a]), *flags).run.result(TIMEOUT_S)
+    with pytest.raises(ConfigError, match="placeholder"):
+        bootstrap_only(b, static([b]), f"--join={b.url}", *flags)
+    for member in (b, c):
+        bootstrap_only(member, static([b, c]), *secure())
+    runs = [member.start(*flags).run for member in (b, c)]
+    assert "placeholder" in wait_until(lambda: [x.result().why for x in runs if x.done()])[0]
+    assert logs_in(a.start(*expecting([a]), *secure()).ready())
+    assert logs_in(a.stop().start(*flags).ready())
+
+
+@pytest.mark.parametrize("has_password", [False, True])
+def test_rate_limits_without_authentication_are_reported(machines, secure, tmp_path, has_password):
+    (a,) = machines("a")
+    a.start(static([a]), "--user-rate-limits=*=5", *secure()[not has_password :]).ready().stop()
+    assert ("--user-rate-limits has no effect" in (tmp_path / "log").read_text()) != has_password

@@ -319,6 +319,13 @@ def inputs_with_secret(flag):
         ),
         Input(variables={"ETCD_JOIN": f"root:{SECRET}@host:1"}),
         Input(variables={"ETCD_ROOT_PASSWORD_FILE": SECRET}),
+        Input(variables={"ETCD_ROOT_PASSWORD_FILE": f"/{SECRET}"}),
+        Input(("--auth-token", "jwt,sign-method=HS256,priv-key=", SECRET)),
+        *(
+            Input((f"--auth-token={form.replace('$', SECRET)}",))
+            for option in ("$", "$==", "ttl=$", "priv-key=a,priv-key=$")
+            for form in (option, f"jwt,sign-method=HS256,{option}", f"jwt,sign-method={option}")
+        ),
         Input(file=f"password: {{{SECRET}}}"),
         Input(file=f"{{join-password: a,{SECRET}}}"),
         Input(variables={f"ETCD_ROOT_PASSWORD {SECRET}": ""}),
@@ -359,3 +366,60 @@ def test_a_member_with_a_blank_backup_key_continues_only_an_unencrypted_backup(d
     config = report_problems(load(Input(file="backup-dir: backup\nbackup-key-file:")), log)
     assert (config.backup is not None) == (existing == "unencrypted")
     assert log.lines[0][0] == "error" and log.lines[0][2]["setting"] == "--backup-key-file"
+
+
+def tls_settings(side):
+    return {
+        f"listen-{side}-urls": "https://127.0.0.1:2390",
+        "advertise-client-urls": "https://127.0.0.1:2390",
+    }
+
+
+@pytest.mark.parametrize("is_file", [False, True])
+@pytest.mark.parametrize(("side", "prefix"), [("client", ""), ("peer", "peer-")])
+def test_the_ca_file_of_etcd_3_3_is_a_protective_setting(directory, side, prefix, is_file):
+    def given(ca="ca.pem", **more):
+        files = {"cert-file": "one", "key-file": "two", "ca-file": ca, **more}
+        if is_file:
+            return Input(file=str({**tls_settings(side), f"{side}-transport-security": files}))
+        flat = {**tls_settings(side), **{prefix + name: text for name, text in files.items()}}
+        return Input(variables={f"ETCD_{k.upper().replace('-', '_')}": v for k, v in flat.items()})
+
+    trusted = FLAGS[f"{prefix}trusted-ca-file"]
+    advice = f"use {'.'.join(trusted.yaml_path) if is_file else trusted.variable}"
+    assert advice in rejection(given())
+    assert rejection(Input((f"--{prefix}ca-file=ca.pem",))).endswith(f"use --{trusted.name}")
+    assert not [note for note in load(given(ca="")).notes if "removed" in note]
+    assert advice in "".join(load(given(**{"trusted-ca-file": "ca.pem"})).notes)
+    add_data(directory)
+    assert [error.setting for error in load(given()).errors] == [trusted.name]
+
+
+def test_the_ca_file_of_a_plaintext_port_is_only_a_warning():
+    (note,) = load(Input(variables={"ETCD_CA_FILE": "ca.pem"})).notes
+    assert note.endswith("use ETCD_TRUSTED_CA_FILE")
+
+
+@pytest.mark.parametrize("variable", ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"])
+def test_a_placeholder_as_the_root_password_stops_only_a_new_cluster(directory, variable):
+    (directory / "${PW}").write_text("${PW}\n")
+    variables = {variable: "${PW}"}
+    assert "etcdctl user passwd root" in rejection(Input(variables=variables))
+    for flag in ("--join=http://a:2379", "--initial-cluster-state=existing"):
+        assert load(Input((flag,), variables)).initial_root_password == "${PW}"
+    add_data(directory)
+    config = load(Input(variables=variables))
+    assert config.initial_root_password == "${PW}" and config.errors[0].setting == ROOT
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ("--join=http://a:2379", "--join-user=root", "--join-password=$(PW)"),
+        ("--discovery-user=root:${PW}",),
+        ("--auth-token=jwt,sign-method=HS256,priv-key=secret",),
+    ],
+)
+def test_a_placeholder_as_another_secret_is_a_warning(directory, arguments):
+    (directory / "secret").write_text("<no value>\n")
+    assert "looks like a placeholder" in "".join(load(Input(arguments)).notes)

@@ -385,11 +385,11 @@ def test_a_number_with_a_unit_is_rejected_with_advice(flag, text, way_out):
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("signed", "unknown token type 'signed'"),
+        ("simpel", "unknown token type 'simpel'"),
         ("jwt", "unknown sign-method ''; use one of RS256"),
         ("jwt,sign-method=none", "unknown sign-method 'none'"),
         ("jwt,sign-method=RS256,priv-key", "malformed or repeated option 'priv-key'"),
-        ("jwt,ttl=1m,ttl=2m", "repeated option 'ttl=2m'"),
+        ("jwt,ttl=1m,ttl=2m", "repeated option 'ttl'"),
         ("jwt,sign-method=RS256,ttl=5", "ttl: "),
         ("jwt,sign-method=RS256,ttl=-5s", "ttl must be greater than 0"),
     ],
