@@ -7,6 +7,7 @@ import sys
 from typing import Any
 
 import pytest
+from certificates import Authority
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from peer_endpoints import Lines
 
@@ -17,10 +18,12 @@ from petcd.server import tracing
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import TracingConfig
 from petcd.server.tracing.calls import traced
+from petcd.server.tracing.variables import read_variables
 from petcd.transport.dialing import Dialer
 from petcd.transport.grpc_status import CANCELLED, DEADLINE_EXCEEDED, INTERNAL, INVALID_ARGUMENT
 from petcd.transport.listener import Listener
 from petcd.transport.router import BIDI, UNARY, Method, Router
+from petcd.transport.tls.contexts import ServerTls, TlsSettings
 
 pytestmark = pytest.mark.wheel_only
 
@@ -137,3 +140,48 @@ def test_a_collector_that_is_gone_is_reported(monkeypatch: pytest.MonkeyPatch) -
         span.end(0, "")
         tracer.stop()
     assert log.has("failed to export traces")
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_the_standard_variables_apply(monkeypatch, tmp_path, has_tls) -> None:
+    authority, received, log, router = Authority(tmp_path), [], Lines(), Router()
+    pair = authority.sign("collector")
+    variables = {
+        "RESOURCE_ATTRIBUTES": "zone=eu%2C1, service.name=other",
+        "EXPORTER_OTLP_HEADERS": "Authorization=Bearer%20a=,s3cret,x=s3cret%0Ab",
+        "EXPORTER_OTLP_CERTIFICATE": authority.ca * has_tls,
+        "SERVICE_NAME": "other",
+        "BSP_MAX_QUEUE_SIZE": "100",
+    }
+    for name, text in variables.items():
+        monkeypatch.setenv(f"OTEL_{name}", text)
+
+    def collect(call: Any, body: bytes) -> None:
+        received.append((call.metadata(), ExportTraceServiceRequest.FromString(body)))
+        call.reply(b"")
+
+    async def export() -> None:
+        router.add(Method(EXPORT, UNARY, collect))
+        collector = Listener(router)
+        files = TlsSettings(cert_file=pair.cert, key_file=pair.key)
+        tls = ServerTls(files, print) if has_tls else None
+        address = "{}:{}".format(*await collector.start("127.0.0.1", 0, tls))
+        tracer = tracing.start_tracing(TracingConfig(address, "etcd", "", 1_000_000), log)
+        tracer.begin("kv.KV", "Put", {}).end(0, "")
+        await asyncio.to_thread(tracer.stop)
+        await collector.close()
+
+    asyncio.run(export())
+    ((metadata, request),) = received
+    assert metadata[b"authorization"] == b"Bearer a=" and b"x" not in metadata
+    attributes = request.resource_spans[0].resource.attributes
+    found = {each.key: each.value.string_value for each in attributes}
+    assert found == {"zone": "eu,1", "service.name": "etcd"}
+    assert log.has("ignoring OTEL_SERVICE_NAME: use --distributed-tracing-service-name")
+    assert "s3cret" not in str(vars(log))
+
+
+def test_the_variables_for_traces_override_the_general_variables() -> None:
+    general = {"OTEL_EXPORTER_OTLP_HEADERS": "a=1", "OTEL_EXPORTER_OTLP_TIMEOUT": "1500"}
+    found = read_variables({**general, "OTEL_EXPORTER_OTLP_TRACES_HEADERS": "b=2"})
+    assert (found.headers, found.timeout_s, found.notes) == (((b"b", b"2"),), 1.5, [])

@@ -3,7 +3,7 @@
 OpenTelemetry's exporter would add grpcio and protobuf as dependencies, whose versions conflict with
 those of applications that embed petcd. The few messages needed are encoded here instead.
 
-As in etcd, TLS is not supported. Source: opentelemetry-proto, collector/trace/v1 and trace/v1.
+Source: opentelemetry-proto, collector/trace/v1 and trace/v1.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,13 +13,15 @@ from opentelemetry.sdk.trace import ReadableSpan
 from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 
 from petcd.client.blocking.channel import Channel
+from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError
+from petcd.client.settings import client_tls
 from petcd.server.observability.log import LogLines
+from petcd.server.tracing.variables import Variables
 from petcd.wire.varint import uvarint
 
 EXPORT: Final = b"/opentelemetry.proto.collector.trace.v1.TraceService/Export"
-TIMEOUT_S: Final = 5.0
 SHUTDOWN_TIMEOUT_S: Final = 1.0
 _VARINT, _FIXED64, _LENGTH = 0, 1, 2
 
@@ -31,8 +33,11 @@ class Collector(SpanExporter):
     remaining batches are dropped so that an unreachable collector does not delay the shutdown.
     """
 
-    def __init__(self, address: str, log: LogLines) -> None:
-        self._channel = Channel(endpoints=[parse_endpoint(f"http://{address}")])
+    def __init__(self, address: str, variables: Variables, log: LogLines) -> None:
+        endpoints = [parse_endpoint(f"{'https' if variables.tls else 'http'}://{address}")]
+        io = Io(tls=client_tls(endpoints, variables.tls))
+        self._channel = Channel(endpoints=endpoints, io=io)
+        self._variables = variables
         self._address = address
         self._log = log
         self._has_failed = False
@@ -43,8 +48,8 @@ class Collector(SpanExporter):
         if self.is_ending and self._has_failed:
             return SpanExportResult.FAILURE
         try:
-            timeout_s = SHUTDOWN_TIMEOUT_S if self.is_ending else TIMEOUT_S
-            self._channel.unary(EXPORT, encode_spans(spans), timeout_s)
+            timeout_s = SHUTDOWN_TIMEOUT_S if self.is_ending else self._variables.timeout_s
+            self._channel.unary(EXPORT, encode_spans(spans), timeout_s, self._variables.headers)
         except ClientError as error:
             if not self._has_failed:
                 self._log.warn("failed to export traces", address=self._address, error=str(error))
@@ -96,7 +101,11 @@ def _span(span: ReadableSpan) -> bytes:
 def _attributes(number: int, attributes: Mapping[str, object]) -> bytes:
     encoded = b""
     for name, value in attributes.items():
-        said = _number(3, value) if isinstance(value, int) else _field(1, str(value).encode())
+        said = (
+            _number(3, value)
+            if isinstance(value, int)
+            else _field(1, str(value).encode(errors="replace"))
+        )
         encoded += _field(number, _field(1, name.encode()) + _field(2, said))
     return encoded
 

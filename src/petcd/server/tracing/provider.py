@@ -5,6 +5,7 @@ at the configured rate per million, which is 0 by default. A background thread e
 and `stop` flushes the remaining spans.
 """
 
+import os
 from collections.abc import Mapping
 
 from opentelemetry import trace
@@ -18,16 +19,21 @@ from petcd.server.config.settings import TracingConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.tracing.calls import Span
 from petcd.server.tracing.collector import Collector
+from petcd.server.tracing.variables import read_variables
 from petcd.version import PETCD_VERSION
 
 MILLION = 1_000_000
+_DEFAULT_BATCHING = (2048, 5000, 512, 30_000)  # queue size, delay in ms, batch size, timeout in ms
 
 
 class OpenTelemetry:
     """The `calls.Tracer` implementation that uses the OpenTelemetry SDK."""
 
     def __init__(self, config: TracingConfig, log: LogLines) -> None:
-        names = {"service.name": config.service_name}
+        variables = read_variables(os.environ)
+        for note in variables.notes:
+            log.warn(note)
+        names = {**variables.attributes, "service.name": config.service_name}
         if config.instance_id:
             names["service.instance.id"] = config.instance_id
         self._provider = TracerProvider(
@@ -35,8 +41,13 @@ class OpenTelemetry:
             sampler=ParentBased(TraceIdRatioBased(config.samples_per_million / MILLION)),
             shutdown_on_exit=False,
         )
-        self._collector = Collector(config.address, log)
-        self._provider.add_span_processor(BatchSpanProcessor(self._collector))
+        self._collector = Collector(config.address, variables, log)
+        try:
+            batches = BatchSpanProcessor(self._collector)
+        except ValueError as error:  # For example, the queue is smaller than the default batch.
+            log.warn(f"ignoring the OTEL_BSP_* variables: {error}")
+            batches = BatchSpanProcessor(self._collector, *_DEFAULT_BATCHING)
+        self._provider.add_span_processor(batches)
         self._tracer = self._provider.get_tracer("petcd", PETCD_VERSION)
         self._propagator = TraceContextTextMapPropagator()
 
