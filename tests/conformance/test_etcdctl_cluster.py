@@ -2,12 +2,13 @@
 
 import contextlib
 import time
+from dataclasses import replace
 
 import pytest
 from cluster_runs import Manager, differences
 from etcdctl_runs import Seen
 
-from testkit.servers import ServerFailed, real_etcd
+from testkit.servers import ServerFailed, real_etcd, real_version
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 
@@ -114,7 +115,9 @@ def told(ctl: str, kind: str) -> list[Seen]:
     with contextlib.closing(Manager(ctl, kind)) as manager:
         for chapter in CHAPTERS:
             chapter(manager)
-        return manager.seen
+    if ctl == "petcd" and real_version().startswith("3.5"):  # which does not mention a learner
+        return [replace(s, out=s.out.replace(" as learner to", " to")) for s in manager.seen]
+    return manager.seen
 
 
 @pytest.fixture(scope="module")

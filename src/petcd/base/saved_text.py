@@ -27,6 +27,7 @@ _MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
+_WIDE_MARKS = tuple(mark for mark, _ in _MARKS[1:])
 MARK = "\ufeff"
 
 
@@ -61,13 +62,17 @@ def lines(stream: BinaryIO) -> Iterator[bytes]:
     """Yield the lines of a stream as they arrive, without their line endings.
 
     UTF-16 input is read completely and converted to UTF-8; other bytes pass through unchanged.
+    A lone CR ends a line only if the stream has no LF, because a value may contain a CR.
     Raises UnreadableText.
     """
     first = stream.readline()
-    if first.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+    if first.startswith(_WIDE_MARKS):
         stream = BytesIO(decode(first + stream.read()).encode())
         first = stream.readline()
     line = first.removeprefix(codecs.BOM_UTF8)
+    if b"\n" not in line:
+        yield from line.splitlines()
+        return
     while line:
         yield line.rstrip(b"\r\n")
         line = stream.readline()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from os import PathLike, fsdecode
 from typing import TYPE_CHECKING
 
@@ -95,7 +95,16 @@ def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:
 
 
 def _texts_of(given: str | Sequence[str]) -> list[str]:
-    return given.split(",") if isinstance(given, str) else list(given)
+    if isinstance(given, str):
+        return given.split(",")
+    texts = list(given) if isinstance(given, Iterable) and not isinstance(given, bytes) else [given]
+    for text in texts:
+        if not isinstance(text, str):
+            raise invalid(
+                f"an endpoint must be a str, not {type(text).__name__}; "
+                "use 'HOST:PORT', or a list such as ['HOST1:PORT', 'HOST2:PORT']"
+            )
+    return texts
 
 
 def _split_user_info(text: str) -> tuple[str, str]:

@@ -46,7 +46,7 @@ def test_member_add_prints_the_settings_for_the_new_member(add, added) -> None:
         c.MemberAddRequest(peerURLs=["http://n:1", "http://n:2"], isLearner=True)
     ]
     assert ran.out == (
-        "Member               b2 added to cluster               c1\n\n"
+        "Member               b2 added as learner to cluster               c1\n\n"
         'ETCD_NAME="m2"\n'
         'ETCD_INITIAL_CLUSTER="m1=http://h:1,m2=http://n:1,m2=http://n:2"\n'
         'ETCD_INITIAL_ADVERTISE_PEER_URLS="http://n:2,http://n:1"\n'

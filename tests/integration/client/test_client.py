@@ -186,6 +186,10 @@ def test_a_closed_client_raises_client_closed(serve) -> None:
         ("localhost:2\xb2", "is not a valid port"),
         ("http://a:1,b", "endpoint 'b'"),
         ([], "no endpoint was given"),
+        (("localhost", 2379), "must be a str, not int; use 'HOST:PORT'"),
+        ([("a", 2379), ("b", 2379)], "must be a str, not tuple"),
+        (b"localhost:2379", "must be a str, not bytes"),
+        (None, "must be a str, not NoneType"),
         ("", "use HOST:PORT"),
     ],
 )

@@ -50,6 +50,8 @@ def test_an_environment_file_is_read_in_any_saved_form(save) -> None:
     text = save(VARIABLES)
     if text[:2] in (b"\xff\xfe", b"\xfe\xff"):
         pytest.skip("no program takes variables from UTF-16: they hold zero bytes")
+    if b"\n" not in text:
+        pytest.skip("the program that reads the file splits its lines")
     given = dict(line.split("=", 1) for line in text.decode().split("\n") if line)
     config = load_config([], given)
     assert (config.name, config.heartbeat_ms, config.pre_vote) == ("zürich-1", 200, False)
@@ -84,7 +86,7 @@ def test_utf_16_without_a_mark_is_known_by_its_zeros() -> None:
 
 
 def test_values_of_transactions_may_be_any_bytes() -> None:
-    assert list(lines(io.BytesIO(b"put a \xff\r\n\n"))) == [b"put a \xff", b""]
+    assert list(lines(io.BytesIO(b"put a \r\xff\r\n\n"))) == [b"put a \r\xff", b""]
 
 
 def test_only_a_carriage_return_is_taken_off_a_variable() -> None:

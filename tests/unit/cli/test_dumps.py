@@ -70,6 +70,8 @@ def test_files_are_read_as_editors_and_shells_write_them() -> None:
     assert keys_in(plain) == keys_in(plain.rstrip()) == keys_in(plain + b"\n\n") == found
     assert keys_in(b"\xef\xbb\xbf" + plain.replace(b"\n", b"\r\n")) == found
     assert keys_in(text.encode("utf-16")) == found
+    for encoding in ("utf-8", "utf-16"):
+        assert keys_in(text.replace("\n", "\r").encode(encoding)) == found
     assert keys_in(b"\xfe\xff" + text.encode("utf-16-be")) == found
 
 

@@ -57,7 +57,8 @@ def run_add(session: Session) -> None:
     response = session.call(methods.MEMBER_ADD, request, MemberAddResponse)
     if response.member is None:
         raise CommandError(ERROR, "malformed response from the server: the new member is missing")
-    session.printer.member_changed("added to", response.member.ID, response)
+    what = "added as learner to" if response.member.isLearner else "added to"
+    session.printer.member_changed(what, response.member.ID, response)
     if session.printer.name == "simple":
         print_environment(
             session, name, response.member.ID, response.members, session.flags.string("peer-urls")

@@ -305,7 +305,7 @@ Creates the data directory for one member of a new cluster. Run this command onc
 with that member's --name and --initial-advertise-peer-urls, and with the same --initial-cluster
 and --initial-cluster-token. Then start the members.
 
-etcdutl requires --data-dir. In etcdctl, it defaults to <name>.etcd.
+--data-dir defaults to <name>.etcd.
 
 If clients cache data by revision, as Kubernetes does, add these two flags, which must be used
 together: --bump-revision 1000000000 --mark-compacted. They cancel watches on older revisions.

@@ -6,6 +6,7 @@ import os
 from collections.abc import Iterator
 
 import petcd.client.errors as e
+from petcd.base.saved_text import UnreadableText, lines
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.client.blocking.client import Client
@@ -73,6 +74,7 @@ def values(session: Session) -> Iterator[bytes]:
     if session.args[1:]:
         yield from map(os.fsencode, session.args[1:])
         return
-    for line in session.console.stdin:
-        if text := line.rstrip(b"\r\n"):
-            yield text
+    try:
+        yield from filter(None, lines(session.console.stdin))
+    except UnreadableText as error:
+        raise CommandError(BAD_ARGUMENTS, f"stdin: {error}") from None

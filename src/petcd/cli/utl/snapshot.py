@@ -1,12 +1,7 @@
-"""`etcdutl snapshot restore` and `snapshot save`.
-
-`restore` works like `etcdctl snapshot restore`, except that `--data-dir` is required. `save` reads
-the data directory of a stopped member.
-"""
+"""`etcdutl snapshot save`, which reads the data directory of a stopped member."""
 
 from __future__ import annotations
 
-from petcd.cli.ctl import snapshot
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
@@ -51,18 +46,6 @@ def run_save(session: Session) -> None:
     session.console.line(f"Snapshot saved at {path}")
 
 
-def run_restore(session: Session) -> None:
-    need_data_dir(session)
-    snapshot.run_restore(session)
-
-
-RESTORE = Command(
-    "restore <filename> --data-dir <directory>",
-    run_restore,
-    snapshot.RESTORE.description,
-    (("% snapshot restore backup.db --data-dir new.etcd", "restore a single-member cluster"),),
-    snapshot.RESTORE_FLAGS,
-)
 SAVE = Command(
     "save <filename> --data-dir <directory>",
     run_save,

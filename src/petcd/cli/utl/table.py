@@ -43,7 +43,7 @@ ROOT = Group(
                 Entry(
                     "restore",
                     "Create a member's data directory from a snapshot file",
-                    _HERE + "snapshot:RESTORE",
+                    "petcd.cli.ctl.snapshot:RESTORE",
                 ),
                 Entry(
                     "salvage",

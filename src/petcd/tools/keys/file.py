@@ -8,6 +8,7 @@ empty lines and a missing final newline.
 from __future__ import annotations
 
 import codecs
+import io
 import os
 import shutil
 import tempfile
@@ -130,7 +131,9 @@ class Dump:
         self._file.seek(0)
         start = self._file.read(3)
         self._file.seek(3 if start == codecs.BOM_UTF8 else 0)
-        lines: Iterator[str | bytes] = iter(self._file.readline, b"")
+        lines: Iterator[str | bytes] = (
+            line for text in iter(self._file.readline, b"") for line in text.splitlines()
+        )
         if start[:2] in _UTF_16:
             lines = _from_utf_16(self._file)
         for number, text in enumerate(lines, 1):
@@ -199,7 +202,8 @@ def seekable(file: BinaryIO) -> BinaryIO:
 
 def _from_utf_16(file: BinaryIO) -> Iterator[str]:
     """Yield the lines of a UTF-16 file. Reads in chunks, so the file position shows progress."""
-    decode = codecs.getincrementaldecoder("utf-16")("replace").decode
+    decoder = codecs.getincrementaldecoder("utf-16")("replace")
+    decode = io.IncrementalNewlineDecoder(decoder, translate=True).decode
     rest = ""
     while chunk := file.read(1 << 16):
         *lines, rest = (rest + decode(chunk)).split("\n")

@@ -373,3 +373,12 @@ def test_a_failed_flush_leaves_no_partial_snapshot(tmp_path) -> None:
         file.write(b"buffered")
         os.dup2(readable.fileno(), file._file.fileno())
     assert not (tmp_path / "db.part").exists()
+
+
+def test_etcdutl_restores_into_the_default_directory(
+    saved: tuple[Path, int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    flags = ("--name=m9", "--initial-cluster=m9=http://localhost:2380")
+    assert run(petcd.cli.etcdutl, "snapshot", "restore", saved[0], *flags)[0] == 0
+    assert (tmp_path / "m9.etcd/member/snap/db").exists()
