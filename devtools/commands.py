@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from devtools import builds, testing
+from devtools import builds, oldest, testing
 from devtools.builds import COMPILED, DIST
 from devtools.environment import (
     CACHE,
@@ -206,6 +206,9 @@ COMMANDS = {
     "exec": Command(execute, "exec COMMAND ...", "run a command in .venv: exec etcdctl get foo"),
     "test": Command(
         testing.test, "test [PATH ...]", "run lint and the fast tests; also --slow, --all, --help"
+    ),
+    "oldest": Command(
+        oldest.test, "oldest [PATH ...]", "test the system's Python and the lowest dependencies"
     ),
     "lint": Command(lint, "lint", "run ruff and mypy (strict)"),
     "docs": Command(docs, "docs [--serve]", "build or preview the documentation", "mkdocs.yml"),

@@ -65,6 +65,12 @@ def test_the_json_gateway_shares_keys_with_grpc(client: petcd.Client, http: Http
     assert client.get("json").value == "1"
 
 
+def test_the_json_gateway_accepts_a_long_value(client: petcd.Client, http: HttpCalls) -> None:
+    body = json.dumps({"key": "bG9uZw==", "value": "eHh4" * 30_000}).encode()
+    assert http("POST", "/v3/kv/put", body).status == 200
+    assert client["long"] == "x" * 90_000
+
+
 def test_the_lock_service_locks_and_unlocks(http: HttpCalls) -> None:
     for _ in range(2):
         lease = post(http, "/v3/lease/grant", TTL=60)["ID"]

@@ -254,8 +254,8 @@ def warn_of_slow_checksums(log: Logger) -> None:
         log.warn(
             "google-crc32c has no C extension here, so writes are slow: WAL checksums take about "
             "0.2 s per MiB",
-            advice="use a Python for which google-crc32c has a wheel (CPython with the GIL, on "
-            "glibc Linux or macOS), or install the crc32c C library and rebuild the package",
+            advice="upgrade google-crc32c to 1.6 or later; if it has no wheel for this Python, as "
+            "on musl or without the GIL, install the crc32c C library and rebuild the package",
         )
 
 

@@ -23,6 +23,7 @@ def test_a_member_warns_of_pure_python_checksums(monkeypatch, tmp_path, implemen
     log = Mock()
     etcd_member.serve_member_or_proxy(default_config(str(tmp_path)), log)
     assert ["google-crc32c" in call.args[0] for call in log.warn.mock_calls] == [True] * warnings
+    assert all("upgrade" in call.kwargs["advice"] for call in log.warn.mock_calls)
 
 
 def test_a_long_start_without_a_terminal_logs_its_progress(monkeypatch, capsys):

@@ -301,6 +301,7 @@ class Line:
         return "{}\n"
 
 
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="macOS has no /dev/full")
 def test_lines_lost_to_a_full_disk_are_counted() -> None:
     file = AuditFile("/dev/full")
     assert file.write([Line(), Line()], lost=0)[0] == 2

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import resource
 import struct
 from collections.abc import Iterator
 from contextlib import suppress
@@ -14,7 +15,7 @@ from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.pages import check_pages
 
-PAGE_BYTES = 4096
+PAGE_BYTES = min(resource.getpagesize(), 32768)  # as LMDB chooses it
 BRANCH, LEAF, OVERFLOW, META = 1, 2, 4, 8
 FLIPS = 400
 
@@ -26,7 +27,7 @@ def database(tmp_path_factory: pytest.TempPathFactory) -> Path:
     backend = LmdbBackend(str(path))
     chance = random.Random(1)
     for number in range(1500):
-        size = 9000 if number % 500 == 0 else chance.randrange(100)
+        size = 2 * PAGE_BYTES + 800 if number % 500 == 0 else chance.randrange(100)
         backend.put(b"key", b"%06d" % number, chance.randbytes(size))
         if number % 500 == 499:
             backend.commit()
