@@ -179,7 +179,7 @@ def test_an_invalid_restore_is_rejected_and_leaves_no_files(
     own = tmp_path / "db"
     write_database(str(own), [(b"key", iter([[(b"k", b"v")]]))])
     assert refusal(own) == (1, "Error: snapshot missing hash but --skip-hash-check=false")
-    own.write_bytes(own.read_bytes()[:-8192])
+    own.write_bytes(own.read_bytes()[: -2 * os.sysconf("SC_PAGESIZE")])
     code, text = refusal(own, "--skip-hash-check")
     assert code == 1 and "corrupt" in text
     assert refusal(tmp_path / "no") == (

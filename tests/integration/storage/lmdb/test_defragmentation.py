@@ -18,6 +18,7 @@ from petcd.storage.lmdb import database_file
 from petcd.storage.lmdb.backend import LmdbBackend
 
 MIB = 1 << 20
+PAGE = resource.getpagesize()
 
 
 @pytest.fixture
@@ -88,17 +89,17 @@ def test_scattered_rows_are_packed_into_full_pages(backend, defragment, value_by
     rows = rows_of(backend)
     defragment(backend)
     # A row has 64 bytes of keys, checksums and headers, and the other buckets take a few pages.
-    assert os.path.getsize(backend.path) < 1.1 * len(rows) * (value_bytes + 64) + 40_000
+    assert os.path.getsize(backend.path) < 1.1 * len(rows) * (value_bytes + 64) + 12 * PAGE
     assert rows_of(backend) == rows
 
 
 def test_a_copy_stops_before_it_uses_the_space_of_the_wal(backend, disk):
-    fill(backend, 2000, 2100)  # The data fits, but its pages take twice as much.
+    fill(backend, 8 * MIB // PAGE, PAGE // 2 + 50)  # The data fits, but takes twice as many pages.
     rows, disk.total = rows_of(backend), backend.size() + 6 * MIB
     backend.begin_defragment()
     with pytest.raises(CopyFailed, match="bytes needed plus a reserve for the WAL"):
         backend.write_defragment()
-    assert disk.least_free > disk.total // 20 - 40_000
+    assert disk.least_free > disk.total // 20 - 10 * PAGE
     check_unharmed(backend, rows)
     backend.defragment()  # offline, there is no WAL to protect
     assert rows_of(backend) == rows

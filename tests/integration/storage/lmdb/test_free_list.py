@@ -49,17 +49,18 @@ def intact(tmp_path_factory):
 
 def fields_of(data):
     """Return the byte offsets of each kind of field in the meta pages and the free list."""
-    meta = max((0, PAGE), key=lambda at: struct.unpack_from("<Q", data, at + 144)[0])
+    (size,) = struct.unpack_from("<I", data, 40)  # A stored file has its writer's page size.
+    meta = max((0, size), key=lambda at: struct.unpack_from("<Q", data, at + 144)[0])
     fields = {
-        "transaction": [*range(144, 152), *range(PAGE + 144, PAGE + 152)],
+        "transaction": [*range(144, 152), *range(size + 144, size + 152)],
         "tree record": [*range(meta + 46, meta + 88)],
-        "meta page": [*range(144), *range(PAGE, PAGE + 144)],
+        "meta page": [*range(144), *range(size, size + 144)],
     }
 
     def add(name, start, end):
         fields.setdefault(name, []).extend(range(start, end))
 
-    waiting = [struct.unpack_from("<Q", data, meta + 80)[0] * PAGE]
+    waiting = [struct.unpack_from("<Q", data, meta + 80)[0] * size]
     while waiting:
         page = waiting.pop()
         kind, lower = struct.unpack_from("<HH", data, page + 10)
@@ -70,14 +71,14 @@ def fields_of(data):
             value = row + 8 + key_bytes
             if kind == 1:
                 add("branch row", row, value)
-                waiting.append(low * PAGE)
+                waiting.append(low * size)
                 continue
             add("row header", row, row + 8)
             add("key", row + 8, value)
             add("low key byte", row + 8, row + 9)
             if high:
                 add("overflow", value, value + 8)
-                value = struct.unpack_from("<Q", data, value)[0] * PAGE + 16
+                value = struct.unpack_from("<Q", data, value)[0] * size + 16
                 add("overflow", value - 16, value)
             add("count", value, value + 2)
             for number in range(value + 8, value + min(low, 200), 8):

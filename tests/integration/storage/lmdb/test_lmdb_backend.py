@@ -151,7 +151,7 @@ def test_closing_a_backend_closes_its_replaced_files(backend: LmdbBackend, path:
 
 
 @pytest.mark.parametrize(
-    ("version", "allowed"), [("1.4.0", True), ("2.0.0", False), ("2.3.0", False), ("3.0.0", True)]
+    ("version", "allowed"), [("1.4.1", True), ("2.0.0", False), ("2.3.0", False), ("3.0.0", True)]
 )
 def test_versions_that_open_no_file_twice_are_not_installed(version: str, allowed: bool) -> None:
     """lmdb 2.x ended the member at a defragmentation: see `LmdbBackend.move_in`."""
