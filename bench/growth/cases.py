@@ -302,6 +302,7 @@ REQUESTS: dict[str, Run] = {
     ),
     "Rejected HTTP requests": in_order(
         http("GET", "/", error=404),
+        http("POST", "/petcd/exit", error=401),
         http("GET", "/v2/unknown", error=404),
         http("DELETE", "/v2/members/1", error=404),
         http("PUT", "/v2/auth/enable", error=409),

@@ -57,6 +57,11 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.pod }} has replaced its lost or corrupt data. Run petcd doctor."
+      - alert: petcdMemberNeedsAttention
+        expr: petcd_condition{job="petcd", severity!="setup"}
+        for: 5m
+        annotations:
+          summary: "{{ $labels.pod }} reports {{ $labels.code }}. Run petcd doctor."
       - alert: petcdCertificateExpires
         expr: petcd_certificate_expiry_timestamp_seconds{job="petcd"} - time() < 14 * 86400
         labels: {severity: warning}

@@ -100,7 +100,14 @@ class State(Protocol):
 class Facts(Protocol):
     """What the member reports to `petcd doctor`."""
 
-    def is_user(self, common_name: str) -> bool: ...
+    @property
+    def may_have_auth(self) -> bool: ...
+
+    def user_of(self, common_name: str, token: str) -> str: ...
+
+    def relay(self, member_id: int, done: Callable[[int, bytes], None]) -> None: ...
+
+    def note_exit(self, notice: bytes) -> None: ...
 
     def check_write(self, verdict: Verdict) -> None: ...
 
@@ -165,6 +172,7 @@ class HttpEndpoints:
         if console is not None:
             self._handlers.update(dict.fromkeys(routes.CONSOLE, console))
             self._handlers.update(dict.fromkeys(routes.HOME, self._home))
+        self._handlers[routes.EXIT_NOTICE] = partial(_note_exit, facts)
         self._tables = {port: RouteTable(port, self._handlers) for port in Port}
         self._client_table = self._tables[Port.CLIENT]
         self._monitors: dict[str, Callable[[str, Query, Responder], None]] = {
@@ -320,12 +328,7 @@ class HttpEndpoints:
         query = parse_qs(text[:_QUERY_CHARACTERS_MAX], keep_blank_values=True)
         responder = WithHeaders(respond, more) if more else respond
         if path == STATE_PATH and "facts" in query and self._facts is not None:
-            addresses = query["facts"][0].split(",")
-            # A proxy's certificate says nothing about the proxy's client.
-            is_direct = all(request.header(name) is None for name in BY_PROXIES)
-            is_user = is_direct and self._facts.is_user(request.common_name)
-            facts = self._facts.shown_to(is_trusted=is_user, addresses=addresses)
-            responder.send(200, [_JSON], b'{"facts":"%b"}\n' % b64encode(facts.encode()))
+            _send_facts(self._facts, request, query, responder)
         else:
             self._monitors[path](path, query, responder)
 
@@ -410,7 +413,8 @@ class HttpEndpoints:
         _, kind, *one = path.split("/")
         excluded = set() if one else set(query.get("exclude", ()))
         wanted = [name for name in CHECKS[path] if name not in excluded]
-        wanted += ["write"] * (path == "/readyz" and "write" in query)
+        if path == "/readyz" and "write" in query:
+            wanted.append("write")
         self._next_check(_Probe(kind, wanted, respond, is_verbose="verbose" in query))
 
     def _next_check(self, probe: _Probe) -> None:
@@ -519,6 +523,38 @@ def send_state(state: State, query: Query, respond: Responder) -> None:
         send_text(respond, 400, "the parameter member must be a hexadecimal member ID\n")
     else:
         respond.send(200, [_JSON], body.encode() + b"\n")
+
+
+def _user_of(facts: Facts, request: HttpRequest) -> str:
+    # A proxy's certificate says nothing about the proxy's client.
+    is_direct = all(request.header(name) is None for name in BY_PROXIES)
+    token = (request.header(b"authorization") or b"").decode(errors="replace")
+    return facts.user_of(request.common_name if is_direct else "", token)
+
+
+def _send_facts(facts: Facts, request: HttpRequest, query: Query, respond: Responder) -> None:
+    """Send this member's facts, or those of the peer that the parameter `of` names to a user."""
+    is_trusted = not facts.may_have_auth or bool(_user_of(facts, request))
+    if is_trusted and re.fullmatch("[0-9a-f]{1,16}", peer := query.get("of", [""])[0]):
+        facts.relay(int(peer, 16), partial(_send_encoded, respond))
+    else:
+        addresses = query["facts"][0].split(",")
+        shown = facts.shown_to(is_trusted=is_trusted, addresses=addresses)
+        _send_encoded(respond, 200, shown.encode())
+
+
+def _send_encoded(respond: Responder, status: int, body: bytes) -> None:
+    respond.send(200, [_JSON], b'{"facts":"%b"}\n' % b64encode(body if status == 200 else b""))
+
+
+def _note_exit(
+    facts: Facts | None, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
+) -> None:
+    if facts is None or (facts.may_have_auth and _user_of(facts, request) != "root"):
+        send_text(respond, 401, "only root may send an exit notice\n", *more)
+    else:
+        facts.note_exit(request.body)
+        respond.send(204, more, b"")
 
 
 def _is_navigation(request: HttpRequest) -> bool:

@@ -5,6 +5,7 @@ The checks themselves are in `petcd.api.doctor`.
 
 import asyncio
 import json
+import os
 import textwrap
 from collections import defaultdict
 from collections.abc import Iterator
@@ -74,11 +75,15 @@ def run(session: Session) -> None:
 
 
 def _variables(session: Session) -> tuple[tuple[str, str], ...]:
-    """Return the credentials from the command line as variables, without the password."""
-    values = {name: session.flags.string(name) for name in ("cacert", "cert", "key", "user")}
-    values["user"] = values["user"].partition(":")[0]
-    variables = {f"ETCDCTL_{name.upper()}": value for name, value in values.items()}
-    return tuple((name, value) for name, value in variables.items() if name not in session.env)
+    """Return the credentials as variables, without the password. Paths work in any directory."""
+    flags = session.flags
+    paths = {name: flags.string(name) for name in ("cacert", "cert", "key")}
+    values = {name: os.path.abspath(path) for name, path in paths.items() if path}
+    if "ETCDCTL_USER" not in session.env:  # The variable may include the password.
+        values["user"] = flags.string("user").partition(":")[0]
+    if flags.boolean("insecure-skip-tls-verify"):
+        values["insecure_skip_tls_verify"] = "true"
+    return tuple((f"ETCDCTL_{name.upper()}", value) for name, value in values.items() if value)
 
 
 async def _examine(session: Session, options: Options) -> DoctorResponse:
@@ -148,7 +153,9 @@ def _described(report: DoctorResponse) -> dict[str, object]:
 
 
 def _described_steps(steps: list[Step]) -> list[dict[str, object]]:
-    return [{"host": step.host or None, "command": step.command} for step in steps]
+    return [
+        {"host": s.host or None, "address": s.address or None, "command": s.command} for s in steps
+    ]
 
 
 def _described_member(member: MemberHealth) -> dict[str, object]:
@@ -237,11 +244,16 @@ def _finding_lines(report: DoctorResponse) -> Iterator[str]:
         )
 
 
+def _host_of(step: Step) -> str:
+    is_named = step.address not in ("", step.host)
+    return f"{step.host} ({step.address})" if is_named else step.host or "a client"
+
+
 def _step_lines(steps: list[Step]) -> Iterator[str]:
     """Yield commands unwrapped, for copying. Hosts with equal commands share them."""
-    blocks = [(host, [s.command for s in some]) for host, some in groupby(steps, lambda s: s.host)]
+    blocks = [(host, [s.command for s in some]) for host, some in groupby(steps, _host_of)]
     for commands, some in groupby(blocks, lambda block: block[1]):
-        hosts = ", ".join(host or "a client" for host, _ in some)
+        hosts = ", ".join(host for host, _ in some)
         yield from (" " * (_LABEL_WIDTH + 2) + escaped(c) for c in (f"# on {hosts}", *commands))
 
 

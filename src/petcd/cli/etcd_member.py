@@ -18,7 +18,9 @@ from petcd.cli.etcd_help import USAGE, flag_help
 from petcd.cli.serving import serve
 from petcd.cli.systemd import Notifier
 from petcd.server.config.flag_texts import ConfigError, UnavailableFile
+from petcd.server.config.salvage import salvage_config
 from petcd.server.config.settings import ServerConfig, load_config
+from petcd.server.health.exit_notices import announce_exit
 from petcd.server.hosting.host_process import OwnProcess
 from petcd.server.observability.log import Logger, print_line, reason
 from petcd.server.server import MemberRemoved, Server
@@ -204,11 +206,15 @@ class Member:
         """Start the server."""
         if not (self._stops_on_hangup and signal.getsignal(signal.SIGHUP) is signal.SIG_IGN):
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._handle_hangup)
-        if self._server.config.statefulset_credentials_dir:
-            from petcd.server.hosting.statefulset import StatefulSet  # optional part
+        try:
+            if self._server.config.statefulset_credentials_dir:
+                from petcd.server.hosting.statefulset import StatefulSet  # optional part
 
-            self._statefulset = StatefulSet(self._server.config, os.environ, self._log)
-        await self._server.start(loading_progress(is_interactive(), self._log))
+                self._statefulset = StatefulSet(self._server.config, os.environ, self._log)
+            await self._server.start(loading_progress(is_interactive(), self._log))
+        except Exception as error:
+            self._server.announce_exit(error)
+            raise
         self._process.may_restart = self._restarts
         assert self._server.engine is not None
         self._server.engine.report_empty_passwords()
@@ -321,6 +327,7 @@ def wait_for_volumes(config: ServerConfig, log: Logger) -> None:
         if volume != logged:
             log.warn("waiting for a volume to be mounted", mount_point=volume, advice=advice)
             logged = volume
+            announce_exit(config, f"waiting for the volume at {volume}; {advice}")
         time.sleep(VOLUME_POLL_S)
 
 
@@ -370,11 +377,13 @@ def run(arguments: list[str]) -> int:
         print_line("fatal", str(error))
         if error.exit_code == 2 and not Notifier(os.environ).address:
             sys.stderr.write(USAGE)  # In `systemctl status`, these lines would displace the error.
+        _announce_invalid(arguments, str(error))
         may_appear = isinstance(error, UnavailableFile)
         return report_failure(str(error), error.exit_code, is_permanent=not may_appear)
     except (OSError, ValueError) as error:
         cause = f"cannot set up logging: {error}"
         print_line("fatal", f"etcd: {cause}")
+        _announce_invalid(arguments, cause)
         return report_failure(cause, is_permanent=not isinstance(error, OSError))
     wait_for_volumes(config, log)
     config = report_problems(config, log)
@@ -386,6 +395,11 @@ def run(arguments: list[str]) -> int:
     except (*UNUSABLE, MemberRemoved, MemoryError) as error:
         return exit_after(error, config, log)
     return 0
+
+
+def _announce_invalid(arguments: list[str], cause: str) -> None:
+    if (config := salvage_config(arguments, os.environ)) is not None:
+        announce_exit(config, cause)
 
 
 def exit_after(error: Exception, config: ServerConfig, log: Logger) -> int:

@@ -32,6 +32,7 @@ from petcd.core.member.apply import ALARM, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, 
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.config.settings import ServerConfig
 from petcd.server.membership.cluster_version import ClusterVersion
+from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.server.process.loop_and_clocks import Environment, Handle
 from petcd.server.retention import Retention
@@ -54,6 +55,7 @@ CHECKPOINTS_MAX = 1_000
 # an alarm to disarm.
 ALARM_PAUSE_S = 10.0
 DISK_WARNING_INTERVAL_S = 600.0
+_LOWERED = "lowered the space quota, because the disk has little room for the database file"
 
 # The minimum interval between watch progress notifications, and the random jitter (up to 10%) added
 # to the interval so that members do not all notify at once. Both are as in etcd.
@@ -112,7 +114,7 @@ class Timers:
         self._confirming = False
         self._revokes_left = 0  # in the current `LEASE_INTERVAL_S`
         self._headroom_since_s: float | None = None
-        self._disk_warning_due_s = self._loop.time()
+        self._disk_warning_due_s = 0.0
         self._handles: dict[str, Handle] = {}
 
     def start(self) -> None:
@@ -273,10 +275,13 @@ class Timers:
         is_lowered = quota.bytes_max < quota.configured_bytes
         if is_lowered:
             self._runtime.maintenance.measure_disk()
+        elif self._disk_warning_due_s:
+            self._disk_warning_due_s = 0.0
+            end_condition(self._log, _LOWERED)
         if is_lowered and self._loop.time() >= self._disk_warning_due_s:
             self._disk_warning_due_s = self._loop.time() + DISK_WARNING_INTERVAL_S
             self._log.warn(
-                "lowered the space quota, because the disk has little room for the database file",
+                _LOWERED,
                 quota_bytes=quota.bytes_max,
                 configured_quota_bytes=quota.configured_bytes,
                 file_bytes=self._runtime.maintenance.file_bytes(),

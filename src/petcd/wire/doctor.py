@@ -66,7 +66,8 @@ class PeerFacts(Message):
 
     ``is_dialed`` is true if a connection that the member opened to the peer's URL works.
     ``is_one_way`` is true if that URL refuses connections while the peer's own connection works.
-    ``exit_fault`` is the `Fault` that the peer announced when it exited.
+    ``exit_fault`` is the `Fault` that the peer announced when it exited, with ``exit_error``.
+    ``error`` says why the last probe of the peer has failed.
     """
 
     ID: int = field(1, UINT64)
@@ -79,6 +80,8 @@ class PeerFacts(Message):
     has_tls_error: bool = field(8, BOOL)
     exit_fault: str = field(9, STRING)
     is_one_way: bool = field(10, BOOL)
+    exit_error: str = field(11, STRING)
+    error: str = field(12, STRING)
 
 
 class Setting(Message):
@@ -157,6 +160,19 @@ class BackupDirectoryFacts(Message):
     volumes: list[Volume] = field(3, Volume, REPEATED)
 
 
+class ConditionFacts(Message):
+    """A warning of a member's log that still holds. ``severity`` may be `setup`. ``peer`` is the ID
+    of another member that the warning is about, and ``path`` is a file that it is about."""
+
+    code: str = field(1, STRING)
+    severity: str = field(2, STRING)
+    message: str = field(3, STRING)
+    advice: str = field(4, STRING)
+    detail: str = field(5, STRING)
+    peer: int = field(6, UINT64)
+    path: str = field(7, STRING)
+
+
 class MemberFacts(Message):
     """What one member reveals about itself. A field is absent or zero if it is unknown.
 
@@ -164,7 +180,8 @@ class MemberFacts(Message):
     ``backup``, nor all of their ``certificates``. ``membership_waiting`` is a leader's reason for
     postponing an automatic membership change. ``invalid_settings`` names the protective flags that
     have a mistake. Only a member that is ready has a ``status``. ``quota_full_in_s`` estimates the
-    time until the database reaches its quota.
+    time until the database reaches its quota. ``has_conditions`` is true from petcd 0.5.0 on.
+    ``shared`` has the settings that should be equal on all members.
     """
 
     status: StatusResponse | None = field(1, StatusResponse)
@@ -187,6 +204,9 @@ class MemberFacts(Message):
     disks: DiskFacts | None = field(18, DiskFacts)
     backup_directory: BackupDirectoryFacts | None = field(19, BackupDirectoryFacts)
     quota_full_in_s: int = field(20, INT64)
+    conditions: list[ConditionFacts] = field(21, ConditionFacts, REPEATED)
+    has_conditions: bool = field(22, BOOL)
+    shared: list[Setting] = field(23, Setting, REPEATED)
 
 
 class DoctorRequest(Message):
@@ -203,10 +223,14 @@ class FindingParam(Message):
 
 
 class Step(Message):
-    """A shell command for the host of the member ``host``, or for any client if that is empty."""
+    """A shell command for the host of the member ``host``, or for any client if that is empty.
+
+    ``address`` is the host's name or IP address, if that is known.
+    """
 
     host: str = field(1, STRING)
     command: str = field(2, STRING)
+    address: str = field(3, STRING)
 
 
 class Finding(Message):

@@ -82,7 +82,8 @@ class Route:
         # A row must not promise a rule that the dispatcher of its paths does not enforce.
         access, is_v2 = self.access, all(path.startswith("/v2/") for path in self.paths)
         assert (access in (ANY_PEER, OWN_PEER)) == (PEER in self.ports), self
-        assert access not in (ROOT, BY_KEY) or (is_v2 and self.ports is CLIENT), self
+        checks_user = is_v2 or list(self.paths) == ["/petcd/exit"]
+        assert access not in (ROOT, BY_KEY) or (checks_user and self.ports is CLIENT), self
         assert access is not IF_NO_AUTH or self.ports is METRICS, self
         assert self.rate_limit is not LIMITED or access is BY_KEY, self
         assert (access is BY_RPC) == (self.rate_limit is RPC_LIMIT) == (self.audit is RPC_AUDIT)
@@ -179,6 +180,8 @@ CONSOLE: Final = (
     CONSOLE_API,
 )
 HOME: Final = (Route(["/"], _ANY, CLIENT, OPEN, EXEMPT, UNAUDITED, EARLY),)
+# For a member whose peer certificate is unusable. Only the user root, not the role, may call.
+EXIT_NOTICE: Final = Route(["/petcd/exit"], _POST, CLIENT, ROOT, EXEMPT, UNAUDITED, EARLY)
 # Each peer route has one path, under which `PortHandler.routes` holds the handler. The audit log
 # records the routes that change the membership or transfer the store outside of Raft.
 PEERS: Final = (
@@ -208,4 +211,4 @@ PEERS: Final = (
     Route(["/petcd/status"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/top"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
 )
-ROUTES: Final = (*MONITORING, *V2, *V2_OTHER, *GATEWAY, *CONSOLE, *HOME, *PEERS)
+ROUTES: Final = (*MONITORING, *V2, *V2_OTHER, *GATEWAY, *CONSOLE, *HOME, EXIT_NOTICE, *PEERS)

@@ -149,6 +149,7 @@ ROUTES: dict[str, list[Http]] = {
     **{path: [] for path in ("/health", "/version", "/metrics", "/openapi.json", "/console/")},
     **{path: [] for path in ("/v2/machines", "/livez", "/readyz", "/livez/serializable_read")},
     "/petcd/state": [],
+    "/petcd/exit": [("POST", "", b"other" + b"\n" * REQUEST_BYTES)],
     **{f"/readyz/{name}_read": [] for name in ("serializable", "linearizable")},
     **{f"/readyz/{name}": [] for name in ("data_corruption", "non_learner")},
 }

@@ -8,6 +8,7 @@ Invariants:
 * A member's data is replaced only from the most recent copy that is known (`copies`). If that copy
   is in doubt, there is no fallback.
 * An exit notice may be stale or forged, so it never replaces a check or a condition.
+* A host that `petcd install` has set up gets the commands of the manual's runbooks.
 * Every name, path and URL is quoted for the shell. A setting that the member has not revealed
   appears as its ETCD_* variable.
 """
@@ -20,17 +21,20 @@ from typing import NamedTuple
 from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies, has_writes
 from petcd.api.doctor.data_faults import Fault, fault_in
 from petcd.api.doctor.findings import Found, Options, names
-from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.api.doctor.survey import HEALTHY, Survey, Surveyed
 from petcd.wire.doctor import Step
 
 START = "systemctl start --no-block etcd"  # A blocking start would wait for a quorum.
 RESTART = "systemctl restart --no-block etcd"
 STOP = "systemctl stop etcd"
 LOG = "journalctl -u etcd -n 30 --no-pager"
+_KERNEL_LOG = "journalctl -k -p warning -n 30 --no-pager"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
 EDIT = "sudoedit "
 _ANY_YAML = '"${ETCD_CONFIG_FILE:?}"'
 _SLOW_ETCDCTL = "ETCDCTL_COMMAND_TIMEOUT=5m etcdctl"
+_AT_INIT = "  # where you ran petcd init; then run the printed commands"
+_SET_ASIDE = "etcdutl set-aside"
 REPAIRS_FILE = "member/repairs"
 _RECOVER_FLAGS = (
     *("data-dir", "wal-dir", "backup-dir", "backup-key-file"),
@@ -66,21 +70,12 @@ def _backup_words(each: Surveyed) -> str:
     return _value(each, "backup-dir") + key
 
 
-def _directories(each: Surveyed) -> str:
-    unknown = f' --data-dir={_value(each, "data-dir")} --wal-dir="$ETCD_WAL_DIR"'
-    return _flags(each, "data-dir", "wal-dir") or unknown
+def _df(each: Surveyed, flag: str = "data-dir") -> str:
+    return f"df -h {quote(path) if (path := each.settings.get(flag)) else ''}".rstrip()
 
 
 def _edit(each: Surveyed) -> str:
     return EDIT + (_value(each, "config-file") if "config-file" in each.settings else CONFIG_FILE)
-
-
-def _set_aside(each: Surveyed) -> str:
-    return "etcdutl set-aside" + _directories(each)
-
-
-def _require_no_data(each: Surveyed) -> str:
-    return f"etcdutl verify --expect-lost{_directories(each)}  # if this fails, stop here"
 
 
 def _remount(members: Sequence[Surveyed]) -> list[Step]:
@@ -88,25 +83,30 @@ def _remount(members: Sequence[Surveyed]) -> list[Step]:
 
 
 _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
-    "member_data_outdated": lambda m, _: [f"findmnt -T {_value(m, 'data-dir')}"],
-    "member_data_displaced": lambda m, _: [LOG, f"findmnt -T {_value(m, 'data-dir')}", START],
-    "member_disk_full": lambda m, _: [f"df -h {_value(m, 'data-dir')}", START],
-    "member_disk_failed": lambda m, _: [LOG, f"df -h {_value(m, 'data-dir')}", START],
-    "member_not_started": lambda m, _: [START],
-    "member_tls_failed": lambda m, _: [_show_certificate(m, "cert-file")],
-    "member_repaired": lambda m, _: [
-        "journalctl -k -p warning --no-pager",
-        f"findmnt -T {_value(m, 'data-dir')}",
-        f"rm -f {_value(m, 'data-dir')}/{REPAIRS_FILE}",
-    ],
-    "peer_tls_failed": lambda m, _: [LOG, _show_certificate(m, "peer-cert-file")],
+    **dict.fromkeys(
+        ("member_data_displaced", "member_disk_full", "member_disk_failed"),
+        lambda m, _: [LOG, _df(m), START],
+    ),
+    **dict.fromkeys(("member_exited", "member_not_started"), lambda m, _: [LOG, START]),
+    **dict.fromkeys(("member_data_outdated", "quota_lowered"), lambda m, _: [_df(m)]),
+    **dict.fromkeys(("slow_disk", "disk_corruption"), lambda m, _: [_KERNEL_LOG, _df(m)]),
+    **dict.fromkeys(
+        ("backup_key_mismatch", "security_setting_invalid", "settings_differ", "setting_ignored"),
+        lambda m, _: [_edit(m), RESTART],
+    ),
+    **dict.fromkeys(
+        ("backup_unavailable", "backup_failing"),
+        lambda m, _: [f"ls -ld {_value(m, 'backup-dir')}", _df(m, "backup-dir")],
+    ),
+    "member_tls_failed": lambda m, _: [LOG, "ss -ltnp", *_list(m, "cert-file")],
+    "member_repaired": lambda m, _: [_KERNEL_LOG, f"rm -f {_value(m, 'data-dir')}/{REPAIRS_FILE}"],
+    "peer_tls_failed": lambda m, _: [LOG, *_list(m, "peer-cert-file")],
     "peer_url_unreachable": lambda m, _: ["ss -ltnp", _edit(m), RESTART],
-    "disk_nearly_full": lambda m, f: [f"df -h {_value(m, f.params['use'] + '-dir')}"],
-    "backup_disk_nearly_full": lambda m, _: [f"df -h {_value(m, 'backup-dir')}"],
-    "backup_unavailable": lambda m, _: [f"ls -ld {_value(m, 'backup-dir')}"],
-    "backup_key_mismatch": lambda m, _: [_edit(m), RESTART],
-    "security_setting_invalid": lambda m, _: [_edit(m), RESTART],
-    "slow_disk": lambda m, _: ["iostat -dx 1 5"],
+    "link_drops_packets": lambda m, _: ["ip link"],
+    "clock_drift": lambda m, _: ["date -u"],
+    "file_unusable": lambda m, f: [f"ls -ld {quote(p)}" if (p := f.params.get("path")) else LOG],
+    "disk_nearly_full": lambda m, f: [_df(m, f.params["use"] + "-dir")],
+    "backup_disk_nearly_full": lambda m, _: [_df(m, "backup-dir")],
     "data_set_aside": lambda m, _: [
         f"du -sh {_value(m, 'data-dir')}/{quote(path)}" for path in m.disks.set_aside
     ],
@@ -119,8 +119,8 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
 }
 
 
-def _show_certificate(each: Surveyed, flag: str) -> str:
-    return f"openssl x509 -noout -issuer -dates -in {_value(each, flag)}"
+def _list(each: Surveyed, flag: str) -> list[str]:
+    return [f"ls -l {quote(path)}"] if (path := each.settings.get(flag)) else []
 
 
 class Adviser:
@@ -129,11 +129,16 @@ class Adviser:
     def __init__(self, survey: Survey, options: Options) -> None:
         self._survey, self._options, self._copies = survey, options, Copies(survey)
         self._stamp = f"{datetime.fromtimestamp(options.now_s, UTC):%Y%m%dT%H%M%SZ}"
+        self._is_installed = all("installed" in m.settings for m in survey.members if m.settings)
+        self._is_installed &= any(m.settings for m in survey.members)
 
     def commands(self, found: Found) -> list[Step]:
         """Return the next steps, which are safe whatever the cause turns out to be."""
         about, copies = found.about or self._survey.members, self._copies
         if found.code in _ON_EACH_HOST:
+            about = (
+                about[:1] if found.code == "settings_differ" else about
+            )  # One restart at a time.
             return [step for m in about for step in _on([m], *_ON_EACH_HOST[found.code](m, found))]
         match found.code:
             case "member_unreachable" | "cluster_unreachable":
@@ -150,13 +155,12 @@ class Adviser:
             case "member_without_leader" | "link_broken" | "member_cannot_copy" | "slow_network":
                 peers = about[1:] or [m for m in self._survey.members if m is not about[0]]
                 urls = [url for peer in peers for url in peer.member.peerURLs]
-                return _on(about[:1], LOG, *map(_probe, urls))
+                return _on(about[:1], LOG, *(_probe(about[0], url) for url in urls))
             case "certificate_expired" | "certificate_expiring":
-                shown = _show_certificate(about[0], found.params["use"].removeprefix("--"))
-                return [
-                    *_on(about, shown),
-                    Step(command="petcd init --renew  # where you ran petcd init"),
-                ]
+                shown = _list(about[0], use := found.params["use"].removeprefix("--"))
+                renew = f"petcd init {'--new-ca' if 'trusted' in use else '--renew'}{_AT_INIT}"
+                is_init = about[0].settings.get("peer-trusted-ca-file", "").endswith("/peer-ca.pem")
+                return _on(about, *shown or [LOG]) + [Step(command=renew)] * is_init
             case "backup_not_restorable" | "backup_verification_failed":
                 verify = _on(about[:1], f"petcd backup verify {_backup_words(about[0])}")
                 return self._snapshots(about)[:1] + verify
@@ -167,7 +171,7 @@ class Adviser:
             case "alarm_nospace":
                 # The alarm may name a member that is down, or a learner, which rejects the calls.
                 at = self._serving_voter() or about[0]
-                disks = _on(found.about[:1], f"df -h {_value(about[0], 'data-dir')}")
+                disks = _on(found.about[:1], _df(about[0]))
                 return self._call(at, "petcd usage") + disks + self._clear_nospace(at)
             case "auth_disabled":
                 return self._call(about[0], "etcdctl user add root", "etcdctl auth enable")
@@ -208,6 +212,14 @@ class Adviser:
                 return self._restart_backup(about[0])
             case "alarm_nospace":
                 return self._compact()
+            case "member_failing" if self._survey.count_voters(HEALTHY) >= self._survey.quorum:
+                return Fallback("If the log shows no cause", _on(about, RESTART))
+            case "member_exited" | "file_unusable" if self._is_installed:
+                condition = f"If the files or the data volume of {about[0].name} are lost or new"
+                command = (
+                    f"petcd init --commands  # where you ran petcd init; run {about[0].name}'s line"
+                )
+                return Fallback(condition, [Step(command=command)])
         return Fallback()
 
     def _compact(self) -> Fallback:
@@ -236,7 +248,16 @@ class Adviser:
         """Pass the settings as variables, because a flag fails if its variable is also set."""
         variables = (("ETCDCTL_ENDPOINTS", at.client_url), *self._options.variables)
         prefix = "".join(f"{name}={quote(value)} " for name, value in variables if value)
+        if self._is_installed and not self._options.variables:
+            return _on([at], *(f". /etc/etcd/etcdctl.env && {prefix}{each}" for each in commands))
         return [Step(command=prefix + command) for command in commands]
+
+    def _offline(self, command: str, each: Surveyed) -> str:
+        """Add a member's directories to a command, which finds those of an installed member."""
+        unknown = f' --data-dir={_value(each, "data-dir")} --wal-dir="$ETCD_WAL_DIR"'
+        return command + (
+            "" if self._is_installed else _flags(each, "data-dir", "wal-dir") or unknown
+        )
 
     def _snapshots(self, members: Sequence[Surveyed]) -> list[Step]:
         return [
@@ -259,7 +280,7 @@ class Adviser:
 
     def _revive(self, each: Surveyed) -> list[Step]:
         if not self._is_down(each):
-            return [Step(command=_probe(url)) for url in each.member.clientURLs] + _on([each], LOG)
+            return self._call(each, "etcdctl endpoint health") + _on([each], LOG, "ss -ltnp")
         if "no response" not in each.error:
             return _on([each], LOG, START)
         if self._survey.has_quorum:
@@ -294,7 +315,7 @@ class Adviser:
             changes.append(f"{edit}  # set {keys if yaml else variables}")
         if "discovery" in flags:
             changes.append(f"{edit}  # remove the discovery settings")
-        return _on([each], *changes, _set_aside(each), START)
+        return _on([each], *changes, self._offline(_SET_ASIDE, each), START)
 
     def _replace(self, members: Sequence[Surveyed]) -> Fallback:
         if not all(each.settings for each, _ in self._survey.responding):
@@ -345,7 +366,10 @@ class Adviser:
         stopped = [m for m in unknown if self._is_stopped(m)]
         # A silent member may be serving behind a partition, so no step touches it.
         members = [m for m in survey.members if m in stopped or m not in unknown]
-        steps = [step for m in stopped for step in _on([m], STOP, _require_no_data(m))]
+        steps = []
+        for each in stopped:
+            verify = self._offline("etcdutl verify --expect-lost", each)
+            steps += _on([each], STOP, verify + "  # if this fails, stop here")
         steps += _on([m for m in members if m not in (*running, *stopped)], STOP)
         steps += create + _on(running, STOP) + _on([first], START)
         steps += [step for each in members if each is not first for step in self._rejoin(each)]
@@ -380,21 +404,27 @@ class Adviser:
         flags = _flags(each, *_RECOVER_FLAGS) or f" --data-dir={_value(each, 'data-dir')}"
         if "peer-auto-tls" in each.settings:
             flags += " --peer-auto-tls"
-        if backup := copies.own_backup(each) or copies.foreign_backup:
-            flags += f" --timeline={quote(backup.history.label)}"
-        return "env -u ETCD_CONFIG_FILE petcd recover" + flags  # The file would conflict.
+        backup = copies.own_backup(each) or copies.foreign_backup
+        timeline = f" --timeline={quote(backup.history.label)}" if backup else ""
+        if self._is_installed:
+            return "petcd recover" + timeline
+        return (
+            "env -u ETCD_CONFIG_FILE petcd recover" + flags + timeline
+        )  # The file would conflict.
 
     def _restore(self, backup: Backup) -> list[Step]:
-        each = backup.holder
+        each, timeline = backup.holder, f"--timeline={quote(backup.history.label)}"
+        if self._is_installed:
+            return _on([each], _SET_ASIDE, f"petcd backup restore {timeline}")
         name, url = _value(each, "name"), _value(each, "initial-advertise-peer-urls")
         restore = (
-            f"petcd backup restore {_backup_words(each)} --timeline={quote(backup.history.label)}"
+            f"petcd backup restore {_backup_words(each)} {timeline}"
             + _flags(each, "name", "data-dir", "wal-dir", "initial-advertise-peer-urls")
             + f" --initial-cluster={name}={url} --initial-cluster-token=restored-{self._stamp}"
         )
         paths = [_value(each, flag) for flag in ("data-dir", "wal-dir") if flag in each.settings]
         chown = f"chown -R --reference={_value(each, 'data-dir')} {' '.join(paths)}"
-        return _on([each], _set_aside(each), restore, chown)
+        return _on([each], self._offline(_SET_ASIDE, each), restore, chown)
 
     def _restart_backup(self, each: Surveyed) -> Fallback:
         """Rename the foreign timelines, or else the member's own, to start a new backup."""
@@ -418,5 +448,9 @@ def _serves_peers(each: Surveyed) -> bool:
     return each.runs_raft or not each.state.member_id
 
 
-def _probe(url: str) -> str:
-    return f"curl -sS --max-time 3 --url {quote(url + '/version')}"
+def _probe(each: Surveyed, url: str) -> str:
+    """Return a request from a member's host to a peer URL, with the member's certificate."""
+    flags = {"cacert": "peer-trusted-ca-file", "cert": "peer-cert-file", "key": "peer-key-file"}
+    tls = "".join(f" --{name} {_value(each, f)}" for name, f in flags.items() if f in each.settings)
+    tls = " --insecure" if "peer-auto-tls" in each.settings else tls
+    return f"curl -sS --max-time 3{tls} --url {quote(url + '/version')}"

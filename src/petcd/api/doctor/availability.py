@@ -1,7 +1,8 @@
 """The checks of whether the members serve, and whether they serve the right data. No I/O."""
 
 from collections import Counter
-from itertools import combinations
+from collections.abc import Callable
+from itertools import combinations, permutations
 
 from petcd.api.doctor.copies import Copies, has_data
 from petcd.api.doctor.data_faults import Fault
@@ -26,7 +27,6 @@ from petcd.api.doctor.survey import (
     Survey,
     Surveyed,
 )
-from petcd.base.member_names import with_names
 
 _FAULT_CODES: dict[str, str] = {
     Fault.MISSING: "member_data_missing",
@@ -35,6 +35,7 @@ _FAULT_CODES: dict[str, str] = {
     Fault.DISPLACED: "member_data_displaced",
     Fault.DISK_FULL: "member_disk_full",
     Fault.DISK_FAILED: "member_disk_failed",
+    Fault.OTHER: "member_exited",
 }
 
 
@@ -92,16 +93,16 @@ def check_members(survey: Survey, _: Options) -> Results:
     copies = Copies(survey)
     for each in survey.members:
         fault = survey.fault(each) or (Fault.MISSING if copies.has_lost_data(each) else "")
+        details = "" if each.facts else survey.exit_notice(each).exit_error
         if fault in _FAULT_CODES:
-            yield finding(_FAULT_CODES[fault], WARNING, each)
+            yield finding(_FAULT_CODES[fault], WARNING, each, details=details)
         yield from _check_member(survey, each, has_fault=bool(fault))
     yield from _check_links(survey)
     if (leader := survey.leader) and leader.facts and leader.facts.membership_waiting:
-        members = [(each.member.ID, each.name, each.member.peerURLs) for each in survey.members]
         reason = leader.facts.membership_waiting
         # petcd 0.3.0 gives this reason for every voter that is down, without a pending change.
         if reason not in (f"{m.member.ID:x}: the member does not respond" for m in survey.voters):
-            yield finding("membership_waiting", WARNING, reason=with_names(reason, members))
+            yield finding("membership_waiting", WARNING, reason=reason)
     if unknown := [each for each in survey.members if survey.health(each) == UNKNOWN]:
         yield unchecked("not_probed", unknown)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
@@ -114,10 +115,12 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
     if health == NOT_STARTED:
         yield finding("member_not_started", WARNING, each)
     elif each.facts is None:
-        if each.has_tls_error:
+        if each.has_tls_error and not has_fault:
             yield finding("member_tls_failed", WARNING, each, reason=each.error)
         if survey.responding:
-            yield finding("member_unreachable", WARNING, each, reason=each.error)
+            urls = each.settings.get("listen-client-urls", "its client URLs")
+            details = each.relayed and f"the member is running, and listens on {urls}"
+            yield finding("member_unreachable", WARNING, each, reason=each.error, details=details)
     elif each.is_waiting and (has_fault or is_joining or each.has_leader or not each.runs_raft):
         reason = ": ".join(filter(None, (state.phase, state.reason)))
         yield finding("member_starting", WARNING, each, reason=reason)
@@ -130,26 +133,34 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
         yield finding("member_waiting", WARNING, each)
 
 
+def pair_findings(
+    code: str, members: list[Surveyed], failure: Callable[[Surveyed, Surveyed], str | bool]
+) -> Results:
+    """Name the member that the most failures have in common. `failure` is False or the details."""
+    found = {pair: why for pair in permutations(members, 2) if (why := failure(*pair)) is not False}
+    while found:
+        pairs = dict.fromkeys(tuple(sorted(pair, key=members.index)) for pair in found)
+        (each, count), *_ = Counter(one for pair in pairs for one in pair).most_common()
+        peers = [b if a is each else a for a, b in pairs if each in (a, b)]
+        details = next(why for pair, why in found.items() if each in pair)
+        suspects = [each] if count > 1 else [each, *peers]
+        yield finding(code, WARNING, *suspects, peer=names(peers), details=details)
+        found = {pair: why for pair, why in found.items() if each not in pair}
+
+
 def _check_links(survey: Survey) -> Results:
     running = [each for each in survey.members if each.runs_raft and each.member.ID]
     pairs = list(combinations(running, 2))
     listening = [each for each in survey.members if each in running or survey.fails_peer_tls(each)]
-    rejected = [
-        (a, b)
-        for a, b in combinations(listening, 2)
-        if a.link(b).has_tls_error or b.link(a).has_tls_error
-    ]
-    while rejected:  # Name the member that the most failures have in common.
-        (each, count), *_ = Counter(one for pair in rejected for one in pair).most_common()
-        peers = [b if a is each else a for a, b in rejected if each in (a, b)]
-        suspects = [each] if count > 1 else [each, *peers]
-        yield finding("peer_tls_failed", WARNING, *suspects, peer=names(peers))
-        rejected = [pair for pair in rejected if each not in pair]
+    yield from pair_findings(
+        "peer_tls_failed", listening, lambda a, b: a.link(b).has_tls_error and a.link(b).error
+    )
     for each in survey.undialed:
         yield finding("peer_url_unreachable", WARNING, each)
     for a, b in pairs:
         if not (a.member.isLearner or b.member.isLearner) and a.is_cut_off_from(b):
-            yield finding("link_broken", WARNING, a, b, peer=b.name)
+            details = a.link(b).error or b.link(a).error
+            yield finding("link_broken", WARNING, a, b, peer=b.name, details=details)
     donors = [each for each in running if has_data(each)]
     for each in survey.members:
         if peers := [donor for donor in donors if _cannot_reach(each, donor)]:

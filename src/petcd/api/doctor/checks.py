@@ -9,8 +9,10 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
+from itertools import chain
 
-from petcd.api.doctor.availability import check_history, check_members, check_quorum
+from petcd.api.doctor.availability import check_history, check_members, check_quorum, pair_findings
 from petcd.api.doctor.findings import (
     CRITICAL,
     WARNING,
@@ -24,7 +26,7 @@ from petcd.api.doctor.findings import (
     unchecked,
 )
 from petcd.api.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, volumes_of
-from petcd.api.doctor.texts import BACKUP_PROBLEMS
+from petcd.api.doctor.texts import BACKUP_PROBLEMS, FINDINGS
 from petcd.base.go_text.units import format_duration, format_size
 from petcd.storage.disk_space import RESERVE_BYTES_MAX, RESERVE_PART
 from petcd.wire.doctor import MemberFacts, Volume
@@ -53,6 +55,44 @@ def _date(unix_s: int) -> str:
 def _duration(seconds: float) -> str:
     milliseconds = round(seconds * 1000) if seconds < 10 else round(seconds) * 1000
     return format_duration(milliseconds * 1_000_000)
+
+
+def _check_conditions(survey: Survey, _: Options) -> Results:
+    """Report the warnings of the members' logs that still hold."""
+    by_id = {each.member.ID: each for each in survey.members}
+    for each in survey.members:
+        for one in each.known.conditions:
+            if one.code not in FINDINGS:
+                peers = [by_id[one.peer]] if one.peer and one.peer in by_id else []
+                details = f"peer {names(peers)}: {one.detail}" if peers else one.detail
+                texts = {"message": one.message, "advice": one.advice, "details": details}
+                yield finding(one.code, one.severity, each, *peers, path=one.path, **texts)
+    for code in ("clock_drift", "link_drops_packets"):
+        yield from pair_findings(code, survey.members, partial(_detail_of, code))
+    yield from gaps(survey.members, lambda each, facts: facts.has_conditions)
+
+
+def _detail_of(code: str, each: Surveyed, peer: Surveyed) -> str | bool:
+    return next((one.detail for one in each.conditions_about(peer, code)), False)
+
+
+def _check_settings(survey: Survey, _: Options) -> Results:
+    """Report the shared settings that differ, once for each set of deviating members."""
+    values: dict[str, dict[str, list[Surveyed]]] = defaultdict(lambda: defaultdict(list))
+    for each in survey.members:
+        for setting in each.known.shared:
+            values[setting.name][setting.value].append(each)
+    differences: dict[tuple[Surveyed, ...], dict[str, str]] = defaultdict(dict)
+    for name, groups in values.items():
+        most, *others = sorted(groups.values(), key=len, reverse=True)
+        if others:
+            odd = chain(*others, most if len(most) == len(others[0]) else ())
+            found = " but ".join(f"{value} on {names(some)}" for value, some in groups.items())
+            differences[tuple(odd)][f"--{name}"] = f"--{name} is {found}"
+    for some, texts in differences.items():
+        params = {"settings": ", ".join(texts), "details": "; ".join(texts.values())}
+        yield finding("settings_differ", WARNING, *some, members=names(some), **params)
+    yield from gaps(survey.members, lambda each, facts: facts.shared)
 
 
 def _check_lag(survey: Survey, _: Options) -> Results:
@@ -215,8 +255,8 @@ def _is_encrypted(url: str) -> bool:
 
 
 def _check_certificates(survey: Survey, options: Options) -> Results:
-    for each, facts in survey.responding:
-        for certificate in facts.certificates:
+    for each in survey.members:
+        for certificate in each.known.certificates:
             left_s = certificate.unix_s - options.now_s
             if left_s < CERTIFICATE_WARNING_S:
                 yield finding(
@@ -332,7 +372,7 @@ def _check_scrub(survey: Survey, options: Options) -> Results:
 
 LOCAL_CHECKS = (
     *("history", "disk", "space", "repairs", "network", "quota"),
-    *("certificates", "auth", "versions", "backups", "scrub"),
+    *("certificates", "auth", "versions", "backups", "scrub", "conditions"),
 )
 """The checks whose findings hold even if only some of the members are known."""
 
@@ -340,6 +380,8 @@ CHECKS: dict[str, Callable[[Survey, Options], Results]] = {
     "quorum": check_quorum,
     "members": check_members,
     "history": check_history,
+    "conditions": _check_conditions,
+    "settings": _check_settings,
     "lag": _check_lag,
     "disk": _check_disk,
     "space": _check_space,

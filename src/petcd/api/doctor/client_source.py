@@ -29,7 +29,7 @@ from petcd.wire.auth import (
 )
 from petcd.wire.cluster import Member, MemberListRequest, MemberListResponse
 from petcd.wire.codec import DecodeError, Message
-from petcd.wire.doctor import MemberFacts
+from petcd.wire.doctor import ConnectedPeers, MemberFacts
 from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse, StatusRequest, StatusResponse
 
@@ -150,6 +150,7 @@ class ClientSource:
                 clusters.setdefault(header.cluster_id, []).append(endpoint.text)
         if members := self._members or self._stored_members():
             listed = [self._surveyed(member) for member in members]
+            await asyncio.gather(*(self._relay(each) for each in listed if each.facts is None))
             survey = Survey(listed + self._applicants(listed, clusters), clusters=clusters)
         else:
             found = [_unlisted(each) for each in self._contacts.values()]
@@ -228,10 +229,30 @@ class ClientSource:
         except DialError as error:
             contact.error = str(error).rpartition(": connect: ")[2]
 
-    async def _state(self, contact: Contact, timeout_s: float) -> MemberFacts | None:
-        target = pages.state_target(each.address for each in self._endpoints)
-        page = await pages.fetch(contact.endpoint, self._page_tls, target, timeout_s)
+    async def _state(
+        self, contact: Contact, timeout_s: float, more: str = ""
+    ) -> MemberFacts | None:
+        target = pages.state_target(each.address for each in self._endpoints) + more
+        page = await pages.fetch(contact.endpoint, self._page_tls, target, timeout_s, self._token)
         return pages.facts_in_state(page.text)
+
+    @property
+    def _token(self) -> bytes:
+        return next((v for name, v in self._metadata if name in (b"token", b"authorization")), b"")
+
+    async def _relay(self, each: Surveyed) -> None:
+        """Get the facts of a member that does not respond here through a connected peer."""
+        for contact in self._contacts.values():
+            if (
+                contact.facts
+                and each.member.ID in (contact.facts.connected or ConnectedPeers()).IDs
+            ):
+                facts = await self._state(
+                    contact, self._timeouts.request_s, f"&of={each.member.ID:x}"
+                )
+                if facts and facts.state and facts.state.member_id == each.member.ID:
+                    each.relayed = facts
+                    return
 
     async def _visit(self, contact: Contact) -> None:
         async with asyncio.TaskGroup() as tasks:
@@ -286,7 +307,8 @@ class ClientSource:
 
     async def _read_facts(self, contact: Contact) -> None:
         status = await self._status(contact)
-        contact.facts = contact.facts or await self._state(contact, self._timeouts.request_s)
+        if self._token or not contact.facts:  # A login reveals more.
+            contact.facts = await self._state(contact, self._timeouts.request_s) or contact.facts
         # Behind a proxy or a load balancer, the page may be another member's.
         if contact.facts and (status is None or _id_of(status) == contact.member_id):
             return

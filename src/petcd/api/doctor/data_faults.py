@@ -16,6 +16,7 @@ class Fault(StrEnum):
     DISPLACED = "displaced"
     DISK_FULL = "disk_full"
     DISK_FAILED = "disk_failed"
+    OTHER = "other"
 
 
 _PHRASES = {

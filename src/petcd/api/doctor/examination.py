@@ -36,6 +36,7 @@ from petcd.api.doctor.survey import (
     Surveyed,
     volumes_of,
 )
+from petcd.base.member_names import with_names
 from petcd.wire.cluster import Member
 from petcd.wire.doctor import (
     DoctorResponse,
@@ -183,6 +184,9 @@ def report_of(survey: Survey, options: Options) -> DoctorResponse:
     by_check = {name: _run_check(name, survey, options) for name in CHECKS}
     results = [result for some in by_check.values() for result in some]
     found = [each for each in results if isinstance(each, Found)]
+    known = [(each.member.ID, each.name, each.member.peerURLs) for each in survey.members]
+    for params in (each.params for each in found if "reason" in each.params):
+        params["reason"] = with_names(params["reason"], [one for one in known if one[0] > 0xFFFF])
     adviser = Adviser(survey, options)
     return DoctorResponse(
         status=_worst(found),
@@ -231,6 +235,9 @@ def _findings(group: list[Found], survey: Survey, adviser: Adviser) -> Iterator[
     """A consequence gets the commands of its cause, because its own could do harm."""
     cause = group[0]
     commands, fallback = for_pods(survey, adviser.commands(cause), adviser.fallback(cause))
+    urls = {m.name: [*m.member.peerURLs, m.client_url][0] for m in survey.members}
+    for step in (*commands, *fallback.steps):
+        step.address = urls.get(step.host, "").partition("://")[2].rpartition(":")[0]
     for each in group:
         yield Finding(
             code=each.code,

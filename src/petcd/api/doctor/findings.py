@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from petcd.api.doctor.survey import Surveyed
-from petcd.api.doctor.texts import FINDINGS, REASONS
+from petcd.api.doctor.texts import CONDITION, FINDINGS, REASONS
 from petcd.wire.doctor import MemberFacts, Unchecked
 
 WARNING, CRITICAL = "warning", "critical"
@@ -15,27 +15,43 @@ BACKUP_AGE_MAX_S = 60.0
 SCRUB_DELAY_MAX_S = 86_400.0
 
 _DATA = (
+    "member_exited",
     *("other_history", "member_disk_full", "member_disk_failed", "member_data_displaced"),
     *("member_data_missing", "member_data_corrupt", "member_data_outdated"),
 )
-_CUT_OFF = (*_DATA, "peer_tls_failed", "peer_url_unreachable")
+_LINKS = ("link_drops_packets", "link_rejects_connections", "peer_rejects_requests")
+_CUT_OFF = (*_DATA, *_LINKS, "peer_tls_failed", "peer_url_unreachable", "removal_unconfirmed")
+_BEHIND = (*_CUT_OFF, "slow_disk", "link_broken", "snapshot_failing", "memory_low")
+_BACKUP = ("backup_key_mismatch", "backup_disk_nearly_full", "backup_unavailable")
 _ABSENT = (
     *("member_unreachable", "member_not_started", "member_starting"),
-    *("member_without_leader", "member_failing", "link_broken", "other_history"),
+    *("member_without_leader", "member_failing", "link_broken", "other_history", *_LINKS),
 )
 _OUTAGE = ("no_quorum", "quorum_lost", "no_leader")
 
 CAUSES: dict[str, tuple[str, ...]] = {
-    "peer_tls_failed": ("certificate_expired",),
+    "peer_tls_failed": ("certificate_expired", "member_exited"),
+    "member_tls_failed": ("certificate_expired", "member_exited", "connections_refused"),
+    "file_unusable": ("certificate_expired",),
     "peer_url_unreachable": ("peer_tls_failed",),
-    "member_unreachable": (*_DATA, "member_tls_failed", "peer_tls_failed", "cluster_unreachable"),
+    "link_rejects_connections": ("peer_url_unreachable",),
+    **dict.fromkeys(
+        ("peer_rejects_requests", "foreign_peer"), ("other_history", "different_clusters")
+    ),
+    "member_unreachable": (
+        *(*_DATA, "member_tls_failed", "peer_tls_failed", "cluster_unreachable"),
+        "connections_refused",
+    ),
     "member_not_started": _DATA,
-    "member_starting": (*_DATA, "member_repaired", "certificate_expired", "member_cannot_copy"),
+    "member_starting": (
+        *(*_BEHIND, "member_repaired", "certificate_expired", "member_cannot_copy"),
+        *("lookup_failing", "learner_rejected"),
+    ),
     "member_cannot_copy": ("other_history", "certificate_expired", "peer_tls_failed"),
     "member_without_leader": _CUT_OFF,
     "link_broken": (*_CUT_OFF, "member_without_leader"),
-    "member_lagging": (*_DATA, "slow_disk", "link_broken"),
-    "member_failing": (*_CUT_OFF, "slow_disk", "link_broken", "alarm_corrupt"),
+    "member_lagging": _BEHIND,
+    "member_failing": (*_BEHIND, "alarm_corrupt"),
     "writes_stalled": (*_ABSENT, "member_lagging"),
     "cluster_unreachable": ("member_tls_failed",),
     "no_quorum": _ABSENT,
@@ -45,14 +61,14 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "membership_waiting": _ABSENT,
     "member_waiting": ("other_history", *_OUTAGE),
     "hash_mismatch": ("other_history",),
-    "quota_nearly_full": ("alarm_nospace",),
+    "quota_nearly_full": ("alarm_nospace", "quota_lowered"),
+    **dict.fromkeys(("quota_lowered", "snapshot_failing"), ("disk_nearly_full",)),
+    "backup_failing": _BACKUP,
+    "backup_cleanup_failing": (*_BACKUP, "backup_failing", "backup_not_restorable"),
     "alarm_corrupt": ("hash_mismatch",),
-    "backup_not_restorable": ("other_history", "backup_other_history"),
+    "backup_not_restorable": ("other_history", "backup_other_history", "backup_failing"),
     "backup_verification_failed": ("backup_key_mismatch", "backup_not_restorable"),
-    "backup_stale": (
-        *("backup_key_mismatch", "backup_disk_nearly_full", "backup_unavailable"),
-        *("backup_not_restorable", "member_without_leader", *_OUTAGE),
-    ),
+    "backup_stale": (*_BACKUP, "backup_failing", "backup_not_restorable", *_ABSENT, *_OUTAGE),
 }
 """The findings that explain a finding about the same member. There are no cycles."""
 
@@ -86,12 +102,17 @@ class Found:
     @property
     def problem(self) -> str:
         """What is wrong, in English."""
-        return FINDINGS[self.code][0].format_map(self.params)
+        details = self.params.get("details")
+        return self._texts[0].format_map(self.params) + (f" Details: {details}" if details else "")
+
+    @property
+    def _texts(self) -> tuple[str, str]:
+        return FINDINGS.get(self.code, CONDITION)
 
     @property
     def advice(self) -> str:
         """What to do, in English."""
-        return FINDINGS[self.code][1].format_map(self.params)
+        return self._texts[1].format_map(self.params)
 
 
 Results = Iterator[Found | Unchecked]
@@ -100,12 +121,13 @@ Results = Iterator[Found | Unchecked]
 def finding(code: str, severity: str, *about: Surveyed, **values: object) -> Found:
     """Return an incident. Unless there is a value `members`, `member` names the first member."""
     params = {"member": about[0].name} if about and "members" not in values else {}
-    return Found(code, severity, about, params | {name: str(v) for name, v in values.items()})
+    params |= {name: str(v) for name, v in values.items() if v or name not in ("details", "path")}
+    return Found(code, WARNING if severity == SETUP else severity, about, params, severity == SETUP)
 
 
 def setup(code: str, *about: Surveyed, **values: object) -> Found:
     """Return advice about a cluster that works as it was configured."""
-    return Found(code, WARNING, about, finding(code, WARNING, *about, **values).params, True)
+    return finding(code, SETUP, *about, **values)
 
 
 def names(members: Iterable[Surveyed]) -> str:
@@ -151,7 +173,8 @@ def by_cause(found: Sequence[Found]) -> list[list[Found]]:
 
 
 def _rank(each: Found) -> int:
-    return list(FINDINGS).index(each.code)
+    """The conditions that members report rank after the faults that doctor observes itself."""
+    return list(FINDINGS).index(each.code if each.code in FINDINGS else "settings_differ")
 
 
 def _root_of(effect: Found, found: Sequence[Found]) -> Found:

@@ -115,6 +115,12 @@ def member_families(facts: MemberFacts) -> list[Family]:
             links.known - len(links.IDs) if links else None,
         ),
         gauge(
+            "petcd_condition",
+            "1 for each warning of the server log that still needs an operator.",
+            [(labels, 1) for labels in sorted({(c.code, c.severity) for c in facts.conditions})],
+            by=("code", "severity"),
+        ),
+        gauge(
             MEMBERSHIP_WAITING,
             "1 while the leader postpones an automatic membership change, with the reason.",
             [((waiting,), 1)] if waiting else [],

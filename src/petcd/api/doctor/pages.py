@@ -114,7 +114,9 @@ class Metrics:
         return found
 
 
-async def fetch(endpoint: Endpoint, tls: ClientTls | None, path: str, timeout_s: float) -> Page:
+async def fetch(
+    endpoint: Endpoint, tls: ClientTls | None, path: str, timeout_s: float, token: bytes = b""
+) -> Page:
     """Send `GET path`. Return an empty page with an `error` if the request fails or times out."""
     try:
         async with asyncio.timeout(timeout_s):
@@ -123,14 +125,14 @@ async def fetch(endpoint: Endpoint, tls: ClientTls | None, path: str, timeout_s:
                 session = writer.get_extra_info("ssl_object")
                 certificate = session and session.getpeercert(binary_form=True)
                 # An HTTP/1.0 response is not chunked, and ends when the connection closes.
-                writer.write(f"GET {path} HTTP/1.0\r\nHost: {endpoint.authority}\r\n\r\n".encode())
+                head = f"GET {path} HTTP/1.0\r\nHost: {endpoint.authority}\r\n".encode()
+                writer.write(head + (b"Authorization: %b\r\n" % token) * bool(token) + b"\r\n")
                 response = bytearray()
                 while len(response) < PAGE_BYTES_MAX and (chunk := await reader.read(1 << 16)):
                     response += chunk
             finally:
                 writer.transport.abort()
-        head, _, body = response.partition(b"\r\n\r\n")
-        status, text = head[9:12], body.decode("utf-8", "replace")
+        status, text = response[9:12], response.partition(b"\r\n\r\n")[2].decode(errors="replace")
         return Page(text * (status == b"200"), certificate, failure=text * (status == b"503"))
     except (OSError, AddressError, ValueError, OverflowError) as error:
         return Page(error=str(error) or "timed out")

@@ -15,7 +15,7 @@ from petcd.wire.doctor import Step
 _CHART_URL = re.compile(
     r"(?:https?://)?(([a-z0-9][a-z0-9-]*)-\d+)\.\2-members\.([a-z0-9-]+)\.svc\b"
 )
-_IN_IMAGE = ("df ", "du ", "etcd ", "findmnt ", "ls ", "mv ", "openssl ", "petcd ", "rm ")
+_IN_IMAGE = ("df ", "du ", "etcd ", "ls ", "mv ", "petcd ", "rm ")
 
 
 def for_pods(

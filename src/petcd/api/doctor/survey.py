@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from itertools import combinations
+from itertools import combinations, permutations
 from typing import NamedTuple, Protocol
 
 from petcd.api.doctor.data_faults import fault_in
 from petcd.wire.cluster import Member
-from petcd.wire.doctor import DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
+from petcd.wire.doctor import ConditionFacts, DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
 from petcd.wire.maintenance import StatusResponse
 
 LAG_ENTRIES_MAX = 1000
@@ -51,7 +51,7 @@ class Surveyed:
     """One member. If the member did not respond, `facts` is None and `error` says why.
 
     `url` is the client URL at which the member has responded. `probe` is None unless the
-    member's health check has run.
+    member's health check has run. `relayed` has the facts of a member that only its peers reach.
     """
 
     member: Member
@@ -59,6 +59,7 @@ class Surveyed:
     error: str = ""
     url: str = ""
     probe: Probe | None = None
+    relayed: MemberFacts | None = None
 
     @property
     def name(self) -> str:
@@ -81,6 +82,11 @@ class Surveyed:
         return (self.facts and self.facts.state) or StateFacts()
 
     @property
+    def known(self) -> MemberFacts:
+        """The member's own or relayed facts, which are empty if there are none."""
+        return self.facts or self.relayed or MemberFacts()
+
+    @property
     def disks(self) -> DiskFacts:
         """The member's disks, which are empty if the member did not reveal them."""
         return (self.facts and self.facts.disks) or DiskFacts()
@@ -88,7 +94,7 @@ class Surveyed:
     @property
     def settings(self) -> dict[str, str]:
         """The values of the member's flags, by name. A value that is withheld is empty."""
-        return {setting.name: setting.value for setting in self.state.settings}
+        return {one.name: one.value for one in (self.known.state or StateFacts()).settings}
 
     @property
     def is_waiting(self) -> bool:
@@ -118,6 +124,10 @@ class Surveyed:
     def link(self, peer: "Surveyed") -> PeerFacts:
         """Return what this member knows about `peer`. The ID is 0 if it knows nothing."""
         return next((one for one in self.state.peers if one.ID == peer.member.ID), PeerFacts())
+
+    def conditions_about(self, peer: "Surveyed", code: str) -> list[ConditionFacts]:
+        """Return this member's conditions with `code` that concern `peer`."""
+        return [c for c in self.known.conditions if (c.code, c.peer) == (code, peer.member.ID)]
 
     def is_cut_off_from(self, peer: "Surveyed") -> bool:
         """Return whether either member reports its peer connections, and has none to the other."""
@@ -199,9 +209,10 @@ class Survey:
 
     @property
     def broken_links(self) -> list[tuple[Surveyed, Surveyed]]:
-        """The pairs of healthy voters in which either voter is disconnected from the other."""
-        pairs = combinations([each for each in self.voters if self.health(each) == HEALTHY], 2)
-        return [(a, b) for a, b in pairs if a.is_cut_off_from(b)]
+        """The pairs of healthy voters in which either voter cannot send entries to the other."""
+        pairs = permutations([each for each in self.voters if self.health(each) == HEALTHY], 2)
+        drops = "link_drops_packets"
+        return [(a, b) for a, b in pairs if a.is_cut_off_from(b) or a.conditions_about(b, drops)]
 
     @property
     def undialed(self) -> list[Surveyed]:
@@ -223,7 +234,11 @@ class Survey:
         """Return the `Fault` because of which a member waits or has exited, or ""."""
         if each.facts is not None:
             return fault_in(each.state.reason) or each.state.set_aside_for
-        return max((peer.link(each).exit_fault for peer in self.members), default="")
+        return "" if each.relayed else self.exit_notice(each).exit_fault
+
+    def exit_notice(self, each: Surveyed) -> PeerFacts:
+        """Return what a peer knows about the exit of a member."""
+        return max((m.link(each) for m in self.members), key=lambda p: (p.exit_fault, p.exit_error))
 
     def has_started(self, each: Surveyed) -> bool:
         """Return whether the member list shows that a member has served this cluster before."""

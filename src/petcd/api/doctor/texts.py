@@ -64,14 +64,18 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Member {member} has exited because a write to its disk failed.",
         "Check the disk and its free space. Then start the member.",
     ),
+    "member_exited": (
+        "Member {member} has exited, or cannot start.",
+        "Correct the cause, which the member's log also names. Then start the member.",
+    ),
     "certificate_expired": (
         "The {use} certificate of member {member} expired on {date}, so new connections fail.",
         "Renew the certificate now, and replace the file on the member.",
     ),
     "member_tls_failed": (
         "The TLS handshake with member {member} fails ({reason}).",
-        "Renew or correct the member's certificate, which the member reloads without a restart. If "
-        "the certificate is right, check the certificate and the CA of this client.",
+        "Check which process has the member's client port, the member's certificate, and this "
+        "client's certificate and CA. The member reloads its certificate without a restart.",
     ),
     "peer_tls_failed": (
         "The TLS handshake between member {member} and {peer} fails.",
@@ -82,13 +86,19 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Member {member} reaches the other members, but none of them reaches its peer URL.",
         "Make the member's --listen-peer-urls and firewall rules match its advertised peer URL.",
     ),
+    "link_drops_packets": (
+        "Small requests between member {member} and {peer} succeed, but large requests time out.",
+        "The network drops large packets. Compare the MTU of the hosts, tunnels and routers "
+        "between these members before you stop any member.",
+    ),
     "cluster_unreachable": (
         "No endpoint responds ({reason}).",
         "Check that the members are running, and check --endpoints and the TLS flags.",
     ),
     "member_unreachable": (
         "Member {member} does not respond ({reason}).",
-        "Check the member's log and network, and start the member if it is not running.",
+        "The cause is unknown. Read the member's log, check its host and network, and start the "
+        "member if it is not running.",
     ),
     "member_not_started": (
         "Member {member} was added to the cluster, but has never started.",
@@ -200,6 +210,14 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "so it is not in effect as written.",
         "Find the error in the member's startup log, correct the setting, and restart the member.",
     ),
+    "settings_differ": (
+        "The settings of {members} differ from those of the other members: {settings}.",
+        "Give all members the same values, and restart them one at a time.",
+    ),
+    "clock_drift": (
+        "The clock of member {member} differs from the clock of {peer}.",
+        "Synchronize the clocks with NTP. Certificates, tokens and backups depend on them.",
+    ),
     "slow_disk": (
         "WAL syncs on member {member} take {latency}, which is longer than the heartbeat interval "
         "of {heartbeat} (election timeout: {election}).",
@@ -270,7 +288,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "backup_missing": (
         "No member writes a continuous backup.",
-        "Set --backup-dir on at least two members. If you back up in another way, run petcd doctor "
+        "Set --backup-dir on every member. If you back up in another way, run petcd doctor "
         "with --skip backups.",
     ),
     "data_set_aside": (
@@ -279,6 +297,9 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
 }
 """The templates of each code's problem and advice. Findings of equal severity have this order."""
+
+CONDITION = ("Member {member} reports: {message}.", "{advice}")
+"""The templates of any other code: a member sends the texts of its own conditions."""
 
 BACKUP_PROBLEMS: dict[str, str] = {
     "ambiguous": "it has several histories, and none of them continues all the others",

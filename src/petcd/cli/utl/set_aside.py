@@ -8,28 +8,14 @@ from contextlib import closing
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import STRING, Flag
-from petcd.cli.installed_member import (
-    MEMBER_VARIABLES,
-    become_owner,
-    check_data_volumes,
-    find_member,
-)
 from petcd.cli.utl.lock_wait import when_unlocked
-from petcd.cli.utl.snapshot import need_data_dir
-from petcd.cli.utl.verify import DIRECTORY_FLAGS, reported
+from petcd.cli.utl.verify import DIRECTORY_FLAGS, directories_of, reported
 from petcd.storage.datadir import DataDir
 from petcd.storage.old_data import begin_setting_aside, finish_setting_aside
 
 
 def run(session: Session) -> None:
-    # An argument or a variable may name another member, whose data the user means.
-    names_member = session.args or session.flags.given & {"data-dir", "wal-dir"}
-    if not names_member and not MEMBER_VARIABLES & set(session.env) and (member := find_member()):
-        check_data_volumes(member)
-        become_owner(member)
-        path, wal_dir = member.data_dir, member.wal_dir
-    else:
-        path, wal_dir = need_data_dir(session), session.flags.string("wal-dir")
+    path, wal_dir = directories_of(session)
     with reported(path):
         has_wal = os.path.isdir(wal_dir) and any(n.endswith(".wal") for n in os.listdir(wal_dir))
         if not has_wal and not os.path.isdir(os.path.join(path, "member")):

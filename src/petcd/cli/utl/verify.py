@@ -12,6 +12,12 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
+from petcd.cli.installed_member import (
+    MEMBER_VARIABLES,
+    become_owner,
+    check_data_volumes,
+    find_member,
+)
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.core.lease.errors import LeaseRecordCorrupt
@@ -36,6 +42,17 @@ DIRECTORY_FLAGS = (
     Flag("data-dir", STRING, "", "data directory of a stopped member (required)", guard=None),
     Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir", guard=None),
 )
+
+
+def directories_of(session: Session) -> tuple[str, str]:
+    """Return the data and WAL directories of the flags, or else of this host's installed member."""
+    # An argument or a variable may name another member, whose data the user means.
+    names_member = session.args or session.flags.given & {"data-dir", "wal-dir"}
+    if not names_member and not MEMBER_VARIABLES & set(session.env) and (member := find_member()):
+        check_data_volumes(member)
+        become_owner(member)
+        return member.data_dir, member.wal_dir
+    return need_data_dir(session), session.flags.string("wal-dir")
 
 
 def _inspect(work: Callable[[str, str], T], session: Session) -> T:
@@ -75,7 +92,9 @@ def _loss(data_dir: str, wal_dir: str) -> str:
 
 def run_verify(session: Session) -> None:
     if session.flags.boolean("expect-lost"):
-        session.console.line(_inspect(_loss, session))
+        data_dir, wal_dir = directories_of(session)
+        with reported(data_dir):
+            session.console.line(when_unlocked(session, lambda: _loss(data_dir, wal_dir)))
         return
     found = _inspect(verify, session)
     behind = found.last_index - found.applied
@@ -122,7 +141,7 @@ nothing.""",
             "expect-lost",
             BOOL,
             False,
-            "exit with 0 only if the data is missing or corrupt",
+            "exit with 0 only if the data (default: the installed member's) is missing or corrupt",
             guard=None,
         ),
     ),

@@ -18,11 +18,14 @@ from concurrent.futures import Executor, Future
 from typing import Final, Protocol
 
 from petcd.server.audit.reading import read_back
+from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines, timestamp
 from petcd.server.process.loop_and_clocks import Loop
 from petcd.wire.console import AuditLogRequest, AuditLogResponse
 
 STDOUT: Final = "stdout"
+_CANNOT_WRITE: Final = "cannot write the audit log"
+_CANNOT_REOPEN: Final = "failed to reopen the audit log; still writing to the old file"
 # How long, in seconds, the audit log buffers entries before it writes them to the file together.
 GATHER_S: Final = 0.05
 # Limits on the buffer of unwritten entries, enough for about one second of calls on a busy member.
@@ -133,7 +136,9 @@ class AuditLog:
         missing, reason = done.result()
         self._lost += missing
         if missing and not self._is_failing:  # log only the first failure in a row
-            self._log.error("cannot write the audit log", error=reason)
+            self._log.error(_CANNOT_WRITE, error=reason)
+        elif self._is_failing and not missing:
+            end_condition(self._log, _CANNOT_WRITE)
         self._is_failing = bool(missing)
         self._is_writing = bool(self._entries)
         if self._is_writing:
@@ -169,9 +174,9 @@ class AuditLog:
     def _reopened(self, done: "Future[None]") -> None:
         error = done.exception()
         if error is not None:
-            self._log.error(
-                "failed to reopen the audit log; still writing to the old file", error=error
-            )
+            self._log.error(_CANNOT_REOPEN, error=error)
+        else:
+            end_condition(self._log, _CANNOT_REOPEN)
 
     def stop(self) -> None:
         """Write the remaining entries and close the file. `note` must not be called afterwards."""

@@ -18,6 +18,7 @@ from petcd.server.backup.stream import Destination, Item, Stream
 from petcd.server.backup.verifier import Verifier
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.engine import Engine
+from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.server.process.loop_and_clocks import Loop
 from petcd.server.start.force_new_cluster import is_forcing
@@ -41,6 +42,8 @@ SNAPSHOT_JITTER = 0.05
 # How long a shutdown waits for the last files, and then for the hook command.
 STOP_WAIT_S = 2.0
 WRONG_KEY = "not writing the backup, because --backup-key-file cannot decrypt it"
+_HOOK_FAILED = "the backup hook command failed"
+_CLEANUP_FAILED = "cannot check, merge or delete backup files"
 
 
 def _keys(path: str) -> Keys | None:
@@ -94,14 +97,14 @@ class BackupService:
         thread_log = _LoopLog(self._loop, log)
         self._hook = self._verifier = None
         if backup.hook:
-            report = partial(self._report_from_thread, "the backup hook command failed")
+            report = partial(self._report_from_thread, _HOOK_FAILED)
             self._hook = Hook(backup.hook, timeout_s=backup.hook_timeout_s, report=report)
         directory = BackupDirectory(backup.directory, (config.data_dir, config.wal_dir))
         self._housekeeper = Housekeeper(
             retention_s=backup.retention_s,
             retention_count=backup.retention_count,
             finished=self._finished,
-            report=partial(self._failed, "cannot check, merge or delete backup files"),
+            report=partial(self._failed, _CLEANUP_FAILED),
             check=directory.check,
         )
         self._housekeeper.start()
@@ -204,6 +207,13 @@ class BackupService:
         """Warn about an old restorable point, because a hanging directory raises no error."""
         self._watchdog = self._loop.call_later(1.0, self._watch)
         self._note_progress()
+        for message, is_failing in (
+            (_HOOK_FAILED, self._hook is not None and self._hook.is_failing),
+            (_CLEANUP_FAILED, self._housekeeper.is_failing),
+        ):
+            if not is_failing and message in self._logged:
+                del self._logged[message]
+                end_condition(self._log, message)
         stream = self._stream
         if self._age_s() > STALE_S:
             self._is_interrupted = True
@@ -213,7 +223,8 @@ class BackupService:
             self._report("the backup is not up to date", reason)
         elif self._is_interrupted and self.is_open() and self._restorable_timeline():
             self._is_interrupted, self._retry_s = False, RETRY_S_MIN
-            self._logged.clear()
+            kept = (_HOOK_FAILED, _CLEANUP_FAILED)
+            self._logged = {key: last for key, last in self._logged.items() if key in kept}
             self._log.info("the backup is up to date again")
 
     def _note_progress(self) -> None:

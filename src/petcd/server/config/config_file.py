@@ -7,7 +7,8 @@ The file can contain passwords, so no message quotes its text or an error of the
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 import yaml
@@ -31,6 +32,8 @@ _BOOLEANS = {
     **dict.fromkeys(("n", "no", "off", "false"), "false"),
 }
 _TRAILING_BLANKS = re.compile(r"[ \t]+$", re.MULTILINE)
+# An explicit tag, such as `!!int`, raises the error of Python's conversion.
+_YAML_ERRORS = (yaml.YAMLError, ValueError, LookupError, AttributeError, RecursionError)
 _ABSENT = object()
 _PATHS: dict[KeyPath, Flag] = {
     # A flag's current name comes after its name in etcd 3.5, and so overrides that name.
@@ -96,6 +99,20 @@ def read_file(path: str) -> tuple[Settings, list[str]]:
     return settings, sorted(set(notes))
 
 
+def salvage_file(path: str, flags: Iterable[Flag], settings: Settings) -> None:
+    """Set those of `flags` that are valid in a file that has mistakes elsewhere."""
+    document: dict[str, Any] = {}
+    with suppress(OSError, UnreadableText), open(path, "rb") as file:
+        text = decode(file.read())
+        for part in (*text.split("\n"), *re.split(r"\n(?=[a-z])", text), text):
+            with suppress(*_YAML_ERRORS, TypeError):
+                document.update({} if part.startswith(" ") else yaml.load(part, _StringLoader))
+    for flag in flags:
+        if (value := _lookup(document, flag.yaml_path)) not in (None, _ABSENT):
+            with suppress(ValueError):
+                settings.set(flag, _text(flag, value))
+
+
 def _unknown_key(
     settings: Settings, path: str, document: Mapping[str, Any], keys: KeyPath, value: Any
 ) -> list[str]:
@@ -152,8 +169,7 @@ def _document(path: str) -> dict[str, Any]:
         raise ConfigError(f"{path}: {error}") from None
     try:
         document = yaml.load(text, _StringLoader)
-    # An explicit tag, such as `!!int`, raises the error of Python's conversion.
-    except (yaml.YAMLError, ValueError, LookupError, AttributeError, RecursionError) as error:
+    except _YAML_ERRORS as error:
         raise ConfigError(
             f"{path}: invalid YAML{_position(error, text)}; use one document of KEY: VALUE lines, "
             f"indent with spaces, and quote values with special characters{invisible_hint(text)}"

@@ -23,6 +23,7 @@ from petcd.server.config.log_flags import Rotation, log_rotation
 from petcd.server.config.overload_flags import LIMIT_FLAGS, read_limits
 from petcd.server.config.password_sources import initial_root_password
 from petcd.server.config.protection import find_mistakes, reject_without_data
+from petcd.server.config.shared_settings import shared_settings
 from petcd.server.config.sources import read_settings
 from petcd.server.config.tls_checks import makes_certificates, notes_on_tls
 from petcd.transport.tls.contexts import TlsSettings
@@ -202,6 +203,10 @@ class ServerConfig(Frozen):
     backup: BackupConfig | None
     initial_root_password: str = field(default="", repr=False)
     config_file: str = field(default="", compare=False)
+    arguments: tuple[str, ...] = field(default=(), compare=False, repr=False)
+    """The command line, with which `config_file` can be read again."""
+    shared: tuple[tuple[str, str], ...] = field(default=(), compare=False, repr=False)
+    """The settings that should be equal on all members (`shared_settings`)."""
     notes: tuple[str, ...] = field(default=(), compare=False)
     """The warnings to log."""
     errors: tuple[Mistake, ...] = field(default=(), compare=False)
@@ -253,7 +258,7 @@ def load_config(arguments: Sequence[str], environment: Mapping[str, str]) -> Ser
     """Read and validate the configuration from all sources. Raises ConfigError."""
     settings, notes = read_settings(arguments, environment)
     try:
-        return _validated(settings, notes, environment)
+        return replace(_validated(settings, notes, environment), arguments=tuple(arguments))
     except ConfigError:
         if not settings.misplaced_secret:
             raise
@@ -279,7 +284,9 @@ def _validated(
     fatal = [each for each in errors if not (each.is_placeholder and may_exist)]
     reject_without_data(fatal, config.data_dir, config.wal_dir)
     notes += dict.fromkeys(each.text for each in mistakes if not each.is_error)
-    config = replace(config, config_file=settings.text("config-file"))
+    config = replace(
+        config, config_file=settings.text("config-file"), shared=shared_settings(settings)
+    )
     return replace(config, initial_root_password=password, notes=tuple(notes), errors=tuple(errors))
 
 

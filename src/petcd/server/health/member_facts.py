@@ -6,29 +6,34 @@ It does get the status, whose numbers and alarms `/metrics` and `/health` also s
 """
 
 import os
+import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from petcd.api.console.doctor import MEMBER_TIMEOUT_S
 from petcd.api.doctor.examination import own_findings
 from petcd.api.doctor.gauges import member_families
 from petcd.api.v3.maintenance import status_message
 from petcd.base.prometheus import Family, gauge
+from petcd.core.auth import AuthError
 from petcd.core.auth.store import ROLES, ROOT, USERS
 from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.health.disks import Sampler, Volumes, printable, read_disks, record_repair
-from petcd.server.health.exit_notices import ExitNotices
+from petcd.server.health.exit_notices import ExitNotices, Notice
+from petcd.server.observability.conditions import shareable, system_error_in
+from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_sockets import authenticates_peers
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.certificates import PeerTls
-from petcd.storage.datadir import DataDir
-from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings
+from petcd.server.process.needed_files import CertificateFile, NeededFiles, certificate_files
+from petcd.storage.datadir import INSTALLED, DataDir
+from petcd.transport.tls.contexts import ServerTls
 from petcd.version import PETCD_VERSION
 from petcd.wire.doctor import (
     BackupDirectoryFacts,
@@ -47,47 +52,8 @@ if TYPE_CHECKING:
 FACTS_PATH = "/petcd/facts"
 
 
-@dataclass(slots=True)
-class _CertificateFile:
-    """A certificate file in use. Like a TLS context, it is read again only after it changes, and
-    the previous contents count while the file is unusable."""
-
-    use: str
-    path: str
-    _stamp: tuple[int, int, int] | None = None
-    _expiry: CertificateExpiry | None = None
-
-    def expiry(self) -> CertificateExpiry | None:
-        """Return the earliest expiry in a certificate chain, or the latest in a CA file, where an
-        old CA remains next to its successor during a rotation."""
-        from petcd.transport.tls.pem_files import read_certificates  # slow to import
-
-        with suppress(OSError, TlsError):
-            found = os.stat(self.path)
-            if (stamp := (found.st_mtime_ns, found.st_size, found.st_ino)) != self._stamp:
-                self._stamp = stamp
-                dates = [each.not_after for each in read_certificates(self.path)]
-                date = max(dates) if "trusted" in self.use else min(dates)
-                self._expiry = CertificateExpiry(use=self.use, unix_s=int(date.timestamp()))
-        return self._expiry
-
-
-def _certificate_files(client: ServerTls | None, peer: PeerTls) -> list[_CertificateFile]:
-    served = TlsSettings() if client is None else client.settings
-    listening = TlsSettings() if peer.port is None else peer.port.settings
-    paths = {
-        "cert-file": served.cert_file,
-        "trusted-ca-file": served.trusted_ca_file,
-        "peer-cert-file": listening.cert_file,
-        "peer-trusted-ca-file": listening.trusted_ca_file,
-    }
-    if peer.port is not None and peer.dialing.settings.cert_file != listening.cert_file:
-        paths["peer-client-cert-file"] = peer.dialing.settings.cert_file
-    return [_CertificateFile(use, path) for use, path in paths.items() if path]
-
-
-def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, str]:
-    """Return the flags that advice needs. Only their presence matters for the last six."""
+def _settings(config: ServerConfig, files: list[CertificateFile]) -> dict[str, str]:
+    """Return the flags that advice needs. Only their presence matters from `join` on."""
     paths = {
         **{file.use: file.path for file in files},
         "config-file": config.config_file,
@@ -102,6 +68,7 @@ def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, 
         **{name: os.path.abspath(path) for name, path in paths.items() if path},
         "name": config.name,
         "initial-advertise-peer-urls": next(iter(config.initial_advertise_peer_urls), ""),
+        "listen-client-urls": ",".join(config.listen_client_urls),
         "join": "true" if config.join.urls else "",
         "join-user": "true" if config.join.user or config.initial_root_password else "",
         "join-cert-file": "true"
@@ -109,6 +76,9 @@ def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, 
         else "",
         "discovery": "true" if config.discovery.is_enabled else "",
         "statefulset": "true" if config.statefulset_credentials_dir else "",
+        "installed": "true"
+        if os.path.isdir(f"{os.path.dirname(config.config_file)}/{INSTALLED}")
+        else "",
         "peer-auto-tls": "true" if config.peer_auto_tls else "",
     }
     return {name: printable(value) for name, value in values.items() if value}
@@ -116,10 +86,15 @@ def _settings(config: ServerConfig, files: list[_CertificateFile]) -> dict[str, 
 
 def withhold_names(facts: MemberFacts, addresses: Sequence[str] = ()) -> None:
     """Remove the names, paths and URLs, except for the client URLs at `addresses`."""
+    facts.shared = []
+    for each in facts.conditions:
+        each.detail, each.path = system_error_in(each.detail), ""
+        each.advice = re.sub(r"\S*/\S*", "...", each.advice)
     for setting in facts.state.settings if facts.state else ():
         setting.value = ""
     for peer in facts.state.peers if facts.state else ():
         peer.name, peer.peer_urls = "", []
+        peer.error, peer.exit_error = system_error_in(peer.error), system_error_in(peer.exit_error)
         peer.client_urls = [url for url in peer.client_urls if url.partition("://")[2] in addresses]
 
 
@@ -143,14 +118,17 @@ class OwnFacts:
         tls: tuple[ServerTls | None, PeerTls],
         running: Callable[[], Running | None],
         samples_disks: bool,
+        log: Logger,
     ) -> None:
         self._config, self._state, self._running = config, state, running
-        self._files = _certificate_files(*tls)
+        self._files = certificate_files(config, *tls)
         self._settings = _settings(config, self._files)
         self._certificates()  # A large CA file is parsed now, not while the member serves.
         volumes = Volumes(data=config.data_dir, wal=config.wal_dir)
         sample = partial(read_disks, config.data_dir, volumes)
         self._disks = Sampler(sample) if samples_disks else None
+        self._conditions, self._needed = log.conditions, NeededFiles(config, log)
+        self._checks = Sampler(self._needed.check) if samples_disks else None
         self._directory: Sampler[BackupDirectoryFacts] | None = None
         if config.backup is not None:
             from petcd.server.health.backup_directory import BackupDirectoryCheck  # optional part
@@ -159,7 +137,7 @@ class OwnFacts:
 
     def close(self) -> None:
         """Stop the threads."""
-        for sampler in (self._disks, self._directory):
+        for sampler in (self._disks, self._checks, self._directory):
             if sampler is not None:
                 sampler.close()
 
@@ -186,6 +164,8 @@ class OwnFacts:
         """Call `verdict` with the reason why this member could not store a write, or with None."""
         if (running := self._running()) is None:
             verdict("the data is not loaded")
+        elif running.engine.member.holds_proposals:
+            verdict("writes wait until the members that a forced recovery removed are stopped")
         elif running.engine.context.memory.is_short:
             verdict("the member is almost out of memory")
         else:
@@ -202,11 +182,27 @@ class OwnFacts:
         is_new = state.is_empty or (state.member and not state.member.applier.users.enabled)
         return not is_new or bool(config.initial_root_password or config.join.user)
 
-    def is_user(self, common_name: str) -> bool:
-        """Whether a verified certificate logs a user in. Only root is known without the data."""
-        member = self._state.member
+    def user_of(self, common_name: str, token: str) -> str:
+        """Return the user of a token or a verified certificate, or "". Without the data, only the
+        certificate of root is known."""
+        member, running = self._state.member, self._running()
+        with suppress(AuthError):
+            if token and running:
+                return running.engine.runtime.logins.identity(token).user
         exists = common_name == ROOT or bool(member and member.applier.users.has_user(common_name))
-        return exists and self._config.client_tls.client_cert_auth
+        return common_name if exists and self._config.client_tls.client_cert_auth else ""
+
+    def relay(self, member_id: int, done: Callable[[int, bytes], None]) -> None:
+        """Ask a peer for its encoded facts, and call `done` with the HTTP status and the body."""
+        if running := self._running():
+            running.engine.context.calls.ask(member_id, FACTS_PATH, b"", MEMBER_TIMEOUT_S, done)
+        else:
+            done(0, b"")
+
+    def note_exit(self, notice: bytes) -> None:
+        """Record a peer's exit notice."""
+        if running := self._running():
+            running.notices.record(notice)
 
     def shown_to(self, *, is_trusted: bool, addresses: Sequence[str] = ()) -> MemberFacts:
         """Return the facts for a caller that knows the client addresses `addresses`."""
@@ -230,6 +226,12 @@ class OwnFacts:
             certificates=self._certificates(),
             invalid_settings=sorted({error.setting for error in config.errors}),
             has_open_peer_port=not authenticates_peers(config),
+            conditions=self._conditions.active(),
+            has_conditions=True,
+            shared=[
+                Setting(name=name, value=printable(self._needed.digests.get(name, value)))
+                for name, value in config.shared
+            ],
             disks=self._disks.latest if self._disks else None,
             backup_directory=self._directory.latest if self._directory else None,
         )
@@ -266,8 +268,9 @@ def _peer(info: MemberInfo, running: Running | None) -> PeerFacts:
         network = running.network
         peer.is_dialed = any(network.is_streaming_from(info.id, url) for url in info.peer_urls)
         peer.is_one_way = network.is_one_way(info.id)
-        peer.has_tls_error = network.has_tls_error(info.id)
-        peer.exit_fault = running.notices.fault_of(info.id)
+        error, peer.has_tls_error = network.probe_error(info.id)
+        peer.error = shareable(error)
+        peer.exit_fault, peer.exit_error, *_ = running.notices.by_id.get(info.id, Notice())
     return peer
 
 

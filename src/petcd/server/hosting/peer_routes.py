@@ -40,7 +40,6 @@ class PeerRoutes:
         engine: Engine,
         calls: PeerCalls,
         facts: OwnFacts,
-        serve_exit: HttpHandler,
         serve_state: HttpHandler,
         serve_top: Callable[[bytes, Respond], None],
     ) -> None:
@@ -67,7 +66,7 @@ class PeerRoutes:
             STATE_PATH: repair.handle,
             LOG_POSITION_PATH: partial(serve_log_position, member),
             FACTS_PATH: self._facts,
-            EXIT_PATH: serve_exit,
+            EXIT_PATH: self._exit,
             TOP_PATH: self._top,
             **dict.fromkeys(PATHS, self._peer_request),
         }
@@ -84,6 +83,10 @@ class PeerRoutes:
     def _facts(self, request: HttpRequest, respond: HttpResponder) -> None:
         facts = self._own_facts.shown_to(is_trusted=authenticates_peers(self._config))
         self._send(respond, _PROTOBUF, 200, facts.encode())
+
+    def _exit(self, request: HttpRequest, respond: HttpResponder) -> None:
+        self._own_facts.note_exit(request.body)
+        respond.send(204, [], b"")
 
     def _top(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Report the recent requests. Not every client may see their keys and user names."""

@@ -8,7 +8,13 @@ with --enable-v2, so a migrated cluster needs --v2-guest-access.
 
 from petcd.core.auth.store import GUEST
 from petcd.core.member import Applier
+from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
+
+_OPEN = (
+    "the v2 API gives clients without credentials the permissions of the role guest; "
+    "to deny them access, delete that role or start with --v2-guest-access=false"
+)
 
 
 class GuestAccess:
@@ -35,13 +41,12 @@ class GuestAccess:
         self._known = state
         role = users.role(GUEST) if users.enabled else None
         had_role, self._has_role = self._has_role, role is not None and bool(role.keyPermission)
+        if had_role and not self._has_role:
+            end_condition(self._log, _OPEN)
         if had_role or not self._has_role:
             return
         if self.is_allowed():
-            self._log.warn(
-                "the v2 API gives clients without credentials the permissions of the role guest; "
-                "to deny them access, delete that role or start with --v2-guest-access=false"
-            )
+            self._log.warn(_OPEN)
         elif self._setting is None:
             self._log.info(
                 "the role guest does not apply to v2 clients without credentials, because the "

@@ -20,6 +20,7 @@ from typing import Protocol, TextIO
 
 from petcd.base.go_text.redaction import redact_urls
 from petcd.server.config.log_flags import STREAMS, Rotation
+from petcd.server.observability.conditions import Conditions
 from petcd.server.observability.log_rotation import RotatedFile
 from petcd.server.observability.log_thread import LogThread
 from petcd.storage.anchors import real_paths
@@ -60,6 +61,7 @@ class Logger:
         """
         if level not in LEVELS:
             raise ValueError(f'unrecognized level: "{level}"')
+        self.conditions = Conditions()
         self._level = LEVELS[level]
         self._style = style
         self._files = [_open(output, rotation) for output in outputs or ("default",)]
@@ -70,18 +72,22 @@ class Logger:
 
     def debug(self, message: str, **fields: object) -> None:
         """Log a detail for developers."""
+        self.conditions.observe(message, fields)
         self._write("debug", message, fields)
 
     def info(self, message: str, **fields: object) -> None:
         """Log a normal event."""
+        self.conditions.observe(message, fields)
         self._write("info", message, fields)
 
     def warn(self, message: str, **fields: object) -> None:
-        """Log an event that may need an operator's attention."""
+        """Log an event that may need an operator's attention. See `conditions`."""
+        self.conditions.observe(message, fields)
         self._write("warn", message, fields)
 
     def error(self, message: str, **fields: object) -> None:
-        """Log a failure."""
+        """Log a failure. See `conditions`."""
+        self.conditions.observe(message, fields)
         self._write("error", message, fields)
 
     def fatal(self, message: str, **fields: object) -> None:

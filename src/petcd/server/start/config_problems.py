@@ -13,7 +13,10 @@ def report_problems(config: ServerConfig, log: LogLines) -> ServerConfig:
     not begin one.
     """
     for note in config.notes:
-        log.warn(note)
+        if "has no effect" in note or "no longer used" in note:
+            log.warn(note, condition=None)
+        else:
+            log.warn(note, condition="a setting needs attention")
     for error in config.errors:
         log.error(
             "a security setting is not in effect as written",

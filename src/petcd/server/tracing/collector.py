@@ -17,6 +17,7 @@ from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError
 from petcd.client.settings import client_tls
+from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.server.tracing.variables import Variables
 from petcd.wire.varint import uvarint
@@ -55,6 +56,8 @@ class Collector(SpanExporter):
                 self._log.warn("failed to export traces", address=self._address, error=str(error))
             self._has_failed = True
             return SpanExportResult.FAILURE
+        if self._has_failed:
+            end_condition(self._log, "failed to export traces")
         self._has_failed = False
         return SpanExportResult.SUCCESS
 

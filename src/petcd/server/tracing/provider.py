@@ -32,7 +32,7 @@ class OpenTelemetry:
     def __init__(self, config: TracingConfig, log: LogLines) -> None:
         variables = read_variables(os.environ)
         for note in variables.notes:
-            log.warn(note)
+            log.warn(note, condition="a setting needs attention")
         names = {**variables.attributes, "service.name": config.service_name}
         if config.instance_id:
             names["service.instance.id"] = config.instance_id
@@ -45,7 +45,9 @@ class OpenTelemetry:
         try:
             batches = BatchSpanProcessor(self._collector)
         except ValueError as error:  # For example, the queue is smaller than the default batch.
-            log.warn(f"ignoring the OTEL_BSP_* variables: {error}")
+            log.warn(
+                f"ignoring the OTEL_BSP_* variables: {error}", condition="a setting needs attention"
+            )
             batches = BatchSpanProcessor(self._collector, *_DEFAULT_BATCHING)
         self._provider.add_span_processor(batches)
         self._tracer = self._provider.get_tracer("petcd", PETCD_VERSION)

@@ -104,6 +104,7 @@ class Hook:
         self, command: Sequence[str], *, timeout_s: float, report: Callable[[str], None]
     ) -> None:
         self.failures = 0
+        self.is_failing = False
         self._command = command
         self._timeout_s = timeout_s
         self._report = report
@@ -159,6 +160,7 @@ class Hook:
                 cancelled=self._cancelled,
                 variables={"PETCD_BACKUP_NAME": "/".join(path.split(os.sep)[-2:])},
             )
+            self.is_failing = failure is not None
         if failure is not None:
             self.failures += 1
             self._paths.append(path)

@@ -136,7 +136,7 @@ class Housekeeper:
         self._report = report
         self._check = check
         self._writer: TimelineWriter | None = None
-        self._is_closed = False
+        self._is_closed = self.is_failing = False
         self._wakeup = threading.Event()
 
     def start(self) -> None:
@@ -177,7 +177,7 @@ class Housekeeper:
 
     def _run(self) -> None:
         while True:
-            self._wakeup.wait(INTERVAL_S)
+            self._wakeup.wait(INTERVAL_S / 6 if self.is_failing else INTERVAL_S)
             self._wakeup.clear()
             if self._is_closed:
                 return
@@ -188,13 +188,16 @@ class Housekeeper:
         """Do each job once, on the calling thread."""
         if (writer := self._writer) is None:
             return
+        is_failing = False
         for job in (self._scrub, self._expire, self._merge):
             try:
                 job(writer)
             except FileNotFoundError:
                 pass  # Another writer's retention was faster, or the writer reports the loss.
             except (OSError, BackupError) as error:
+                self.is_failing = is_failing = True
                 self._report(str(error))
+        self.is_failing = is_failing
 
     def _scrub(self, writer: TimelineWriter) -> None:
         """Check the newest intact snapshot and the files after it."""

@@ -316,6 +316,9 @@ class Clockwork:
         self.due, self.written, self.errors = [], [], []
         self.missing = 0
 
+    def debug(self, message: str, **fields: object) -> None:
+        self.ended = fields["warning"]
+
     def error(self, text, **fields):
         self.errors.append(text)
 
@@ -372,3 +375,4 @@ def test_a_file_that_cannot_be_written_is_reported_once_until_it_can() -> None:
             world.due.pop()()
     assert world.written == [(1, 0), (1, 1), (1, 1), (1, 0)]
     assert world.errors == ["cannot write the audit log"] * 2
+    assert world.ended == "cannot write the audit log"

@@ -13,6 +13,7 @@ from petcd.api.doctor.findings import CAUSES, Options
 from petcd.api.doctor.survey import Probe, Survey, Surveyed
 from petcd.api.doctor.texts import FINDINGS
 from petcd.server.health.disks import Trend
+from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire import doctor as d
 from petcd.wire.cluster import Member
 from petcd.wire.maintenance import StatusResponse
@@ -101,6 +102,7 @@ def test_a_dead_member_is_one_incident_also_under_a_released_leader() -> None:
         ("disk_full", "member_disk_full"),
         ("disk_failed", "member_disk_failed"),
         ("displaced", "member_data_displaced"),
+        ("other", "member_exited"),
     ],
 )
 def test_the_reason_for_an_exit_comes_first(fault: str, code: str) -> None:
@@ -323,6 +325,56 @@ def test_the_metrics_and_the_alert_rules_use_the_findings_of_the_report() -> Non
     assert f") > {checks.QUOTA_WARNING_SHARE}\n" in rules
 
 
+def installed(*members: Surveyed) -> tuple[Surveyed, ...]:
+    for each in members:
+        each.state.settings += [d.Setting(name=n) for n in ("installed", "join", "config-file")]
+    return members
+
+
+def test_an_installed_cluster_gets_the_commands_of_the_runbooks() -> None:
+    def commands(finding: d.Finding, host: str) -> list[str]:
+        return [s.command.split(" --")[0] for s in finding.fallback if s.host == host]
+
+    stop, start = "systemctl stop etcd", "systemctl start"
+    lost = incidents(*installed(up(1), up(2), down(3)))[0]
+    assert commands(lost, "m3") == [stop, "etcdutl set-aside", start]
+    assert {step.address for step in lost.fallback} == {"m3"}
+    outage = incidents(*installed(up(1, leader=0), down(2), down(3)))[0]
+    assert commands(outage, "m1") == [stop, "petcd recover", start]
+    assert not hosts(lost.fallback + outage.fallback, r"\$|data-dir")
+
+
+def test_a_taken_port_is_not_taken_for_a_certificate_problem() -> None:
+    witness, squatter = up(1), down(3, "tls: first record does not look like a TLS handshake")
+    witness.state.peers[2].exit_fault = "other"
+    witness.state.peers[2].exit_error = "bind: address already in use"
+    found = incidents(witness, up(2), squatter)
+    assert "address already in use" in found[0].problem
+    assert "certificate" not in "".join(each.problem + each.advice for each in found)
+
+
+@pytest.mark.parametrize("code", ["clock_drift", "link_drops_packets"])
+def test_a_condition_of_links_names_the_member_that_they_share(code: str) -> None:
+    members = up(1), up(2), up(3)
+    for each in members[:2]:
+        each.facts.conditions = [d.ConditionFacts(code=code, peer=3)]
+    first, *effects = incidents(*members)
+    assert (first.code, first.member_id) == (code, 3)
+    assert outline(effects) == ["+no_failure_tolerance"] * (code == "link_drops_packets")
+
+
+def test_a_condition_precedes_its_effects_and_an_unknown_code_is_shown() -> None:
+    members = up(1), up(2), up(3)
+    members[1].probe = Probe(True, "the member is almost out of memory")
+    members[1].facts.conditions = [
+        d.ConditionFacts(code="of_a_later_release", severity="warning", message="{x} failed"),
+        d.ConditionFacts(code="memory_low", severity="critical"),
+    ]
+    *memory, later = incidents(*members)
+    assert outline(memory) == ["memory_low", "+member_failing", "+no_failure_tolerance"]
+    assert later.problem == "Member m2 reports: {x} failed."
+
+
 def test_only_steady_growth_gives_a_time_until_full() -> None:
     steady, once = Trend(), Trend()
     for minute in range(90):
@@ -332,7 +384,10 @@ def test_only_steady_growth_gives_a_time_until_full() -> None:
 
 
 def test_the_causes_are_findings_and_have_no_cycle() -> None:
-    assert set(TopologicalSorter(CAUSES).static_order()) <= FINDINGS.keys()
+    assert set(TopologicalSorter(CAUSES).static_order()) <= {
+        *FINDINGS,
+        *(each.code for each in CONDITIONS.values()),
+    }
 
 
 def test_the_commands_for_a_full_quota_go_to_a_member_that_responds() -> None:

@@ -17,6 +17,7 @@ from petcd.api.doctor.findings import Options
 from petcd.api.doctor.survey import KeyHash, Probe, Survey, Surveyed
 from petcd.api.doctor.texts import FINDINGS
 from petcd.cli import doctor as command
+from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire.cluster import Member
 from petcd.wire.doctor import (
     CertificateExpiry,
@@ -255,8 +256,11 @@ def test_invalid_arguments_are_explained(
 
 def test_every_finding_is_documented_and_tested() -> None:
     page = (ROOT / "docs/operating/doctor.md").read_text()
-    assert {*FINDINGS, *CHECKS} <= set(re.findall(r"`(\w+)`", page))
+    assert {*FINDINGS, *CHECKS, *(each.code for each in CONDITIONS.values())} <= set(
+        re.findall(r"`(\w+)`", page)
+    )
     tests = (ROOT / "tests/conformance/test_doctor.py").read_text()
     tests += Path(__file__).with_name("test_advice.py").read_text()
     tests += Path(__file__).read_text()
+    tests += (ROOT / "tests/conformance/test_doctor_conditions.py").read_text()
     assert FINDINGS.keys() <= set(re.findall(r'"(\w+)"', tests))

@@ -9,6 +9,7 @@ const CHECKS = {
   quorum: t("quorum"), members: t("members"), lag: t("lag"), disk: t("disk latency"), network: t("network latency"), quota: t("quota"), alarms: t("alarms"),
   hashes: t("hashes"), certificates: t("certificates"), auth: t("authentication"), tls: "TLS", versions: t("versions"), backups: t("backups"),
   scrub: t("scrub"), history: t("history"), space: t("free space"), repairs: t("self-repairs"),
+  conditions: t("log warnings"), settings: t("settings"),
 };
 
 /** Return a report's incidents. Each is the finding of the cause, with its `consequences` and `isCritical`. */
@@ -29,13 +30,14 @@ export const withCode = (text = "") => text.split(/((?<![\w-])--[a-z][a-z-]+|pet
 function textsOf({ code, params = [], problem, advice }) {
   const translated = (language === "zh" && FINDINGS[code]) || [];
   const values = Object.fromEntries(params.map(({ name, value }) => [name, value]));
-  return [problem, advice].map((text, at) => withCode(translated[at] ? t(translated[at], values) : text));
+  const details = values.details ? ` ${t("Details: {details}", values)}` : "";
+  return [problem, advice].map((text, at) => withCode(translated[at] ? t(translated[at], values) + (at ? "" : details) : text));
 }
 
 export const problemOf = (finding) => textsOf(finding)[0];
 
-const steps = (list) => list.map(({ host, command }, at) => [
-  (at === 0 || host !== list[at - 1].host) && h("small", {}, host ? t("On {host}:", { host }) : t("On any host:")), commandBox(command)]);
+const steps = (list) => list.map(({ host, address, command }, at) => [
+  (at === 0 || host !== list[at - 1].host) && h("small", {}, host ? t("On {host}:", { host: address ? `${host} (${address})` : host }) : t("On any host:")), commandBox(command)]);
 
 /** The `fallback` steps, which replace data, are left to `petcd doctor`. They stop the member that serves this page,
  * must not change halfway, and must not rest on the view of one member, which may be partitioned. */

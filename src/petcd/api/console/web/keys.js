@@ -122,7 +122,7 @@ export class KeysPage {
       button(t("Export"), act(() => exportFolder(prefix)), "", { ...named(t("Export all keys with this prefix")), disabled: !isReadable }),
       isFolder && may.writeSome() && changeButton(t("Copy"), act(() => copyOrRenameFolder(prefix, true)), "", named(t("Copy all keys with this prefix"))),
       isOwn && changeButton(t("Rename"), act(() => copyOrRenameFolder(prefix, false)), "", named(t("Rename all keys with this prefix"))),
-      isOwn && changeButton(t("Delete all"), act(() => confirmDeletion(prefix, endOf(prefix))), "", named(t("Delete all keys with this prefix")))));
+      isOwn && changeButton(t("Delete all"), act(() => confirmDeletion(prefix, endOf(prefix))), "danger apart", named(t("Delete all keys with this prefix")))));
   }
 
   #draw(row) {

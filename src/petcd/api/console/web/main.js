@@ -44,8 +44,11 @@ function frame() {
   const tools = h("div", { class: "tools" }, state, who, lock,
     iconButton("language", language === "zh" ? "Switch to English" : "Switch to Chinese", () => choose(language === "zh" ? "en" : "zh")),
     iconButton("theme", t("Switch between the dark and light themes"), changeTheme));
+  // A phone shows the first pages and the current page. This button shows the others.
+  const more = h("button", { type: "button", class: "plain more", "aria-expanded": "false" }, icon("more"), h("span", {}, t("More")));
+  const onclick = ({ target }) => more.setAttribute("aria-expanded", String(more.contains(target) && more.ariaExpanded === "false"));
   document.body.append(
-    h("nav", { "aria-label": t("Pages") }, h("a", { class: "brand", href: "#/overview" }, h("img", { src: "icon.svg", alt: "" }), "petcd"), links),
+    h("nav", { "aria-label": t("Pages"), onclick }, h("a", { class: "brand", href: "#/overview" }, h("img", { src: "icon.svg", alt: "" }), "petcd"), links, more),
     health.banner, tools, content);
 }
 

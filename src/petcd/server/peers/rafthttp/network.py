@@ -183,10 +183,10 @@ class PeerNetwork:
         times = {peer_id: peer.prober.recent_round_trip_s for peer_id, peer in self._peers.items()}
         return {peer_id: time_s for peer_id, time_s in times.items() if time_s}
 
-    def has_tls_error(self, member_id: int) -> bool:
-        """Return whether the last probe of the peer failed the TLS handshake."""
+    def probe_error(self, member_id: int) -> tuple[str, bool]:
+        """Return why the peer's last probe has failed, or "", and whether the cause is TLS."""
         peer = self._peers.get(member_id)
-        return peer is not None and peer.prober.has_tls_error
+        return ("", False) if peer is None else (peer.prober.error, peer.prober.has_tls_error)
 
     def is_one_way(self, member_id: int) -> bool:
         """Return whether the peer connects to this member, but refuses connections itself."""

@@ -2,27 +2,42 @@
 
 A drift of more than one second is logged as a warning, because the leader's clock decides when
 leases expire.
+
+Open streams and heartbeats survive a wrong MTU, a new firewall rule or a bad certificate. A large
+request on a new connection therefore follows each probe, and shows these faults in advance.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 from collections import deque
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from datetime import datetime
 
+from petcd.base.tracebacks import without_frames
 from petcd.core.cluster import format_id
+from petcd.server.observability.conditions import end_condition
 from petcd.server.peers.rafthttp.context import Context
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
+from petcd.transport.http1.client import Unreachable
 from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.http1.response import ExchangeFailed
 
 SKEW_MAX_S = 1.0
 SMOOTHING = 0.125
 """The weight of the newest sample in the smoothed round-trip time, as in TCP."""
+LARGE_BYTES = 9_200
+"""More than a jumbo frame."""
+ROUND_TRIPS_MAX = 10
+"""The round trips that a large request may take, with the TCP and TLS handshakes."""
+_PATH = "/raft/probing"
+_DRIFT = "prober found high clock drift"
+_DROPS = "prober found that large requests time out"
+_REJECTS = "prober cannot open a new connection"
 _FRACTION = re.compile(r"(\.\d{1,6})\d*")
 
 
@@ -45,6 +60,9 @@ class Prober:
         """How far the peer's clock is ahead of the local clock."""
         self.has_tls_error = False
         """Whether the last probe reached the peer, but failed the TLS handshake."""
+        self.error = ""
+        """Why the last probe has failed, or ""."""
+        self._warned: set[str] = set()
         self._latest_s: deque[float] = deque(maxlen=3)
         self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -61,18 +79,19 @@ class Prober:
     async def _run(self) -> None:
         while True:
             await asyncio.sleep(self._context.timeouts.probe_s)
-            await self.probe()
+            if await self.probe():
+                await self.probe_new_connection()
 
-    async def probe(self) -> None:
-        """Send one probe and record the result."""
+    async def probe(self) -> bool:
+        """Send one probe, record the result, and return whether the peer has responded."""
         url = self._picker.pick()
         try:
             response = await self._members.fetch(
-                url, "/raft/probing", timeout_s=self._context.timeouts.probe_s
+                url, _PATH, timeout_s=self._context.timeouts.probe_s
             )
             their_unix_s = parse_probe(response.status, response.body)
         except (ExchangeFailed, OSError, ValueError, RecursionError) as error:
-            self.has_tls_error = isinstance(error, TlsFailed)
+            self.has_tls_error, self.error = isinstance(error, TlsFailed), str(error)
             self._latest_s.clear()  # A broken link is not a slow one.
             self._context.log.warn(
                 "prober detected unhealthy status",
@@ -81,9 +100,41 @@ class Prober:
                 rtt=f"{self.round_trip_s:.6f}s",
                 error=str(error),
             )
-            return
-        self.has_tls_error = False
+            return False
         self._record(response.duration_s, their_unix_s)
+        return True
+
+    async def probe_new_connection(self) -> None:
+        """Send a large request. A fault counts if it repeats, and a small request tells which."""
+        small = None
+        if (error := await self._post(LARGE_BYTES)) is not None:
+            small, error = await self._post(0), await self._post(LARGE_BYTES)
+        self.has_tls_error, self.error = isinstance(error, TlsFailed), str(error or "")
+        self._report(_DROPS, isinstance(error, Unreachable) and not small, error=self.error)
+        self._report(_REJECTS, bool(error and small and not self.has_tls_error), error=self.error)
+
+    async def _post(self, size_bytes: int) -> Exception | None:
+        async def pieces() -> AsyncGenerator[bytes, None]:
+            yield os.urandom(size_bytes)  # A tunnel may compress.
+
+        url, wait_s = self._picker.pick(), self._context.timeouts.probe_s / 2
+        wait_s += ROUND_TRIPS_MAX * max(self._latest_s, default=0.0)
+        try:
+            async with asyncio.timeout(wait_s):
+                await self._context.client.post(url, _PATH, (), size_bytes, pieces(), 60, 60)
+        except TimeoutError:
+            return Unreachable(f"no response from {url} to {size_bytes} bytes within {wait_s:.1f}s")
+        except (ExchangeFailed, OSError) as error:
+            return without_frames(error)
+        return None
+
+    def _report(self, message: str, holds: bool, **fields: object) -> None:
+        if holds:
+            self._warned.add(message)
+            self._context.log.warn(message, remote_peer_id=self._peer_id, **fields)
+        elif message in self._warned:
+            self._warned.remove(message)
+            end_condition(self._context.log, message, self._peer_id)
 
     def _record(self, round_trip_s: float, their_unix_s: float) -> None:
         self._latest_s.append(round_trip_s)
@@ -91,13 +142,12 @@ class Prober:
         self.round_trip_s += weight * (round_trip_s - self.round_trip_s)
         self._counters.round_trips.observe(round_trip_s)
         self.skew_s = their_unix_s - (self._wall() - round_trip_s / 2)
-        if abs(self.skew_s) > SKEW_MAX_S:
-            self._context.log.warn(
-                "prober found high clock drift",
-                remote_peer_id=self._peer_id,
-                clock_drift=f"{self.skew_s:.3f}s",
-                rtt=f"{self.round_trip_s:.6f}s",
-            )
+        self._report(
+            _DRIFT,
+            abs(self.skew_s) > SKEW_MAX_S + round_trip_s / 2,  # A delay can be one-sided.
+            clock_drift=f"{self.skew_s:.3f}s",
+            rtt=f"{self.round_trip_s:.6f}s",
+        )
 
 
 def parse_probe(status: int, body: bytes) -> float:

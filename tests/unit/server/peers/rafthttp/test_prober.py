@@ -81,6 +81,15 @@ def test_clock_drift_is_logged(bench: Bench, second: int) -> None:
     run(bench, scenario)
 
 
+def test_a_slow_response_is_not_taken_for_clock_drift(bench: Bench) -> None:
+    async def scenario(prober: Prober) -> None:
+        bench.client.answer = lambda *_: response(200, at(20), took_s=3)
+        await prober.probe()
+        assert not bench.log.lines
+
+    run(bench, scenario)
+
+
 def test_an_unreachable_peer_is_logged_as_unhealthy(bench: Bench) -> None:
     async def scenario(prober: Prober) -> None:
         bench.client.answer = lambda *_: Unreachable("down")

@@ -1,0 +1,142 @@
+"""`petcd doctor` learns what a member knows: warnings, settings, and why it cannot start."""
+
+import base64
+import json
+import shutil
+import socket
+import subprocess
+import sys
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from certificates import Authority
+from doctor_reports import (
+    WAIT_S,
+    YEAR,
+    Report,
+    command,
+    ctl,
+    enable_auth,
+    finding,
+    has,
+    own_route,
+    running,
+    until,
+)
+from secure_members import SecureMember
+
+from testkit.clusters import fresh_members
+from testkit.servers import Server
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def page(member: Server, target: str) -> str:
+    with urllib.request.urlopen(f"http://127.0.0.1:{member.port}{target}", timeout=WAIT_S) as got:
+        return got.read().decode()
+
+
+def anonymous_facts(member: Server) -> bytes:
+    return base64.b64decode(json.loads(page(member, "/petcd/state?facts"))["facts"])
+
+
+def first(report: Report) -> str:
+    incidents = [f for f in report["findings"] if not f["code"].startswith("slow_")]
+    return f"{incidents[0]['code']}: {incidents[0]['problem']}" if incidents else ""
+
+
+def test_a_warning_reaches_doctor_the_console_and_the_metrics_until_its_cause_ends(
+    tmp_path: Path,
+) -> None:
+    (hook := tmp_path / "hook").write_text("echo secret; exit 3")
+    (logs := tmp_path / "logs").mkdir()
+    flags = (f"--backup-dir={tmp_path}/backup", f"--backup-hook=sh {hook}", "--log-level=fatal")
+    with running([Server("petcd", *flags, f"--audit-log={logs}/audit")]) as (member,):
+        for ask in (command(member), own_route(member)):
+            assert "secret" not in json.dumps(finding(ask, "backup_hook_failing"))
+        assert 'petcd_condition{code="backup_hook_failing"' in page(member, "/metrics")
+        hook.write_text("exit 0")
+        until(ask, lambda report: "conditions" in report["passed"])
+        shutil.rmtree(logs)
+        finding(ask, "file_unusable", path=str(logs))
+        logs.mkdir()
+        until(ask, lambda report: "conditions" in report["passed"])
+        assert "petcd_condition{" not in page(member, "/metrics")
+
+
+def test_a_configuration_file_that_would_fail_the_next_start_is_reported(tmp_path: Path) -> None:
+    member, path = Server("petcd"), tmp_path / "etcd.yaml"
+    url = f"http://127.0.0.1:{member.port}"
+    text = f"data-dir: {tmp_path}/data\nlisten-client-urls: {url}\nadvertise-client-urls: {url}\n"
+    path.write_text(text := f"{text}listen-peer-urls: {member.peer_url}\nsnapshot-cuont: 5\n")
+    member.flags = (f"--config-file={path}",)
+    with running([member]):
+        assert "snapshot-cuont" in json.dumps(finding(command(member), "setting_ignored"))
+        path.write_text(text + "election-timeout: soon\n")
+        assert "election-timeout" in first(finding(command(member), "file_unusable"))
+        path.write_text(text)
+        until(command(member), lambda report: not has(report, "file_unusable"))
+
+
+@pytest.fixture(scope="class")
+def members() -> Iterator[list[Server]]:
+    with running(fresh_members(["petcd"] * 3, "--bcrypt-cost=4")) as members:
+        enable_auth(members[0])
+        yield members
+
+
+class TestPasswordCluster:
+    def test_differing_settings_are_shown_only_to_users(self, members, tmp_path: Path) -> None:
+        odd, ask = members[2], command(members[0], "--user=app:secret")
+        until(ask, lambda report: "settings" in report["passed"])
+        odd.stop()
+        odd.flags += ("--max-txn-ops=7", f"--audit-log={tmp_path}/audit")
+        odd.spawn()
+        report = finding(
+            ask, "settings_differ", members="m3", settings="--max-txn-ops, --audit-log"
+        )
+        assert "--audit-log is not set on m1, m2 but set on m3" in json.dumps(report)
+        assert b"max-txn-ops" not in anonymous_facts(odd)
+
+    def test_a_member_that_cannot_start_says_why(self, members) -> None:
+        victim, ask = members[2], command(members[0], "--user=app:secret", "--dial-timeout=1s")
+
+        def fails_with(text: str, *flags: str) -> None:
+            subprocess.run([*victim.command(), *flags], capture_output=True, check=False)
+            assert first(until(ask, lambda report: text in first(report))).startswith(
+                "member_exited"
+            )
+
+        victim.stop()
+        with socket.create_server(("127.0.0.1", victim.port)):
+            fails_with("address already in use")
+        fails_with("election-timeout", "--election-timeout=soon")
+        fails_with("cannot set up logging", f"--log-outputs={victim.folder}/missing/log")
+        facts = anonymous_facts(members[0])
+        assert b"No such file or directory" in facts and b"missing/log" not in facts
+        victim.spawn()
+        ctl(victim, "--user=root:secret get key")
+        until(ask, lambda report: report["failure_tolerance"])
+        victim.kill()
+        until(ask, lambda report: first(report).startswith("member_unreachable"))
+
+
+def test_a_member_without_its_peer_certificate_uses_the_client_port(tmp_path: Path) -> None:
+    authority = Authority(tmp_path, days=YEAR)
+    members = [SecureMember("petcd", authority, name) for name in ("m1", "m2")]
+    with running(list(members)):
+        survivor, victim = members
+        victim.stop()
+        root = authority.sign("root")
+        (path := tmp_path / "etcd.yaml").write_text(
+            f"data-dir: {victim.folder}/data\ninitial-advertise-peer-urls: {victim.peer_url}\n"
+            f"join: https://127.0.0.1:{survivor.port}\njoin-trusted-ca-file: {authority.ca}\n"
+            f"join-cert-file: {root.cert}\njoin-key-file: {root.key}\n"
+            f"peer-transport-security:\n  cert-file: {tmp_path}/missing.pem\n  key-file: x\n"
+            "quota-backend-bytes: [\n"
+        )
+        program = [sys.executable, "-m", "petcd.cli.etcd", f"--config-file={path}"]
+        subprocess.run(program, capture_output=True, check=False)
+        assert "invalid YAML" in first(finding(command(survivor), "member_exited", member="m2"))
