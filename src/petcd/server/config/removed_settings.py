@@ -4,25 +4,24 @@ With `ca-file` or `peer-ca-file`, a TLS port required client certificates. etcd 
 other such setting that petcd lacks.
 """
 
-from petcd.base.near_names import nearest
 from petcd.server.config.flag import Flag
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import Settings
 from petcd.server.config.flag_values import is_secure
 
 _REPLACEMENTS = {
-    **dict.fromkeys(
-        ("ca-file", "client-ca-file", "client-transport-security-ca-file"), "trusted-ca-file"
-    ),
+    **dict.fromkeys(("ca-file", "client-transport-security-ca-file"), "trusted-ca-file"),
+    "client-ca-file": "trusted-ca-file",  # never etcd's name, but the counterpart of the next one
     **dict.fromkeys(("peer-ca-file", "peer-transport-security-ca-file"), "peer-trusted-ca-file"),
 }
 
 
 def replacement_of(name: str) -> Flag | None:
-    """Return the flag that replaces a flag, variable or key path of etcd 3.3, or else None."""
-    found = nearest(name, [*FLAGS, *_REPLACEMENTS]) if "ca" in name.lower() else ""
-    is_removed = found in _REPLACEMENTS and "trust" not in name.lower()
-    return FLAGS[_REPLACEMENTS[found]] if is_removed else None
+    """Return the flag that replaces a flag, variable or key path of etcd 3.3, or else None.
+
+    A similar name does not count, because scripts have their own variables, such as ETCD_CA_PATH.
+    """
+    return FLAGS.get(_REPLACEMENTS.get(name.lower().replace("_", "-").strip("-"), ""))
 
 
 def note_removed(settings: Settings, flag: Flag, source: str, advised: str) -> list[str]:
@@ -30,7 +29,7 @@ def note_removed(settings: Settings, flag: Flag, source: str, advised: str) -> l
 
     `flag` replaces the removed setting, and `advised` is its name in the same kind of source.
     """
-    text = f"{source} was removed in etcd 3.4, and has no effect; use {advised}"
+    text = f"{source} has no effect in etcd 3.4 and later; use {advised}"
     side = "peer" if flag.name.startswith("peer-") else "client"
     urls = settings.value(f"listen-{side}-urls")
     if settings.has_value(flag.name) or not any(map(is_secure, urls)):

@@ -389,7 +389,7 @@ def test_the_ca_file_of_etcd_3_3_is_a_protective_setting(directory, side, prefix
     advice = f"use {'.'.join(trusted.yaml_path) if is_file else trusted.variable}"
     assert advice in rejection(given())
     assert rejection(Input((f"--{prefix}ca-file=ca.pem",))).endswith(f"use --{trusted.name}")
-    assert not [note for note in load(given(ca="")).notes if "removed" in note]
+    assert not [note for note in load(given(ca="")).notes if "etcd 3.4" in note]
     assert advice in "".join(load(given(**{"trusted-ca-file": "ca.pem"})).notes)
     add_data(directory)
     assert [error.setting for error in load(given()).errors] == [trusted.name]
@@ -398,6 +398,7 @@ def test_the_ca_file_of_etcd_3_3_is_a_protective_setting(directory, side, prefix
 def test_the_ca_file_of_a_plaintext_port_is_only_a_warning():
     (note,) = load(Input(variables={"ETCD_CA_FILE": "ca.pem"})).notes
     assert note.endswith("use ETCD_TRUSTED_CA_FILE")
+    assert "etcd 3.4" not in "".join(load(Input(variables={"ETCD_CA_PATH": "ca.pem"})).notes)
 
 
 @pytest.mark.parametrize("variable", ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"])
