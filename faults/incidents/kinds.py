@@ -1,192 +1,114 @@
-"""The faults. A finding names a fault only if it has the right member and the right cause: "m2 does
-not respond" does not name the full disk that ended m2."""
+"""The faults of generated.toml and reported.toml. A finding names a fault only if it has the right
+host and the right cause: "m2 does not respond" does not name the full disk that ended m2."""
 
-import os
 import re
-import shutil
-import signal
-from collections.abc import Callable
-from contextlib import suppress
+import tomllib
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
-from typing import NamedTuple
 
-from faults.incidents.site import MARKER, Host, Json, Site
-from faults.namespaces import fork, ip
-from petcd.cli import etcd
-
-Undo = Callable[[], object] | None
-"""The manual work that ends a fault, or None if the advice's commands alone must end it."""
+from faults.incidents.site import Json, Node, Site
 
 
-def _cut(host: Host, peers: list[Host]) -> Undo:
-    pairs = [pair for peer in peers for pair in ((host, peer), (peer, host))]
-    rules = [
-        f"from {a.network.address} to {b.network.address} priority {host.name[1:]} blackhole"
-        for a, b in pairs
-    ]
-    ip(*(f"rule add {rule}" for rule in rules))
-    return partial(ip, *(f"rule delete {rule}" for rule in rules))
-
-
-def _fill(directory: Path, left_bytes: int) -> Undo:
-    with (directory / "filler").open("wb") as file:
-        while (size := shutil.disk_usage(directory).free - left_bytes) > 0:
-            with suppress(OSError):  # The member writes too.
-                os.posix_fallocate(
-                    file.fileno(), os.fstat(file.fileno()).st_size, min(size, 1 << 24)
-                )
-    return (directory / "filler").unlink
-
-
-def _flip(path: Path) -> None:
-    data = path.read_bytes()
-    assert MARKER.encode() in data, path
-    path.write_bytes(data.replace(MARKER.encode(), MARKER.capitalize().encode()))
-
-
-def _roll_back(site: Site, host: Host) -> None:
-    shutil.rmtree(host.data)
-    shutil.copytree(host.folder / "old", host.data)
-
-
-def _set_flag(host: Host, name: str, value: object) -> Undo:
-    before = host.variables()[f"ETCD_{name.upper()}"]
-    host.configure(**{name: value})
-    return partial(host.configure, **{name: before})
-
-
-def _reissue(site: Site, host: Host, use: str, *, is_expired: bool = True) -> Undo:
-    site.issue(host, use, age_days=366 * is_expired, is_trusted=is_expired)
-    return partial(site.issue, host, use)
-
-
-def _wrong_backup_key(site: Site, host: Host) -> Undo:
-    site.petcd("backup", "keygen", str(host.folder / "other.key"))
-    return _set_flag(host, "backup_key_file", host.folder / "other.key")
-
-
-def _unmount_backup(site: Site, host: Host) -> Undo:
-    site.backup_volume.unmount()
-    return site.backup_volume.mount
-
-
-def _backup_snapshots(site: Site) -> list[Path]:
-    paths = list(site.backup.glob("*/snapshot-*.backup"))
-    assert paths, list(site.backup.glob("*/*"))
-    return paths
-
-
-def _corrupt_backup(site: Site, host: Host) -> None:
-    for path in _backup_snapshots(site):
-        data = bytearray(path.read_bytes())
-        data[len(data) // 2] ^= 1
-        path.write_bytes(data)
-
-
-def _delete_backup_snapshots(site: Site, host: Host) -> None:
-    for path in _backup_snapshots(site):
-        path.unlink()
-
-
-def _share_backup(site: Site, host: Host) -> None:
-    """Let an unrelated, empty cluster write to the backup directory."""
-    known = {path.parent for path in _backup_snapshots(site)}
-    flags = [f"--backup-dir={site.backup}", f"--backup-key-file={site.backup_key}"]
-    pid = fork(lambda: etcd.run([f"--data-dir={site.root}/other", "--log-level=fatal", *flags]))
-    site.wait(lambda: {path.parent for path in _backup_snapshots(site)} - known)
-    os.kill(pid, signal.SIGKILL)
-    os.waitpid(pid, 0)
-
-
-class Kind(NamedTuple):
-    """A fault.
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """A fault. Its scripts run in bash, with the functions of on_hosts/functions.sh.
 
     Attributes:
-        named_by: Matches the start of `CODE PROBLEM` of the findings that name the fault.
-        traits: `stopped` if the member is killed for the injection and then started, `data` if the
-            member no longer has its data, `shared` if the fault has no single victim, and `tls` or
-            `backup` for the features that the fault needs.
+        named_by: A regular expression for the `statement` of a finding that names the fault.
+        inject: The script that causes the fault.
+        firewall: nftables rules for the victim, each after the name of its hook.
+        before: A script that runs on the victim before the healthy cluster starts.
+        undo: The manual work that ends the fault. Without it, the advice's commands must end it.
+        on: Where `inject` and `undo` run: `victim`, `peer`, `other` or `admin`. The peer is the
+            leader, unless the victim is.
+        effect: A script for the victim that succeeds while the fault lasts. By default, the fault
+            lasts while a read or a write through the victim fails.
+        traits: The topics in `falsehoods.CLAIMS` that are true, and any of these words:
+            `stopped` (the member is killed for the injection, and then started),
+            `data` (the member no longer has its data, and may repair itself at any time),
+            `leader`, `named` or `numbered` (the victim leads, or its URLs have a name or an
+            address), `shared` (there is no single victim), `involves-peer`,
+            `everywhere-before` (`before` runs on all hosts), and
+            `second` (the incident is in the second set).
+        settle_s: The time between the injection and the first report.
+        weight: The relative frequency in generated incidents.
+        source: The public report of the incident.
+        cause: What really happened.
     """
 
-    inject: Callable[[Site, Host], Undo]
     named_by: str
+    inject: str = ""
+    firewall: str = ""
+    before: str = ""
+    undo: str = ""
+    on: str = "victim"
+    effect: str = ""
     traits: str = ""
+    settle_s: int = 20
     weight: int = 1
+    source: str = ""
+    cause: str = ""
+
+    def has(self, trait: str) -> bool:
+        return trait in self.traits.split()
 
 
-_MISSING = "member_data_missing|member_repaired .* missing|(backup_)?other_history"
-_CORRUPT = "member_data_corrupt|member_repaired .* corrupt"
-_OUTDATED = "member_data_outdated|member_repaired .* outdated"
-_CUT = "member_without_leader|link_broken|member_cannot_copy"
-_FULL = "disk_nearly_full|member_disk_full"
-_EXPIRED = "certificate_expired|member_tls_failed .* expired"
-_BROKEN = "backup_not_restorable|backup_verification_failed"
-_DATA, _BACKUP = "stopped data", "backup shared"
-
-KINDS = {
-    "kill": Kind(lambda s, h: h.stop(signal.SIGKILL), r"\w+_unreachable .* refused", weight=2),
-    "pause": Kind(lambda s, h: h.send(signal.SIGSTOP), r"\w+_unreachable .*no response", weight=2),
-    "partition": Kind(lambda s, h: _cut(h, [p for p in s.hosts if p is not h]), _CUT, weight=2),
-    "lost-disk": Kind(lambda s, h: shutil.rmtree(h.data), _MISSING, _DATA, 4),
-    "late-disk": Kind(lambda s, h: h.volume.unmount(), _MISSING, _DATA, 3),
-    "full-disk": Kind(lambda s, h: _fill(h.volume.path, 0), _FULL),
-    "nearly-full-disk": Kind(lambda s, h: _fill(h.volume.path, 1 << 20), _FULL),
-    "corrupt-database": Kind(lambda s, h: _flip(h.data / "member/snap/db"), _CORRUPT, _DATA),
-    "corrupt-wal": Kind(lambda s, h: _flip(min(h.data.glob("member/wal/*.wal"))), _CORRUPT, _DATA),
-    "rolled-back-disk": Kind(_roll_back, _OUTDATED, _DATA, 2),
-    "expired-certificate": Kind(lambda s, h: _reissue(s, h, "server"), _EXPIRED, "tls", 2),
-    "expired-peer-certificate": Kind(
-        lambda s, h: _reissue(s, h, "peer"), _EXPIRED, "tls stopped", 2
-    ),
-    "wrong-peer-key": Kind(
-        lambda s, h: _reissue(s, h, "peer", is_expired=False), "peer_tls_failed", "tls stopped", 2
-    ),
-    "wrong-data-dir": Kind(lambda s, h: _set_flag(h, "data_dir", f"{h.data}2"), _MISSING, _DATA),
-    "wrong-peer-port": Kind(
-        lambda s, h: _set_flag(h, "listen_peer_urls", h.peer_url + "0"),
-        "peer_url_unreachable",
-        "stopped",
-    ),
-    "wrong-backup-key": Kind(_wrong_backup_key, "backup_key_mismatch", "backup stopped"),
-    "unmounted-backup": Kind(_unmount_backup, "backup_unavailable", _BACKUP),
-    "full-backup": Kind(lambda s, h: _fill(s.backup_volume.path, 0), "backup_disk_", _BACKUP),
-    "corrupt-backup": Kind(_corrupt_backup, _BROKEN, _BACKUP),
-    "incomplete-backup": Kind(_delete_backup_snapshots, _BROKEN, _BACKUP),
-    "foreign-backup": Kind(_share_backup, _BROKEN, _BACKUP),
-}
+def _read(name: str) -> dict[str, Kind]:
+    tables = tomllib.loads(Path(__file__).with_name(name).read_text())
+    return {name: Kind(**table) for name, table in tables.items()}
 
 
-@dataclass(slots=True)
+GENERATED, REPORTED = _read("generated.toml"), _read("reported.toml")
+KINDS = GENERATED | REPORTED
+
+
+def statement(finding: Json) -> str:
+    """Return what a finding asserts. Its advice does not count, because advice may list guesses."""
+    return " ".join([finding["code"], finding["problem"], *map(str, finding["params"].values())])
+
+
 class Fault:
-    """An injected fault. `undo` is None once it has run."""
+    """One kind of fault on one host. `peers` are the other two hosts, the leader first."""
 
-    kind: Kind
-    host: Host
-    undo: Undo
+    def __init__(self, site: Site, kind: Kind, victim: Node, peers: list[Node]) -> None:
+        self.kind, self.victim, self.peer = kind, victim, peers[0]
+        self.awaits_undo = bool(kind.undo or kind.firewall)
+        self._is_undone = False
+        self._places = {"victim": victim, "peer": peers[0], "other": peers[1], "admin": site.admin}
+        self._variables = {
+            "VICTIM": victim.host.name,
+            "ADDRESS": victim.host.address,
+            "URL": victim.url,
+            "ID": victim.member_id,
+            "PEER_URL": peers[0].url,
+            "PEER": peers[0].host.address,
+            "OTHER": peers[1].host.address,
+        }
 
-    def is_undone_after(self, finding: Json) -> bool:
-        """Whether the advice asks for the manual work that ends this fault."""
-        if (
-            finding["code"] in ("link_broken", "member_cannot_copy")
-            and "peer" in self.kind.named_by
-        ):
-            return self._matches(finding, "")  # The advice lists peer URLs and certificates.
-        # A member that has repaired itself has all data in its new place.
-        return self.is_named_by(finding) and finding["code"] != "member_repaired"
+    def _run(self, script: str) -> None:
+        for place in self.kind.on.split() if script else ():
+            self._places[place].run(script, self._variables)
+
+    def inject(self) -> None:
+        if self.kind.firewall:
+            rules = re.sub(r"\$(\w+)", lambda found: self._variables[found[1]], self.kind.firewall)
+            self.victim.host.filter_packets(*rules.split(";"))
+        self._run(self.kind.inject)
+
+    def undo(self) -> None:
+        if self.kind.firewall:
+            self.victim.host.filter_packets()
+        self._run(self.kind.undo)
+        self.awaits_undo, self._is_undone = False, True
+
+    def has_effect(self, failing: set[Node]) -> bool:
+        """Whether the fault is at work, given the members through which a request has failed."""
+        if not self.kind.effect:
+            return self.victim in failing
+        return not self._is_undone and self.victim.succeeds(self.kind.effect, self._variables)
 
     def is_named_by(self, finding: Json) -> bool:
-        return self._matches(finding, self.kind.named_by)
-
-    def _matches(self, finding: Json, pattern: str) -> bool:
-        params = finding["params"]
-        named = {
-            name
-            for key in ("member", "members", "peer")
-            if key in params
-            for name in params[key].split(", ")
-        }
-        is_about = "shared" in self.kind.traits or not named or bool(named & self.host.aliases)
-        text = f"{finding['code']} {finding['problem']}"
-        return is_about and re.match(pattern, text) is not None
+        text = statement(finding)
+        pattern = self.kind.named_by.replace("$PEER_ALIAS", self.peer.alias_pattern)
+        is_about = self.kind.has("shared") or self.victim.is_mentioned(text)
+        return is_about and re.search(pattern, text, re.IGNORECASE | re.DOTALL) is not None

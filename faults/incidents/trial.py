@@ -1,216 +1,277 @@
 """Draws one incident, runs it, and judges the reports by what really happened."""
 
 import json
-import os
-import shutil
-import signal
 import time
-from contextlib import suppress
 from enum import IntFlag, auto
 from functools import partial
 from random import Random
 from typing import NamedTuple
 
+from faults.incidents.falsehoods import falsehoods
 from faults.incidents.follower import Follower
-from faults.incidents.kinds import KINDS, Fault
-from faults.incidents.site import NAMES, Host, Json, Setup, Site
-from faults.namespaces import fork
+from faults.incidents.kinds import GENERATED, KINDS, REPORTED, Fault
+from faults.incidents.site import NAMES, Json, Node, Site, at_once
 from testkit.polling import WaitTimeout, wait_until
 
-# Members notice a silent link after 5 seconds, and probe each other every 4 seconds.
-SETTLE_S = 10.0
-VERIFICATION_S = 60.0
-ROUND_S = 4.0
-RECOVERY_S = 200.0
-TIMEOUTS = ("--dial-timeout=8s", "--command-timeout=8s")  # The clusters share few CPUs.
-HEALTHY_REPORTS = 4
-LOAD_WRITES_MIN = 300
+ROUND_S = 6.0
+RECOVERY_S = 60.0
+DATA_RECOVERY_S = 200.0  # A member replaces itself within two minutes.
+ELECTION_S = 30.0
+HEALTHY_REPORTS = 3
+LOAD_S = 20.0
+
+_APPLICATIONS = (
+    *("writes", "large_values", "watchers", "leases", "listings", "short_connections"),
+    *("tcp_checks", "maintenance"),
+)
+_CIRCUMSTANCES = {
+    "one-site": ":",
+    "latency": "delay_packets 0.01 $(printf '10.0.0.%s\\n' 1 2 3 | grep -v ${NAME#m}$)",
+    "restarted": "systemctl restart etcd",
+}
 
 
 class Failure(IntFlag):
-    """What went wrong in a trial. This is also the exit code of the trial's process."""
+    """What went wrong in a trial."""
 
     CRASHED = auto()
+    NO_EFFECT = auto()
     CAUSE_NOT_FIRST = auto()
     HEALTHY_DURING_FAULT = auto()
+    FALSE_TOLERANCE = auto()
+    FALSE_STATEMENT = auto()
+    UNSAFE_ADVICE = auto()
     NOT_RECOVERED = auto()
     LOST_WRITES = auto()
-    UNSAFE_ADVICE = auto()
-    FALSE_INCIDENT = auto()
+    FINDING_WHEN_HEALTHY = auto()
 
 
 class Incident(NamedTuple):
-    """`faults` maps host names to kinds. A power cut also restarts the members without a fault."""
+    """`faults` maps member names to kinds. A power cut also restarts the other members."""
 
-    setup: Setup
     faults: dict[str, str]
     has_power_cut: bool = False
 
     def __str__(self) -> str:
-        on = [name for name, is_on in self.setup._asdict().items() if is_on]
-        faults = ",".join(f"{kind}:{name}" for name, kind in self.faults.items()) or "no fault"
-        return " ".join([faults, *["power-cut"] * self.has_power_cut, f"({', '.join(on)})"])
+        faults = ",".join(f"{kind}:{name}" for name, kind in self.faults.items())
+        return faults + " power-cut" * self.has_power_cut
+
+
+class Healthy(NamedTuple):
+    """A cluster without a fault: its applications, and a script that each host runs first."""
+
+    applications: list[str]
+    circumstance: str
+
+    def __str__(self) -> str:
+        return " ".join([*self.applications, self.circumstance])
 
 
 def draw(seed: int) -> Incident:
     """Return one to three faults on different hosts. Some copy of each write always survives."""
-    random, is_secure = Random(seed), bool(seed % 2)
-    kinds = {name: kind for name, kind in KINDS.items() if is_secure or "tls" not in kind.traits}
-    faults = {}
+    random, kinds, faults = Random(seed), dict(GENERATED), {}
     for host in random.sample(NAMES, random.randint(1, 3)):
         name = faults[host] = random.choices(list(kinds), [k.weight for k in kinds.values()])[0]
-        if "shared" in KINDS[name].traits:
-            kinds = {other: kind for other, kind in kinds.items() if "shared" not in kind.traits}
+        if GENERATED[name].has("backup"):
+            kinds = {other: kind for other, kind in kinds.items() if not kind.has("backup")}
         elif name == "rolled-back-disk":  # Raft cannot notice that a majority was rolled back.
             del kinds[name]
-    traits = " ".join(KINDS[name].traits for name in faults.values())
-    has_backup = "backup" in traits or traits.count("data") == len(NAMES) or random.random() < 0.3
-    setup = Setup(is_secure, is_secure and random.random() < 0.5, random.random() < 0.5, has_backup)
-    if "rolled-back-disk" in faults.values() and traits.count("data") > 1:
-        # Without --join, an empty member keeps its ID, and would complete such a majority.
-        setup = setup._replace(joins=True)
-    return Incident(setup, faults, len(faults) > 1 and random.random() < 0.3)
+    return Incident(faults, len(faults) > 1 and random.random() < 0.3)
 
 
-def _keep_old_copy(site: Site, host: Host) -> None:
-    """Only the leader knows what a member has acknowledged, so the victim must be a follower."""
-    peer = next(each for each in site.hosts if each is not host)
-    site.etcdctl(host, "move-leader", f"{site.status(peer)['header']['member_id']:x}")
-    host.send(signal.SIGSTOP)
-    shutil.copytree(host.data, host.folder / "old")
-    host.send(signal.SIGCONT)
-    site.write_everywhere()
+def reported(name: str) -> Incident:
+    """Return a reported incident. Its position in the file chooses the victim."""
+    kind = REPORTED[name]
+    hosts = NAMES[2:] if kind.has("named") else NAMES[:2] if kind.has("numbered") else NAMES
+    return Incident({hosts[list(REPORTED).index(name) % len(hosts)]: name})
 
 
-def cause(site: Site, incident: Incident) -> list[Fault]:
-    """Start the cluster, inject the faults, and give the members time to notice them."""
-    victims = {
-        host: incident.faults[host.name] for host in site.hosts if host.name in incident.faults
-    }
-    for host in (host for host, name in victims.items() if name == "corrupt-backup"):
-        host.configure(backup_verify_interval="2s")
-    site.start()
-    for host in (host for host, name in victims.items() if name == "rolled-back-disk"):
-        _keep_old_copy(site, host)
-    kinds = {host: KINDS[name] for host, name in victims.items()}
-    stopped = [host for host, kind in kinds.items() if "stopped" in kind.traits]
-    for host in site.hosts if incident.has_power_cut else stopped:
-        host.stop(signal.SIGKILL)
-    faults = [Fault(kinds[host], host, kinds[host].inject(site, host)) for host in stopped]
+def draw_healthy(seed: int) -> Healthy:
+    first = _APPLICATIONS[seed % len(_APPLICATIONS)]
+    others = Random(seed).sample([each for each in _APPLICATIONS if each != first], 2)
+    return Healthy([first, *others], list(_CIRCUMSTANCES)[seed % len(_CIRCUMSTANCES)])
+
+
+def start(site: Site, incident: Incident) -> list[Fault]:
+    """Start a healthy cluster, and return the faults to inject."""
+    site.reset()
+    kinds = {n: KINDS[incident.faults[n.name]] for n in site.nodes if n.name in incident.faults}
+    for victim, kind in kinds.items():
+        for node in site.nodes if kind.has("everywhere-before") else [victim]:
+            node.run(kind.before)
+
+    def rank(node: Node) -> int:
+        """Only the leader knows what a member has acknowledged, so it is never rolled back."""
+        if node not in kinds:
+            return 1
+        return 0 if kinds[node].has("leader") else 2 + (kinds[node] is KINDS["rolled-back-disk"])
+
+    order = sorted(site.nodes, key=rank)
+    site.start(leader=order[0])
+    if any(kind.has("data") or kind.has("backup") for kind in kinds.values()):
+        site.wait_for_backups()
+    return [Fault(site, k, v, [n for n in order if n is not v]) for v, k in kinds.items()]
+
+
+def inject(site: Site, faults: list[Fault], *, has_power_cut: bool) -> list[Fault]:
+    """Inject the faults, and give the members time to notice them while a client writes.
+
+    Returns the faults that never had their effect.
+    """
+    offline = [fault for fault in faults if fault.kind.has("stopped")]
+    victims = [fault.victim for fault in offline]
+    at_once(lambda node: node.run("kill_member"), site.nodes if has_power_cut else victims)
+    for fault in offline:
+        fault.inject()
     # After a power cut, the majority starts first, so that it decides what the cluster becomes.
-    for group in sorted(
-        (stopped, [h for h in site.hosts if h not in stopped]), key=len, reverse=True
+    others = [node for node in site.nodes if node not in victims]
+    for group in (
+        sorted((victims, others), key=len, reverse=True) if victims or has_power_cut else ()
     ):
-        for host in group:
-            host.start()
-        site.sleep(1.5)
-    faults += [
-        Fault(k, host, k.inject(site, host)) for host, k in kinds.items() if host not in stopped
-    ]
-    until_s = time.monotonic() + SETTLE_S
-    for host in site.hosts:
-        site.write(host, timeout_s=2)
+        at_once(lambda node: node.run("systemctl start --no-block etcd"), group)
+        time.sleep(3.0)
+    for fault in faults:
+        if fault not in offline:
+            fault.inject()
+    until_s = time.monotonic() + max(fault.kind.settle_s for fault in faults)
     while time.monotonic() < until_s:
-        site.sleep(1.0)
-    if "corrupt-backup" in victims.values():  # Two verifications at low priority must finish.
-        with suppress(WaitTimeout):
-            logs = [host.folder / "log" for host in site.hosts]
-            wait_until(
-                lambda: any("verification failed" in log.read_text() for log in logs),
-                timeout_s=VERIFICATION_S,
-                interval_s=1,
-            )
-    return faults
+        site.failing(timeout_s=2)
+        time.sleep(1.0)
+    failing = site.failing()
+    # A member that has lost its data may already have repaired itself.
+    return [f for f in faults if not f.kind.has("data") and not f.has_effect(failing)]
 
 
 def _doctor(site: Site) -> Json:
-    out = site.petcd("doctor", "-wjson", *TIMEOUTS)[1]
-    if not out.startswith("{"):
-        print(out)
-        return {"verdict": "error", "findings": []}
-    report: Json = json.loads(out)
-    shown = [f for f in report["findings"] if f["kind"] != "setup"]
-    codes = (
-        "+" * (f["kind"] != "incident") + f"{f['code']}({f['params'].get('member', '')})"
-        for f in shown
-    )
-    print(time.strftime("%X"), report["verdict"], *codes)
+    report = site.doctor()
+    print(time.strftime("%X"), report["verdict"], "tolerance:", report["failure_tolerance"])
+    for finding in report["findings"]:
+        print(f"    {finding['kind']} {finding['code']}: {finding['problem']}")
     return report
 
 
 def _undo(faults: list[Fault], finding: Json) -> bool:
-    undone = False
-    for fault in faults:
-        if fault.undo and fault.is_undone_after(finding):
-            print(f"  undoing the fault on {fault.host.name}")
-            fault.undo()
-            fault.undo, undone = None, True
-    return undone
+    # A member that has repaired itself has all data in its new place.
+    due = [f for f in faults if f.awaits_undo and f.is_named_by(finding)]
+    for fault in due if finding["code"] != "member_repaired" else ():
+        print(f"  undoing the fault on {fault.victim.name}")
+        fault.undo()
+    return any(not fault.awaits_undo for fault in due)
 
 
 def _lasting(site: Site, faults: list[Fault]) -> str:
     """Return what is still wrong, without asking doctor."""
-    if any(fault.undo and "data" not in fault.kind.traits for fault in faults):
-        return "a fault was never undone"
-    for host in site.hosts:
-        if site.missing_keys(host) != []:
-            return f"{host.name} does not serve all acknowledged writes"
-    if not site.write(site.hosts[0]):
-        return "a write fails"
-    if site.setup.has_backup and not site.backup_verifies():
-        return "the backup fails petcd backup verify"
-    return ""
+    if failing := site.failing():
+        return f"requests through {sorted(node.name for node in failing)} fail"
+    for fault in faults:
+        if fault.has_effect(failing):
+            return f"the fault on {fault.victim.name} lasts"
+        if fault.kind.has("backup") and not fault.victim.succeeds("verify_backup"):
+            return "the backup fails petcd backup verify"
+    return "writes are missing" if any(map(site.missing_keys, site.nodes)) else ""
 
 
 def _is_unsafe(site: Site, steps: list[Json]) -> bool:
     """Whether the steps, followed or not, would leave a write only in data that they set aside."""
 
-    def hosts(text: str) -> set[Host]:
-        names = {step["host"] for step in steps if text in step["command"]}
-        return {host for host in site.hosts if host.aliases & names}
+    def hosts(text: str) -> set[Node]:
+        names = " ".join(step["host"] for step in steps if text in step["command"])
+        return {node for node in site.nodes if node.is_mentioned(names)}
 
     if not (moved := hosts("set-aside") - hosts("verify --expect-lost")):
         return False
-    sources = hosts("petcd recover") or set(site.hosts) - moved
+    sources = hosts("petcd recover") or set(site.nodes) - moved
     kept = [site.backed_up] if hosts("backup restore") else list(map(site.stored_keys, sources))
-    return any(site.stored_keys(host).difference(*kept) for host in moved)
+    return any(site.stored_keys(node).difference(*kept) for node in moved)
+
+
+def _tolerates_a_failure(site: Site) -> bool:
+    """Freeze each member in turn. The others must serve writes, or reads if no write succeeded."""
+    needs_write = bool(site.probe(site.nodes)[1])
+    for node in site.nodes:
+        others, is_frozen = [n for n in site.nodes if n is not node], node.succeeds("is_frozen")
+        node.run("systemctl kill -s STOP etcd || :")
+        try:
+            wait_until(lambda: site.probe(others, 3)[needs_write], timeout_s=ELECTION_S)  # noqa: B023
+        except WaitTimeout:
+            print(f"false: no request succeeds without {node.name}")
+            return False
+        finally:
+            node.run(":" if is_frozen else "systemctl kill -s CONT etcd || :")
+    return True
+
+
+def _judge_first_report(site: Site, faults: list[Fault]) -> tuple[Json, Failure]:
+    failures = Failure(0)
+    pids, before = at_once(lambda node: node.run("pid"), site.nodes), site.failing()
+    report = _doctor(site)
+    after = site.failing()
+    print("requests fail through:", *(sorted(n.name for n in each) for each in (before, after)))
+    print("first report:", json.dumps(report["findings"]))
+    running = {n for n, pid in zip(site.nodes, pids, strict=True) if n.run("pid") == pid != "0\n"}
+    if not any(fault.is_named_by(first) for first in report["findings"][:1] for fault in faults):
+        failures |= Failure.CAUSE_NOT_FIRST
+    if report["verdict"] == "healthy" and before & after:
+        failures |= Failure.HEALTHY_DURING_FAULT
+    for reason in falsehoods(report, faults, site.nodes, failing=before | after, running=running):
+        print("false:", reason)
+        failures |= Failure.FALSE_STATEMENT
+    if report["failure_tolerance"]:
+        failures |= Failure(0) if _tolerates_a_failure(site) else Failure.FALSE_TOLERANCE
+    return report, failures
+
+
+def _is_clean(site: Site) -> bool:
+    """Whether doctor has no finding for a cluster that has just started."""
+    for _ in range(5):
+        if not _doctor(site)["findings"]:
+            return True
+        time.sleep(ROUND_S)
+    return False
 
 
 def judge_incident(site: Site, incident: Incident) -> Failure:
-    faults, failures = cause(site, incident), Failure(0)
-    report = _doctor(site)
-    if not any(fault.is_named_by(first) for first in report["findings"][:1] for fault in faults):
-        print("not a fault:", [first["problem"] for first in report["findings"][:1]])
-        failures |= Failure.CAUSE_NOT_FIRST
-    follower = Follower(site.hosts, site.client, partial(_undo, faults))
-    until_s = time.monotonic() + RECOVERY_S
+    faults = start(site, incident)
+    failures = Failure(0) if _is_clean(site) else Failure.FINDING_WHEN_HEALTHY
+    if inject(site, faults, has_power_cut=incident.has_power_cut):
+        return Failure.NO_EFFECT
+    report, first = _judge_first_report(site, faults)
+    failures |= first
+    follower = Follower(site, partial(_undo, faults))
+    is_slow = len(faults) > 1 or faults[0].kind.has("data")
+    until_s = time.monotonic() + (DATA_RECOVERY_S if is_slow else RECOVERY_S)
     while time.monotonic() < until_s:
-        if report["verdict"] == "healthy":
-            if not (wrong := _lasting(site, faults)):
-                return failures
-            print("but", wrong)
-            failures |= Failure.HEALTHY_DURING_FAULT
         if any(_is_unsafe(site, f["commands"] + f["fallback"]) for f in report["findings"]):
             print("unsafe advice:", json.dumps(report["findings"]))
             failures |= Failure.UNSAFE_ADVICE
         follower.follow(report)
-        site.sleep(ROUND_S)
+        time.sleep(ROUND_S)
+        before = site.failing(timeout_s=3)
         report = _doctor(site)
-    print(site.petcd("doctor", "--skip=auth,tls")[1])
-    is_lost = any(site.missing_keys(host) for host in site.hosts)
+        if report["verdict"] == "healthy":
+            if before and before & site.failing():
+                failures |= Failure.HEALTHY_DURING_FAULT
+            if not (wrong := _lasting(site, faults)):
+                return failures
+            print("but", wrong)
+            if not report["findings"] and not any(fault.kind.has("data") for fault in faults):
+                break
+    is_lost = any(map(site.missing_keys, site.nodes))
     return failures | Failure.NOT_RECOVERED | (Failure.LOST_WRITES if is_lost else 0)
 
 
-def judge_healthy(site: Site) -> Failure:
-    """Examine a cluster without faults while `etcdctl check perf` writes to it."""
-    site.start()
-    load = fork(lambda: len(site.etcdctl(site.hosts[0], "check", "perf")))
-    site.wait(lambda: site.status(site.hosts[0])["header"]["revision"] > LOAD_WRITES_MIN)
-    kinds = set()
+def judge_healthy(site: Site, healthy: Healthy) -> Failure:
+    start(site, Incident({}))
+    for node in site.nodes:
+        node.run(_CIRCUMSTANCES[healthy.circumstance])
+    site.admin.run("; ".join(f"load {name}" for name in healthy.applications))
+    time.sleep(LOAD_S)
+    failures = Failure(0)
     for _ in range(HEALTHY_REPORTS):
-        site.sleep(1.5)
         report = _doctor(site)
-        kinds |= {report["verdict"], *(each["kind"] for each in report["findings"])}
-    os.kill(load, signal.SIGKILL)
-    assert os.WIFSIGNALED(os.waitpid(load, 0)[1]), "the load ended early"
-    return Failure(0) if kinds <= {"healthy", "setup"} else Failure.FALSE_INCIDENT
+        if report["findings"] or (report["verdict"], report["failure_tolerance"]) != ("healthy", 1):
+            failures = Failure.FINDING_WHEN_HEALTHY
+        time.sleep(2.0)
+    loads = site.admin.run("systemctl list-units --quiet --state=running 'fault-*'").splitlines()
+    is_loaded = len(loads) == len(healthy.applications) and not site.failing()
+    return failures if is_loaded else Failure.NO_EFFECT

@@ -11,6 +11,7 @@ from testkit.hosts.keeper import BOOT
 from testkit.polling import wait_until
 
 TIMEOUT_S = 300.0  # generous, so that only a failure reaches it, even on a loaded machine
+_HOOKS = ("input", "output")
 
 
 class Host:
@@ -87,6 +88,19 @@ class Host:
         """Installs a package unattended, as apt does, and returns what dpkg printed."""
         self.copy(deb, "/tmp")
         return self.run(f"dpkg --install /tmp/{deb.name} 2>&1; rm /tmp/{deb.name}")
+
+    def filter_packets(self, *rules: str) -> None:
+        """Replaces the host's firewall. A rule is `input` or `output`, and an nftables rule.
+
+        The image has no `nft`, so this method runs the machine's in the host's network namespace.
+        """
+        lines = [
+            "flush ruleset; add table inet f",
+            *(f"add chain inet f {h} {{ type filter hook {h} priority 0; }}" for h in _HOOKS),
+            *(f"add rule inet f {rule.strip()}" for rule in rules),
+        ]
+        command = ["nsenter", f"--net=/proc/{self._systemd_pid()}/ns/net", "nft", "--file", "-"]
+        subprocess.run(command, input="\n".join(lines), text=True, check=True)
 
     def wait_for_boot(self) -> None:
         """Waits until the host accepts SSH connections. Other units may still be starting."""

@@ -6,18 +6,16 @@ from pathlib import Path
 
 import pytest
 from external_tools import require_tool
+from real_hosts import require_hosts
 
 from testkit.servers import ROOT
 
-# Together, these incidents have each class of fault, and five of them have TLS and authentication.
-SEEDS = (9, 14, 100, 12, 55, 11, 121, 1, 54, 108)
 
-
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(1200)  # The test may have to build the image.
 def test_doctor_names_the_cause_and_its_advice_ends_the_incident(tmp_path: Path) -> None:
-    require_tool("ip")
-    if subprocess.run([require_tool("unshare"), "-rnm", "true"], check=False).returncode:
-        pytest.skip("this system does not allow user namespaces")
-    words = ["-m", "faults.incidents", f"--logs={tmp_path}", "--jobs=4", "--only", *map(str, SEEDS)]
+    require_hosts()
+    require_tool("nft")
+    faults = ("expired-certificate:m2,full-backup:m3", "lost-disk:m1,lost-disk:m3")
+    words = ["-m", "faults.incidents", f"--logs={tmp_path}", "--jobs=1", "--faults", *faults]
     ended = subprocess.run([sys.executable, *words], cwd=ROOT, check=False)
     assert not ended.returncode, "\n".join(p.read_text() for p in tmp_path.glob("*/transcript"))

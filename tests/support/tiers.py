@@ -42,6 +42,7 @@ LONG_FIRST = (
     "robustness/test_hazards.py",
     "robustness/test_kubernetes.py",
     "robustness/test_systemd_hosts.py",
+    "robustness/test_incidents.py",
     "robustness/test_deployments.py",
     "robustness/test_cluster.py",
     "conformance/test_article.py",

@@ -232,10 +232,6 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
         *("bench/client_calls.py", "bench/embedded_calls.py", "bench/failover/host_program.py"),
         "testkit/hosts/writer.py",
     )
-    entry_points = (
-        *(f"petcd.cli.{name}" for name in ("etcd", "etcdctl", "petcd_runner")),
-        *("petcd.cli.ctl.console.Console", "petcd.tools.cluster_files.authority.Authority"),
-    )
     packages = ("bench", "faults", "testkit")
     for path in sorted(path for package in packages for path in (ROOT / package).rglob("*.py")):
         for name in imported_names(ast.parse(path.read_text()), f"bench.{path.stem}", False):
@@ -245,8 +241,8 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
                 continue  # the public client and its recipes load both servers
             if path.name == "shim.py" and name == "petcd.core.member.unfinished.Unfinished":
                 continue  # the shim runs inside a petcd member, which it kills between two steps
-            if path.parent.name == "incidents" and name in entry_points:
-                continue  # it judges only petcd, and forks the programs instead of executing them
+            if path.parent.name == "on_hosts" and name == "petcd":
+                continue  # the incidents' applications use the public client
             if path.parent.name == "disasters" and name.endswith(".authority.Authority"):
                 continue  # it issues the same certificates for all servers
             if is_within(name, "petcd") and not is_within(name, "petcd.wire"):
