@@ -50,6 +50,7 @@ LONG_FIRST = (
     "conformance/test_etcdctl_auth.py",
     "conformance/test_v2_etcdctl.py",
     "conformance/test_python_clients.py",
+    "conformance/test_etcd3_differential.py",
     "conformance/test_snapshots.py",
     "conformance/test_proxy.py",
     "conformance/test_etcdctl_cluster.py",
@@ -74,6 +75,7 @@ EXTENDED = {
     ),
     ETCD_3_7: (
         "conformance/test_article.py::test_on_three_members",
+        "conformance/test_etcd3_differential.py",
         "conformance/test_etcdctl_states.py::test_check_perf",
         "conformance/test_etcdctl_v3.py::test_etcdctl_through_a_proxy",
     ),

@@ -18,7 +18,7 @@ import petcd
 
 MODULES = ("errors", "results", "pytest_plugin", "compat.etcd3")
 # Parts of `compat.etcd3` that it does not export, and that python-etcd3 does not have.
-INTERNAL_MODULES = ("aliases", "connecting", "watching")
+INTERNAL_MODULES = ("aliases", "arguments", "combined", "connecting", "messages", "watching")
 INTERNAL_CONSTRUCTORS = ("petcd.compat.etcd3.client.Status",)
 PROTOCOLS = re.compile(r"__(a?(enter|exit|iter|next)|(get|set|del)item|len|contains|bool|await)__")
 

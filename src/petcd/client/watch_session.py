@@ -112,6 +112,12 @@ class WatchUpdate:
         )
 
 
+class Broadcast(WatchUpdate):
+    """The response to a progress request, which the server addresses to all watches."""
+
+    __slots__ = ()
+
+
 class WatchSession:
     """Tracks the watches of one stream across reconnections."""
 
@@ -198,7 +204,7 @@ class WatchSession:
         if answer.created:
             return self._created(answer)
         if answer.watch_id == BROADCAST:
-            return [WatchUpdate(watch, answer.header, []) for watch in self.by_id.values()]
+            return [Broadcast(watch, answer.header, []) for watch in self.by_id.values()]
         watch = self.by_id.get(answer.watch_id)
         if watch is None:
             return []  # The client cancelled the watch while this response was in flight.

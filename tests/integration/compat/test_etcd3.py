@@ -1,26 +1,12 @@
-"""The drop-in exports the names of python-etcd3 0.12. tests/conformance checks its behavior."""
+"""The drop-in's own behavior. tests/conformance compares the rest with python-etcd3."""
 
-import inspect
-import re
-from pathlib import Path
+import pickle
 
 import pytest
 
+import petcd
 import petcd.compat.etcd3 as etcd3
 from testkit.ports import free_port
-
-NAMES = (Path(__file__).parent / "python_etcd3_names.txt").read_text().splitlines()
-
-
-@pytest.mark.parametrize("line", NAMES)
-def test_each_name_is_there_with_its_parameters(line):
-    owner, name, parameters = re.fullmatch(r"(\w+)\.(\w+)(?:\((.*)\))?", line).groups()
-    there = getattr(getattr(etcd3, owner), name)
-    if parameters is None:
-        return
-    ours = inspect.signature(there).parameters
-    if not any(each.kind is each.VAR_KEYWORD for each in ours.values()):
-        assert set(parameters.split()) <= set(ours)
 
 
 def test_a_login_fails_immediately_on_a_closed_port():
@@ -49,3 +35,56 @@ def test_inconsistent_options_are_rejected(options):
 def test_a_comparison_without_an_operator_is_rejected():
     with pytest.raises(ValueError, match="op must be"):
         etcd3.Transactions().value("a").build_message()
+
+
+def test_results_still_work_as_in_0_4_0():
+    with petcd.Server() as server, etcd3.client(port=server.port) as client:
+        created, updated = (client.put("a", "1", prev_kv=True) for _ in range(2))
+        _, (result,) = client.transaction([], [client.transactions.delete("a")])
+    assert not created.prev_kv and updated.prev_kv
+    assert not result.response_put and result.response_delete_range
+    assert result.which("response") == "response_delete_range"
+    assert etcd3.etcdrpc.PutResponse.decode(updated.encode()) == updated
+    assert pickle.loads(pickle.dumps(updated)) == updated
+
+
+def test_an_error_with_two_classes_can_be_pickled():
+    with petcd.Server() as server, etcd3.client(port=server.port) as client:
+        client.close()
+        with pytest.raises(etcd3.exceptions.RpcError) as caught:
+            client.get("a")
+    copy = pickle.loads(pickle.dumps(caught.value))
+    assert isinstance(copy, ValueError) and copy.details() == caught.value.details()
+
+
+def test_each_grpc_option_without_an_effect_is_logged_by_name(caplog):
+    options = {"grpc.lb_policy_name": "x", "grpc.keepalive_time_ms": "1"}
+    etcd3.client(grpc_options={**options, "grpc.keepalive_timeout_ms": 5}.items()).close()
+    assert [record.args[0] for record in caplog.records] == list(options)
+
+
+def test_the_keepalive_options_reach_the_connections():
+    options = [("grpc.keepalive_time_ms", 60_000), ("grpc.keepalive_timeout_ms", 5000)]
+    with petcd.Server() as server, etcd3.client(port=server.port, grpc_options=options) as client:
+        connection = client._transport.channel._connected(None)
+        assert (connection.keepalive_s, connection.keepalive_timeout_s) == (60, 5)
+
+
+@pytest.mark.parametrize(
+    ("name", "call"),
+    [
+        ("lease", lambda client: client.put("a", "1", lease=object())),
+        ("prev_kv", lambda client: client.delete("a", prev_kv="no")),
+        ("limit", lambda client: client.get_all(limit="1")),
+        ("ttl", lambda client: client.lease(1.5)),
+        ("failure", lambda client: client.transaction([], [], ["put"])),
+        ("filters", lambda client: client.watch("a", filters=[2])),
+        ("callback", lambda client: client.add_watch_callback("a", None)),
+        ("range_end", lambda client: client.watch_prefix("a", range_end="b")),
+        ("grpc_options", lambda client: etcd3.client(grpc_options=["grpc.lb_policy_name"])),
+    ],
+)
+def test_an_unusable_argument_is_rejected_by_name(name, call):
+    rejected = pytest.raises((TypeError, ValueError), match=name)
+    with etcd3.client("127.0.0.1", free_port()) as client, rejected:
+        call(client)

@@ -545,7 +545,7 @@ class Watch(Stateful, Generic[T]):
         and restart the watch after that read. Otherwise raise the cause as an error.
         """
         if not end.compact_revision:
-            raise self._feed.watcher.fault or _error_of(end.message)
+            raise self._feed.watcher.fault or cancel_error(end.message)
         if self._reset is None:
             compacted = e.Compacted(end.reason)
             compacted.revision = end.compact_revision
@@ -568,7 +568,7 @@ def _before(event: Event) -> int:
     return event.kv.mod_revision - 1 if event.kv is not None else 0
 
 
-def _error_of(reason: str) -> e.ClientError:
+def cancel_error(reason: str) -> e.ClientError:
     """Convert the server's cancel reason to an exception."""
     if reason == e.PERMISSION_DENIED:
         return e.PermissionDenied(reason)

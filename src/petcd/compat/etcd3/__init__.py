@@ -10,8 +10,8 @@ Example:
     ```
 
 Names, parameters, results, exceptions and lock keys match python-etcd3, so applications that use
-either library can share a cluster. Unlike in python-etcd3, watches, locks and tokens survive lost
-connections, `get_range` honors `limit` and `revision`, and neither grpcio nor protobuf is required.
+either library can share a cluster. Neither grpcio nor protobuf is required. The manual's page
+"Migrate from other Python clients" lists the differences.
 
 For libraries that import `etcd3` themselves, call `install` first.
 """

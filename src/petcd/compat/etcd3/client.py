@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from types import TracebackType
-from typing import Any, BinaryIO, Self
+from typing import Any, BinaryIO, Self, TypeVar
 
 from petcd.client import methods
-from petcd.client.blocking.renewer import renew_once
-from petcd.client.errors import NotFound
 from petcd.client.settings import Tls
 from petcd.client.transactions import HasId
-from petcd.compat.etcd3.connecting import Transport, check_optional, translating
+from petcd.compat.etcd3 import etcdrpc
+from petcd.compat.etcd3.arguments import (
+    channel_options,
+    check_optional,
+    endpoint_of,
+    to_bool,
+    to_int,
+    to_urls,
+)
+from petcd.compat.etcd3.connecting import Transport, translating
 from petcd.compat.etcd3.events import Event, WatchResponse
 from petcd.compat.etcd3.exceptions import WatchTimedOut
 from petcd.compat.etcd3.leases import Lease
 from petcd.compat.etcd3.locks import Lock
 from petcd.compat.etcd3.members import Alarm as Alarm
 from petcd.compat.etcd3.members import Member
+from petcd.compat.etcd3.messages import from_wire
 from petcd.compat.etcd3.transactions import (
     BaseCompare,
     Delete,
@@ -32,7 +39,7 @@ from petcd.compat.etcd3.utils import increment_last_byte, response_to_event_iter
 from petcd.compat.etcd3.watch import Callback, Watcher, WatchTimeout
 from petcd.wire import cluster, kv, maintenance
 from petcd.wire import lease as leases
-from petcd.wire.header import ResponseHeader
+from petcd.wire.codec import Message
 
 _ORDERS = {None: 0, "ascend": kv.SortOrder.ASCEND, "descend": kv.SortOrder.DESCEND}
 _TARGETS = {
@@ -44,6 +51,7 @@ _TARGETS = {
     "value": kv.SortTarget.VALUE,
 }
 _ALARMS = {"none": maintenance.AlarmType.NONE, "no space": maintenance.AlarmType.NOSPACE}
+M = TypeVar("M", bound=Message)
 Cancel = Callable[[], None]
 
 
@@ -59,7 +67,7 @@ class KVMetadata:
         response_header (ResponseHeader): The response's header, with the store's revision.
     """
 
-    def __init__(self, keyvalue: kv.KeyValue, header: ResponseHeader | None) -> None:
+    def __init__(self, keyvalue: etcdrpc.KeyValue, header: etcdrpc.ResponseHeader) -> None:
         self.key = keyvalue.key
         self.create_revision = keyvalue.create_revision
         self.mod_revision = keyvalue.mod_revision
@@ -82,12 +90,14 @@ class Status:
         raft_term (int): The current Raft term.
     """
 
-    def __init__(self, response: maintenance.StatusResponse, leader: Member | None) -> None:
-        self.version = response.version
-        self.db_size = response.dbSize
+    def __init__(
+        self, version: str, db_size: int, leader: Member | None, raft_index: int, raft_term: int
+    ) -> None:
+        self.version = version
+        self.db_size = db_size
         self.leader = leader
-        self.raft_index = response.raftIndex
-        self.raft_term = response.raftTerm
+        self.raft_index = raft_index
+        self.raft_term = raft_term
 
 
 class Etcd3Client:
@@ -106,12 +116,14 @@ class Etcd3Client:
             request still fails if no member can be reached.
         user: User name, if authentication is enabled.
         password: The user's password.
-        grpc_options: Ignored. Accepted for compatibility.
+        grpc_options: `(name, value)` pairs for message size limits, keepalive times and the TLS
+            server name. Any other option is logged as ignored.
         endpoints: Several members to fail over between, instead of `host` and `port`. This is an
             extension to python-etcd3.
 
     Attributes:
         transactions (Transactions): Builds the comparisons and operations for `transaction`.
+        timeout (float | None): The time limit for each request, which you can change.
 
     Raises:
         ValueError: The arguments are inconsistent, or a TLS file is unusable.
@@ -142,18 +154,17 @@ class Etcd3Client:
         tls = None
         if ca_cert is not None:
             tls = Tls(ca=ca_cert, cert=cert_cert or "", key=cert_key or "")
-        bracketed = f"[{host}]" if ":" in host and not host.startswith("[") else host
         self.timeout = timeout
         self.uses_secure_channel = tls is not None
         self.transactions = Transactions()
         self._transport = Transport(
-            endpoints or f"{bracketed}:{port}",
+            endpoints or endpoint_of(host, port),
             tls=tls,
             user=user,
             password=password,
-            timeout=timeout,
+            options=channel_options(grpc_options),
         )
-        self._watcher = Watcher(self._transport.watches, timeout)
+        self.watcher = Watcher(self._transport.watches, timeout)
 
     def close(self) -> None:
         """Cancel all watches and close all connections."""
@@ -162,20 +173,18 @@ class Etcd3Client:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *args: object) -> None:
         self.close()
+
+    def _call(self, path: bytes, request: Message, response: type[M]) -> M:
+        return self._transport.call(path, request, response, self.timeout)
 
     # -- reading -----------------------------------------------------------------------------------
 
     def _range(
         self,
         key: Text,
-        range_end: Text = b"",
+        range_end: Text | None = None,
         *,
         limit: int | None = None,
         revision: int | None = None,
@@ -188,33 +197,35 @@ class Etcd3Client:
         max_mod_revision: int | None = None,
         min_create_revision: int | None = None,
         max_create_revision: int | None = None,
-    ) -> kv.RangeResponse:
-        if sort_order not in _ORDERS:
+    ) -> etcdrpc.RangeResponse:
+        if sort_order not in list(_ORDERS):
             raise ValueError(f'unknown sort order: "{sort_order}"')
-        if sort_target not in _TARGETS:
+        if sort_target not in list(_TARGETS):
             raise ValueError(
                 'sort_target must be one of "key", "version", "create", "mod", "value"'
             )
         request = kv.RangeRequest(
             key=to_bytes(key),
-            range_end=to_bytes(range_end),
-            limit=limit or 0,
-            revision=revision or 0,
+            range_end=b"" if range_end is None else to_bytes(range_end),
+            limit=to_int("limit", limit),
+            revision=to_int("revision", revision),
             sort_order=_ORDERS[sort_order],
             sort_target=_TARGETS[sort_target],
-            serializable=serializable,
-            keys_only=keys_only,
+            serializable=to_bool("serializable", serializable),
+            keys_only=to_bool("keys_only", keys_only),
             count_only=bool(count_only),
-            min_mod_revision=min_mod_revision or 0,
-            max_mod_revision=max_mod_revision or 0,
-            min_create_revision=min_create_revision or 0,
-            max_create_revision=max_create_revision or 0,
+            min_mod_revision=to_int("min_mod_revision", min_mod_revision),
+            max_mod_revision=to_int("max_mod_revision", max_mod_revision),
+            min_create_revision=to_int("min_create_revision", min_create_revision),
+            max_create_revision=to_int("max_create_revision", max_create_revision),
         )
-        return self._transport.call(methods.RANGE, request, kv.RangeResponse)
+        return from_wire(
+            etcdrpc.RangeResponse, self._call(methods.RANGE, request, kv.RangeResponse)
+        )
 
     def get_response(
         self, key: Text, serializable: bool = False, revision: int | None = None
-    ) -> kv.RangeResponse:
+    ) -> etcdrpc.RangeResponse:
         """Read one key and return the full response.
 
         Args:
@@ -238,9 +249,9 @@ class Etcd3Client:
             `(value, metadata)`, or `(None, None)` if the key does not exist.
         """
         response = self.get_response(key, **kwargs)
-        return _pair(response, response.kvs[0]) if response.kvs else (None, None)
+        return next(_pairs(response), (None, None))
 
-    def get_prefix_response(self, key_prefix: Text, **kwargs: Any) -> kv.RangeResponse:
+    def get_prefix_response(self, key_prefix: Text, **kwargs: Any) -> etcdrpc.RangeResponse:
         """Read the keys with a prefix and return the full response.
 
         Args:
@@ -273,21 +284,30 @@ class Etcd3Client:
         return _pairs(self.get_prefix_response(key_prefix, **kwargs))
 
     def get_range_response(
-        self, range_start: Text, range_end: Text, **kwargs: Any
-    ) -> kv.RangeResponse:
+        self,
+        range_start: Text,
+        range_end: Text | None,
+        sort_order: str | None = None,
+        sort_target: str | None = "key",
+        **kwargs: Any,
+    ) -> etcdrpc.RangeResponse:
         """Read a range of keys and return the full response.
 
         Args:
             range_start: The first key of the range (inclusive).
             range_end: The end of the range (exclusive).
-            **kwargs: The range options that `get_prefix` lists.
+            sort_order: `"ascend"` or `"descend"`.
+            sort_target: `"key"`, `"version"`, `"create"`, `"mod"` or `"value"`.
+            **kwargs: The other range options that `get_prefix` lists.
 
         Returns:
             The server's `RangeResponse`.
         """
-        return self._range(range_start, range_end, **kwargs)
+        return self._range(
+            range_start, range_end, sort_order=sort_order, sort_target=sort_target, **kwargs
+        )
 
-    def get_range(self, range_start: Text, range_end: Text, **kwargs: Any) -> Iterator[Pair]:
+    def get_range(self, range_start: Text, range_end: Text | None, **kwargs: Any) -> Iterator[Pair]:
         """Read a range of keys.
 
         Args:
@@ -300,15 +320,25 @@ class Etcd3Client:
         """
         return _pairs(self.get_range_response(range_start, range_end, **kwargs))
 
-    def get_all_response(self, **kwargs: Any) -> kv.RangeResponse:
+    def get_all_response(
+        self,
+        sort_order: str | None = None,
+        sort_target: str | None = "key",
+        keys_only: bool = False,
+        **kwargs: Any,
+    ) -> etcdrpc.RangeResponse:
         """Read all keys and return the full response.
 
         Args:
-            **kwargs: The range options that `get_prefix` lists.
+            sort_order: `"ascend"` or `"descend"`.
+            sort_target: `"key"`, `"version"`, `"create"`, `"mod"` or `"value"`.
+            keys_only: Omit the values.
+            **kwargs: The other range options that `get_prefix` lists.
 
         Returns:
             The server's `RangeResponse`.
         """
+        kwargs.update(sort_order=sort_order, sort_target=sort_target, keys_only=keys_only)
         return self._range(b"\0", b"\0", **kwargs)
 
     def get_all(self, **kwargs: Any) -> Iterator[Pair]:
@@ -326,7 +356,7 @@ class Etcd3Client:
 
     def put(
         self, key: Text, value: Text, lease: HasId | int | None = None, prev_kv: bool = False
-    ) -> kv.PutResponse:
+    ) -> etcdrpc.PutResponse:
         """Write a key.
 
         Args:
@@ -339,7 +369,7 @@ class Etcd3Client:
             The server's `PutResponse`.
         """
         request = Put(key, value, lease, prev_kv).request()
-        return self._transport.call(methods.PUT, request, kv.PutResponse)
+        return from_wire(etcdrpc.PutResponse, self._call(methods.PUT, request, kv.PutResponse))
 
     def put_if_not_exists(self, key: Text, value: Text, lease: HasId | int | None = None) -> bool:
         """Atomically write a key only if it does not exist.
@@ -371,7 +401,7 @@ class Etcd3Client:
 
     def delete(
         self, key: Text, prev_kv: bool = False, return_response: bool = False
-    ) -> bool | kv.DeleteRangeResponse:
+    ) -> bool | etcdrpc.DeleteRangeResponse:
         """Delete one key.
 
         Args:
@@ -385,7 +415,7 @@ class Etcd3Client:
         response = self._delete(Delete(key, prev_kv=prev_kv))
         return response if return_response else response.deleted >= 1
 
-    def delete_prefix(self, prefix: Text) -> kv.DeleteRangeResponse:
+    def delete_prefix(self, prefix: Text) -> etcdrpc.DeleteRangeResponse:
         """Delete the keys with a prefix.
 
         Args:
@@ -399,8 +429,9 @@ class Etcd3Client:
         """
         return self._delete(Delete(*_with_prefix(prefix)))
 
-    def _delete(self, wanted: Delete) -> kv.DeleteRangeResponse:
-        return self._transport.call(methods.DELETE_RANGE, wanted.request(), kv.DeleteRangeResponse)
+    def _delete(self, wanted: Delete) -> etcdrpc.DeleteRangeResponse:
+        response = self._call(methods.DELETE_RANGE, wanted.request(), kv.DeleteRangeResponse)
+        return from_wire(etcdrpc.DeleteRangeResponse, response)
 
     def transaction(
         self,
@@ -429,16 +460,13 @@ class Etcd3Client:
             ```
         """
         request = Txn(list(compare), list(success or ()), list(failure or ())).request()
-        response = self._transport.call(methods.TXN, request, kv.TxnResponse)
-        results: list[Any] = []
-        for each in response.responses:
-            found = each.response_range
-            if found is None:
-                results.append(each)
-            else:
-                results.append(
-                    [(pair.value, KVMetadata(pair, response.header)) for pair in found.kvs]
-                )
+        response = from_wire(etcdrpc.TxnResponse, self._call(methods.TXN, request, kv.TxnResponse))
+        results = [
+            [_pair(found, response.header) for found in each.response_range.kvs]
+            if each.HasField("response_range")
+            else each
+            for each in response.responses
+        ]
         return response.succeeded, results
 
     def compact(self, revision: int, physical: bool = False) -> None:
@@ -448,17 +476,23 @@ class Etcd3Client:
             revision: The oldest revision to keep.
             physical: Wait until the contacted member has removed the history from its database.
         """
-        request = kv.CompactionRequest(revision=revision, physical=physical)
-        self._transport.call(methods.COMPACT, request, kv.CompactionResponse)
+        request = kv.CompactionRequest(
+            revision=to_int("revision", revision), physical=to_bool("physical", physical)
+        )
+        self._call(methods.COMPACT, request, kv.CompactionResponse)
 
     # -- watching ----------------------------------------------------------------------------------
 
-    def add_watch_callback(self, key: Text, callback: Callback, **kwargs: Any) -> int:
-        """Watch a key and pass each response to a callback, in a background thread.
+    def add_watch_callback(self, key: Text, callback: Callback, *args: Any, **kwargs: Any) -> int:
+        """Watch a key and pass each response to a callback.
+
+        All callbacks of a client run on one background thread, in the order of their responses. A
+        callback that blocks delays the other callbacks, and a callback's exception is logged.
 
         Args:
             key: The key to watch.
             callback: Called with each `WatchResponse`, and with the exception if the watch fails.
+            *args: `range_end`, `start_revision`, `progress_notify`, `filters` and `prev_kv`.
             **kwargs: The watch options that `watch` lists.
 
         Returns:
@@ -467,11 +501,12 @@ class Etcd3Client:
         Raises:
             WatchTimedOut: The watch was not created within the client's timeout.
         """
-        return self._watcher.call_back(key, callback, **kwargs)
+        return self.watcher.add_callback(key, callback, *args, **kwargs)
 
     def add_watch_prefix_callback(self, key_prefix: Text, callback: Callback, **kwargs: Any) -> int:
-        """Watch the keys with a prefix and pass each response to a callback, in a background
-        thread.
+        """Watch the keys with a prefix and pass each response to a callback.
+
+        All callbacks of a client run on one background thread, in the order of their responses.
 
         Args:
             key_prefix: The prefix of the keys.
@@ -484,8 +519,7 @@ class Etcd3Client:
         Raises:
             WatchTimedOut: The watch was not created within the client's timeout.
         """
-        key, end = _with_prefix(key_prefix)
-        return self.add_watch_callback(key, callback, range_end=end, **kwargs)
+        return self.add_watch_callback(key_prefix, callback, **_prefixed(key_prefix, kwargs))
 
     def watch_response(self, key: Text, **kwargs: Any) -> tuple[Iterator[WatchResponse], Cancel]:
         """Watch a key and iterate over whole responses.
@@ -497,7 +531,7 @@ class Etcd3Client:
         Returns:
             An iterator of `WatchResponse`, and a function that cancels the watch.
         """
-        number, active = self._watcher.begin(key, **kwargs)
+        number, active = self.watcher.begin(key, **kwargs)
         return iter(active), lambda: self.cancel_watch(number)
 
     def watch(self, key: Text, **kwargs: Any) -> tuple[Iterator[Event], Cancel]:
@@ -506,7 +540,8 @@ class Etcd3Client:
         Args:
             key: The key to watch.
             **kwargs: Watch options: `range_end`, `start_revision`, `filters` (a list of
-                `etcdrpc.FilterType` values), `prev_kv`, and `progress_notify`, which has no effect.
+                `etcdrpc.FilterType` values), `prev_kv`, and `progress_notify`, with which
+                callbacks and iterators of responses also receive responses without events.
 
         Returns:
             An iterator of `PutEvent` and `DeleteEvent`, and a function that cancels the watch.
@@ -538,8 +573,7 @@ class Etcd3Client:
         Returns:
             An iterator of `WatchResponse`, and a function that cancels the watch.
         """
-        key, end = _with_prefix(key_prefix)
-        return self.watch_response(key, range_end=end, **kwargs)
+        return self.watch_response(key_prefix, **_prefixed(key_prefix, kwargs))
 
     def watch_prefix(self, key_prefix: Text, **kwargs: Any) -> tuple[Iterator[Event], Cancel]:
         """Watch the keys with a prefix.
@@ -551,8 +585,7 @@ class Etcd3Client:
         Returns:
             An iterator of `PutEvent` and `DeleteEvent`, and a function that cancels the watch.
         """
-        key, end = _with_prefix(key_prefix)
-        return self.watch(key, range_end=end, **kwargs)
+        return self.watch(key_prefix, **_prefixed(key_prefix, kwargs))
 
     def watch_once_response(
         self, key: Text, timeout: float | None = None, **kwargs: Any
@@ -570,7 +603,7 @@ class Etcd3Client:
         Raises:
             WatchTimedOut: No event arrived in time.
         """
-        number, active = self._watcher.begin(key, **kwargs)
+        number, active = self.watcher.begin(key, **kwargs)
         try:
             with WatchTimeout(active.watch, timeout):
                 for response in active:
@@ -593,6 +626,7 @@ class Etcd3Client:
         Raises:
             WatchTimedOut: No event arrived in time.
         """
+        kwargs["progress_notify"] = False  # A progress notification has no event to return.
         return self.watch_once_response(key, timeout, **kwargs).events[0]
 
     def watch_prefix_once_response(
@@ -611,8 +645,7 @@ class Etcd3Client:
         Raises:
             WatchTimedOut: No event arrived in time.
         """
-        key, end = _with_prefix(key_prefix)
-        return self.watch_once_response(key, timeout, range_end=end, **kwargs)
+        return self.watch_once_response(key_prefix, timeout, **_prefixed(key_prefix, kwargs))
 
     def watch_prefix_once(
         self, key_prefix: Text, timeout: float | None = None, **kwargs: Any
@@ -630,7 +663,7 @@ class Etcd3Client:
         Raises:
             WatchTimedOut: No event arrived in time.
         """
-        return self.watch_prefix_once_response(key_prefix, timeout, **kwargs).events[0]
+        return self.watch_once(key_prefix, timeout, **_prefixed(key_prefix, kwargs))
 
     def cancel_watch(self, watch_id: int) -> None:
         """Cancel a watch. Does nothing if the watch was already cancelled.
@@ -638,7 +671,7 @@ class Etcd3Client:
         Args:
             watch_id: The ID that `add_watch_callback` or `add_watch_prefix_callback` returned.
         """
-        self._watcher.cancel(watch_id)
+        self.watcher.cancel(watch_id)
 
     # -- leases and locks --------------------------------------------------------------------------
 
@@ -652,8 +685,8 @@ class Etcd3Client:
         Returns:
             The new lease.
         """
-        request = leases.LeaseGrantRequest(TTL=ttl, ID=lease_id or 0)
-        response = self._transport.call(methods.LEASE_GRANT, request, leases.LeaseGrantResponse)
+        request = leases.LeaseGrantRequest(TTL=to_int("ttl", ttl), ID=to_int("lease_id", lease_id))
+        response = self._call(methods.LEASE_GRANT, request, leases.LeaseGrantResponse)
         return Lease(response.ID, response.TTL, etcd_client=self)
 
     def revoke_lease(self, lease_id: int) -> None:
@@ -662,10 +695,10 @@ class Etcd3Client:
         Args:
             lease_id: The lease ID.
         """
-        request = leases.LeaseRevokeRequest(ID=lease_id)
-        self._transport.call(methods.LEASE_REVOKE, request, leases.LeaseRevokeResponse)
+        request = leases.LeaseRevokeRequest(ID=to_int("lease_id", lease_id))
+        self._call(methods.LEASE_REVOKE, request, leases.LeaseRevokeResponse)
 
-    def refresh_lease(self, lease_id: int) -> Iterator[leases.LeaseKeepAliveResponse]:
+    def refresh_lease(self, lease_id: int) -> Iterator[etcdrpc.LeaseKeepAliveResponse]:
         """Renew a lease once. The request is sent only when you iterate over the result.
 
         Args:
@@ -674,15 +707,12 @@ class Etcd3Client:
         Yields:
             One `LeaseKeepAliveResponse`. Its `TTL` is 0 if the lease has expired.
         """
-        now = self._transport.calls.channel.io.now()
-        until = None if self.timeout is None else now + self.timeout
-        with translating():
-            try:
-                yield renew_once(self._transport.calls.channel, lease_id, until, persistent=False)
-            except NotFound:
-                yield leases.LeaseKeepAliveResponse(ID=lease_id)
+        request = leases.LeaseKeepAliveRequest(ID=to_int("lease_id", lease_id))
+        # A stream with one request and one response is a unary call on the wire.
+        response = self._call(methods.LEASE_KEEP_ALIVE, request, leases.LeaseKeepAliveResponse)
+        yield from_wire(etcdrpc.LeaseKeepAliveResponse, response)
 
-    def get_lease_info(self, lease_id: int) -> leases.LeaseTimeToLiveResponse:
+    def get_lease_info(self, lease_id: int) -> etcdrpc.LeaseTimeToLiveResponse:
         """Get a lease's remaining time to live and its keys.
 
         Args:
@@ -691,10 +721,9 @@ class Etcd3Client:
         Returns:
             The server's `LeaseTimeToLiveResponse`. Its `TTL` is -1 if the lease has expired.
         """
-        request = leases.LeaseTimeToLiveRequest(ID=lease_id, keys=True)
-        return self._transport.call(
-            methods.LEASE_TIME_TO_LIVE, request, leases.LeaseTimeToLiveResponse
-        )
+        request = leases.LeaseTimeToLiveRequest(ID=to_int("lease_id", lease_id), keys=True)
+        response = self._call(methods.LEASE_TIME_TO_LIVE, request, leases.LeaseTimeToLiveResponse)
+        return from_wire(etcdrpc.LeaseTimeToLiveResponse, response)
 
     def lock(self, name: str, ttl: int = 60) -> Lock:
         """Create a distributed lock that is compatible with python-etcd3's locks.
@@ -713,7 +742,7 @@ class Etcd3Client:
     @property
     def members(self) -> Iterator[Member]:
         """An iterator over the members of the cluster. Each access makes a request."""
-        response = self._transport.call(
+        response = self._call(
             methods.MEMBER_LIST,
             cluster.MemberListRequest(),
             cluster.MemberListResponse,
@@ -732,8 +761,8 @@ class Etcd3Client:
         Returns:
             The new member, with its assigned ID.
         """
-        request = cluster.MemberAddRequest(peerURLs=list(urls))
-        response = self._transport.call(methods.MEMBER_ADD, request, cluster.MemberAddResponse)
+        request = cluster.MemberAddRequest(peerURLs=to_urls("urls", urls))
+        response = self._call(methods.MEMBER_ADD, request, cluster.MemberAddResponse)
         return self._member(response.member or cluster.Member())
 
     def remove_member(self, member_id: int) -> None:
@@ -742,8 +771,8 @@ class Etcd3Client:
         Args:
             member_id: The ID of the member.
         """
-        request = cluster.MemberRemoveRequest(ID=member_id)
-        self._transport.call(methods.MEMBER_REMOVE, request, cluster.MemberRemoveResponse)
+        request = cluster.MemberRemoveRequest(ID=to_int("member_id", member_id))
+        self._call(methods.MEMBER_REMOVE, request, cluster.MemberRemoveResponse)
 
     def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:
         """Replace a member's peer URLs.
@@ -752,20 +781,25 @@ class Etcd3Client:
             member_id: The ID of the member.
             peer_urls: The new peer URLs.
         """
-        request = cluster.MemberUpdateRequest(ID=member_id, peerURLs=list(peer_urls))
-        self._transport.call(methods.MEMBER_UPDATE, request, cluster.MemberUpdateResponse)
+        request = cluster.MemberUpdateRequest(
+            ID=to_int("member_id", member_id), peerURLs=to_urls("peer_urls", peer_urls)
+        )
+        self._call(methods.MEMBER_UPDATE, request, cluster.MemberUpdateResponse)
 
     def status(self) -> Status:
         """Return the status of the member that the client is connected to."""
-        response = self._transport.call(
+        response = self._call(
             methods.STATUS, maintenance.StatusRequest(), maintenance.StatusResponse
         )
         leaders = [member for member in self.members if member.id == response.leader]
-        return Status(response, leaders[0] if leaders else None)
+        leader = leaders[0] if leaders else None
+        return Status(
+            response.version, response.dbSize, leader, response.raftIndex, response.raftTerm
+        )
 
     def defragment(self) -> None:
         """Defragment the database of the member that the client is connected to."""
-        self._transport.call(
+        self._call(
             methods.DEFRAGMENT, maintenance.DefragmentRequest(), maintenance.DefragmentResponse
         )
 
@@ -773,16 +807,16 @@ class Etcd3Client:
         """Return a hash of the keys and their history on the member that the client is connected
         to."""
         request = maintenance.HashKVRequest()
-        response = self._transport.call(methods.HASH_KV, request, maintenance.HashKVResponse)
+        response = self._call(methods.HASH_KV, request, maintenance.HashKVResponse)
         return response.hash
 
     def _alarms(self, action: int, member_id: int, alarm_type: str) -> list[Alarm]:
-        if alarm_type not in _ALARMS:
+        if alarm_type not in list(_ALARMS):
             raise ValueError(f"Unknown alarm type: {alarm_type}")
         request = maintenance.AlarmRequest(
-            action=action, memberID=member_id, alarm=_ALARMS[alarm_type]
+            action=action, memberID=to_int("member_id", member_id), alarm=_ALARMS[alarm_type]
         )
-        response = self._transport.call(methods.ALARM, request, maintenance.AlarmResponse)
+        response = self._call(methods.ALARM, request, maintenance.AlarmResponse)
         return [Alarm(each.alarm, each.memberID) for each in response.alarms]
 
     def create_alarm(self, member_id: int = 0) -> list[Alarm]:
@@ -809,7 +843,7 @@ class Etcd3Client:
         Raises:
             ValueError: `alarm_type` is unknown.
         """
-        return iter(self._alarms(maintenance.AlarmAction.GET, member_id, alarm_type))
+        return (each for each in self._alarms(maintenance.AlarmAction.GET, member_id, alarm_type))
 
     def disarm_alarm(self, member_id: int = 0) -> list[Alarm]:
         """Clear a `NOSPACE` alarm.
@@ -825,14 +859,18 @@ class Etcd3Client:
     def snapshot(self, file_obj: BinaryIO) -> None:
         """Save a snapshot of the database of the member that the client is connected to.
 
+        The client's timeout applies to each chunk, not to the whole snapshot.
+
         Args:
             file_obj: A file that is open for writing in binary mode.
         """
+        channel = self._transport.channel
+        until = None if self.timeout is None else channel.io.now() + self.timeout
         with translating():
-            stream = self._transport.calls.channel.stream(methods.SNAPSHOT)
+            stream = channel.stream(methods.SNAPSHOT, until=until)
             try:
                 stream.send(maintenance.SnapshotRequest().encode(), last=True)
-                while (message := stream.receive()) is not None:
+                while (message := stream.receive(self.timeout)) is not None:
                     file_obj.write(maintenance.SnapshotResponse.decode(message).blob)
             finally:
                 stream.cancel()
@@ -863,7 +901,8 @@ def client(
             request still fails if no member can be reached.
         user: User name, if authentication is enabled.
         password: The user's password.
-        grpc_options: Ignored. Accepted for compatibility.
+        grpc_options: `(name, value)` pairs for message size limits, keepalive times and the TLS
+            server name. Any other option is logged as ignored.
         endpoints: Several members to fail over between, instead of `host` and `port`. This is an
             extension to python-etcd3.
 
@@ -893,9 +932,17 @@ def _with_prefix(prefix: Text) -> tuple[bytes, bytes]:
     return key, increment_last_byte(key)
 
 
-def _pair(response: kv.RangeResponse, found: kv.KeyValue) -> Pair:
-    return found.value, KVMetadata(found, response.header)
+def _prefixed(prefix: Text, options: dict[str, Any]) -> dict[str, Any]:
+    """Return the watch options with the range end of a prefix. Raises IndexError or TypeError."""
+    _, end = _with_prefix(prefix)
+    if options.get("range_end") is not None:
+        raise TypeError("range_end cannot be combined with a prefix; use a method without 'prefix'")
+    return {**options, "range_end": end}
 
 
-def _pairs(response: kv.RangeResponse) -> Iterator[Pair]:
-    return (_pair(response, found) for found in response.kvs)
+def _pair(found: etcdrpc.KeyValue, header: etcdrpc.ResponseHeader) -> Pair:
+    return found.value, KVMetadata(found, header)
+
+
+def _pairs(response: etcdrpc.RangeResponse) -> Iterator[Pair]:
+    return (_pair(found, response.header) for found in response.kvs)

@@ -6,11 +6,11 @@ and many set no timeout. petcd's own client would wait for a member to come back
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from math import inf
-from os import PathLike
-from typing import TypeVar
+from os.path import exists
+from typing import TYPE_CHECKING, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.calls import Calls
@@ -18,22 +18,48 @@ from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Connection
 from petcd.client.blocking.credentials import Credentials
 from petcd.client.blocking.io import Io
-from petcd.client.blocking.watches import Watches
 from petcd.client.dialing import DialError
 from petcd.client.endpoint import Endpoint
 from petcd.client.protection import checked_access
 from petcd.client.requests.call import Call
 from petcd.client.settings import Tls, client_tls
+from petcd.compat.etcd3.arguments import ChannelOptions
+from petcd.compat.etcd3.combined import combined
 from petcd.compat.etcd3.exceptions import translated
+from petcd.compat.etcd3.watching import Watches
 from petcd.wire.codec import Message
+
+if TYPE_CHECKING:
+    from petcd.client.tls import ClientTls
 
 M = TypeVar("M", bound=Message)
 CONNECT_S = 20.0
 """Time limit for connecting to a member. grpcio, which python-etcd3 uses, has the same limit."""
-KEEPALIVE_S = 10.0
 
 
-class FailFastIo(Io):
+class ConfiguredIo(Io):
+    """The client's I/O layer with the keepalive times and the size limit of `grpc_options`."""
+
+    def __init__(self, tls: ClientTls | None, options: ChannelOptions, *, fails_over: bool) -> None:
+        super().__init__(
+            tls=tls,
+            keepalive_s=options.keepalive_time_ms / 1000,
+            keepalive_timeout_s=options.keepalive_timeout_ms / 1000,
+            checks_liveness=fails_over,
+        )
+        self._message_bytes_max = options.max_receive_message_length
+
+    def connect(
+        self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]
+    ) -> Connection:
+        """Connect as `Io` does, and limit the size of the connection's responses."""
+        connection = super().connect(endpoints, until, wanted)
+        if self._message_bytes_max >= 0:
+            connection.engine.max_message_bytes = self._message_bytes_max
+        return connection
+
+
+class FailFastIo(ConfiguredIo):
     """A variant of the client's I/O layer that fails a request if no member can be reached. The
     base class `Io` would keep trying to connect."""
 
@@ -55,17 +81,6 @@ class FailFastIo(Io):
             raise e.Unavailable(str(error), unprocessed=True) from None
 
 
-def check_optional(paths: Mapping[str, object], others: Mapping[str, object]) -> None:
-    """Raise ValueError for a protective argument that is neither None nor a usable value."""
-    for name, value in {**paths, **others}.items():
-        if value is not None and not (value.strip() if isinstance(value, str) else value):
-            raise ValueError(f"{name} is blank; give it a value, or pass None")
-        if name in paths and not (value is None or isinstance(value, str | bytes | PathLike)):
-            raise ValueError(f"{name} must be a path, not {type(value).__name__}")
-        if name in paths and "-----BEGIN" in str(value):
-            raise ValueError(f"{name} must be the path of a PEM file, not its content")
-
-
 class Transport:
     """Holds the gRPC channels that carry one client's requests and watches. The constructor raises
     ValueError if the connection settings are invalid."""
@@ -77,28 +92,26 @@ class Transport:
         tls: Tls | None,
         user: str | None,
         password: str | None,
-        timeout: float | None,
+        options: ChannelOptions,
     ) -> None:
         try:
             members, name, secret = checked_access(endpoints, tls=tls, user=user, password=password)
-            context = client_tls(members, tls)
         except e.InvalidArgument as error:
             raise ValueError(str(error)) from None
+        context = _load_tls(members, tls, options.ssl_target_name_override)
+        self._request_bytes_max = options.max_send_message_length
         # With one endpoint, a request waits for a slow member, as it does in python-etcd3.
         fails_over = len(members) > 1
-        fail_fast = FailFastIo(tls=context, keepalive_s=KEEPALIVE_S, checks_liveness=fails_over)
-        reconnecting = Io(tls=context, keepalive_s=KEEPALIVE_S, checks_liveness=fails_over)
+        fail_fast = FailFastIo(context, options, fails_over=fails_over)
+        reconnecting = ConfiguredIo(context, options, fails_over=fails_over)
         credentials = Credentials(user=name, password=secret, io=fail_fast) if name else None
-        self.calls = Calls(
-            Channel(endpoints=members, io=fail_fast, credentials=credentials, dial_timeout_s=inf),
-            inf if timeout is None else timeout,
+        self.channel, watch_channel = (
+            Channel(endpoints=members, io=io, credentials=credentials, dial_timeout_s=inf)
+            for io in (fail_fast, reconnecting)
         )
-        self._watch_channel = Channel(
-            endpoints=members, io=reconnecting, credentials=credentials, dial_timeout_s=inf
-        )
-        self.watches = Watches(self._watch_channel, recovers=False)
+        self.watches = Watches(watch_channel)
 
-    def call(self, path: bytes, request: Message, response: type[M]) -> M:
+    def call(self, path: bytes, request: Message, response: type[M], timeout: float | None) -> M:
         """Send a unary request and return its response. Raises Etcd3Exception.
 
         The request does not require the member to have a leader, so a member that has lost its
@@ -107,13 +120,26 @@ class Transport:
         what = path.rpartition(b"/")[2].decode()
         call = Call(path, request.encode(), response.decode, what=what, leaderless=True)
         with translating():
-            return self.calls.send(call)
+            if 0 <= self._request_bytes_max < len(call.request):
+                sizes = f"{len(call.request)} vs. {self._request_bytes_max}"
+                raise e.ResourceExhausted(f"Sent message larger than max ({sizes})")
+            return Calls(self.channel, inf if timeout is None else timeout).send(call)
 
     def close(self) -> None:
         """Cancel all watches and close both channels."""
         self.watches.close()
-        self._watch_channel.close()
-        self.calls.channel.close()
+        self.channel.close()
+
+
+def _load_tls(members: Sequence[Endpoint], tls: Tls | None, server_name: str) -> ClientTls | None:
+    tls = tls or Tls()
+    tls.server_name = server_name
+    try:
+        return client_tls(members, tls)
+    except e.InvalidArgument as error:
+        if all(exists(path) for path in (tls.ca, tls.cert, tls.key) if path):
+            raise ValueError(str(error)) from None
+        raise combined(ValueError, FileNotFoundError, str(error)) from None
 
 
 @contextmanager

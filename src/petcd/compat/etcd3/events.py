@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from petcd.wire import kv as wire
-from petcd.wire.header import ResponseHeader
+from petcd.compat.etcd3 import etcdrpc
+from petcd.wire.kv import EventType
 
 
 class Event:
@@ -23,20 +23,19 @@ class Event:
         lease (int): The ID of the key's lease, or 0 if it has none.
     """
 
-    def __init__(self, event: wire.Event) -> None:
-        self._kv = event.kv or wire.KeyValue()
-        self._previous = event.prev_kv or wire.KeyValue()
-        self.key = self._kv.key
+    def __init__(self, event: etcdrpc.Event) -> None:
+        self._event = event  # Applications read this attribute of python-etcd3's events.
+        self.key = event.kv.key
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("__"):
+        if name.startswith("_"):
             raise AttributeError(name)
         if name.startswith("prev_"):
-            return getattr(self._previous, name.removeprefix("prev_"))
-        return getattr(self._kv, name)
+            return getattr(self._event.prev_kv, name.removeprefix("prev_"))
+        return getattr(self._event.kv, name)
 
     def __str__(self) -> str:
-        return f"{type(self)} key={self.key!r} value={self._kv.value!r}"
+        return f"{type(self)} key={self.key!r} value={self.value!r}"
 
 
 class PutEvent(Event):
@@ -47,30 +46,30 @@ class DeleteEvent(Event):
     """A key was deleted, or its lease expired."""
 
 
-def new_event(event: wire.Event) -> Event:
-    """Convert a wire event to a `PutEvent` or `DeleteEvent`."""
-    return DeleteEvent(event) if event.type == wire.EventType.DELETE else PutEvent(event)
+def new_event(event: etcdrpc.Event) -> Event:
+    """Convert an event message to a `PutEvent` or `DeleteEvent`."""
+    return DeleteEvent(event) if event.type == EventType.DELETE else PutEvent(event)
 
 
 class WatchResponse:
     """A batch of events that arrived together.
 
     Attributes:
-        header (ResponseHeader): A header in which only `revision` is set.
-        events (list[Event]): The events, in order.
+        header (ResponseHeader): The response's header, with the store's revision.
+        events (list[Event]): The events, in order. Empty in a progress notification.
     """
 
-    def __init__(self, header: ResponseHeader, events: list[Event]) -> None:
+    def __init__(self, header: etcdrpc.ResponseHeader, events: list[Event]) -> None:
         self.header = header
         self.events = events
 
 
-def responses(messages: list[wire.Event]) -> list[WatchResponse]:
-    """Wrap a batch of wire events in a single `WatchResponse`, and return it as a one-item list.
+def responses(messages: list[etcdrpc.Event]) -> list[WatchResponse]:
+    """Wrap a batch of event messages in one `WatchResponse`, and return it as a one-item list.
 
     Returns [] if the batch is empty.
     """
     if not messages:
         return []
     events = [new_event(message) for message in messages]
-    return [WatchResponse(ResponseHeader(revision=events[-1].mod_revision), events)]
+    return [WatchResponse(etcdrpc.ResponseHeader(revision=events[-1].mod_revision), events)]

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from enum import IntEnum
+import sys
+from enum import Enum, IntEnum
 
 from petcd.client import errors as e
+from petcd.compat.etcd3.combined import combined
 
 
 class Etcd3Exception(Exception):
@@ -54,7 +56,7 @@ class RevisionCompactedError(Etcd3Exception):
 
 
 class StatusCode(IntEnum):
-    """The gRPC status codes, named as in grpcio."""
+    """The gRPC status codes, which equal the members of `grpc.StatusCode` with the same names."""
 
     CANCELLED = 1
     UNKNOWN = 2
@@ -73,11 +75,22 @@ class StatusCode(IntEnum):
     DATA_LOSS = 15
     UNAUTHENTICATED = 16
 
+    def __eq__(self, other: object) -> bool:
+        if isinstance(other, Enum) and type(other).__name__ == "StatusCode":
+            return other.name == self.name
+        return int.__eq__(self, other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = int.__hash__
+
 
 class RpcError(Etcd3Exception):
     """A server error that has no more specific exception class in this module.
 
-    python-etcd3 raises `grpc.RpcError` for these errors. This class takes its place.
+    python-etcd3 raises `grpc.RpcError` for these errors. If the application has imported grpcio,
+    the raised exception is an instance of both classes.
     """
 
     def __init__(self, error: e.ClientError) -> None:
@@ -102,9 +115,15 @@ _BY_CODE: dict[int, type[Etcd3Exception]] = {
 }
 
 
-def translated(error: e.ClientError) -> Etcd3Exception:
+def translated(error: e.ClientError) -> Exception:
     """Return the python-etcd3 exception that corresponds to `error`."""
     if isinstance(error, e.Compacted) and error.revision:
         return RevisionCompactedError(error.revision)
-    made = _BY_CODE.get(error.code)
-    return RpcError(error) if made is None else made(str(error))
+    if isinstance(error, e.ClientClosed):
+        return combined(RpcError, ValueError, error)
+    if error.code in _BY_CODE:
+        return _BY_CODE[error.code](str(error))
+    grpc_error = getattr(sys.modules.get("grpc"), "RpcError", None)
+    return (
+        combined(RpcError, grpc_error, error) if isinstance(grpc_error, type) else RpcError(error)
+    )

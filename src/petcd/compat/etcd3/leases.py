@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Protocol
+from typing import Protocol, cast
 
-from petcd.wire.lease import LeaseKeepAliveResponse, LeaseTimeToLiveResponse
+from petcd.compat.etcd3.etcdrpc import LeaseKeepAliveResponse, LeaseTimeToLiveResponse
 
 
 class LeaseClient(Protocol):
@@ -26,10 +26,10 @@ class Lease:
         ttl (int): The granted time to live, in seconds.
     """
 
-    def __init__(self, lease_id: int, ttl: int, etcd_client: LeaseClient) -> None:
+    def __init__(self, lease_id: int, ttl: int, etcd_client: LeaseClient | None = None) -> None:
         self.id = lease_id
         self.ttl = ttl
-        self.etcd_client = etcd_client
+        self.etcd_client = cast(LeaseClient, etcd_client)
 
     def revoke(self) -> None:
         """Revoke the lease and delete the keys attached to it."""

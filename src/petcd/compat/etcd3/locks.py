@@ -12,12 +12,11 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Any, Protocol, Self
 
+from petcd.compat.etcd3.etcdrpc import FilterType, LeaseKeepAliveResponse
 from petcd.compat.etcd3.events import Event
-from petcd.compat.etcd3.exceptions import LockTimedOut, WatchTimedOut
+from petcd.compat.etcd3.exceptions import LockTimedOut, RevisionCompactedError, WatchTimedOut
 from petcd.compat.etcd3.leases import Lease
 from petcd.compat.etcd3.transactions import BaseCompare, Operation, Text, Transactions
-from petcd.wire.lease import LeaseKeepAliveResponse
-from petcd.wire.watch import FilterType
 
 TIMEOUT_S = 10
 """How long `acquire` waits by default, and how long a `with` statement waits."""
@@ -52,7 +51,7 @@ class Lock:
     Args:
         name: The lock's name. Its key is `/locks/` followed by the name.
         ttl: Lease TTL in seconds.
-        etcd_client: The `Etcd3Client` to use.
+        etcd_client: The `Etcd3Client` to use. A subclass can set it as a class attribute instead.
 
     Example:
         ```python
@@ -66,16 +65,18 @@ class Lock:
     """
 
     lock_prefix = "/locks/"
+    etcd_client: LockClient
 
-    def __init__(self, name: str, ttl: int = 60, *, etcd_client: LockClient) -> None:
+    def __init__(self, name: str, ttl: int = 60, etcd_client: LockClient | None = None) -> None:
         self.name = name
         self.ttl = ttl
-        self.etcd_client = etcd_client
+        if etcd_client is not None:
+            self.etcd_client = etcd_client
         self.key = self.lock_prefix + name
         self.lease: Lease | None = None
         # 122 random bits. A time-based UUID can repeat in containers that share a MAC address.
         self.uuid = uuid.uuid4().bytes
-        self._entered_in_process = 0
+        self._acquired_in_process = 0
 
     def acquire(self, timeout: float | None = TIMEOUT_S) -> bool:
         """Wait until the lock is acquired.
@@ -91,7 +92,7 @@ class Lock:
             lease = self.etcd_client.lease(self.ttl)
             held_at = self._taken(lease)
             if not held_at:
-                self.lease = lease
+                self.lease, self._acquired_in_process = lease, os.getpid()
                 return True
             lease.revoke()
             left = None if until is None else until - time.monotonic()
@@ -127,6 +128,8 @@ class Lock:
             )
         except WatchTimedOut:
             return False
+        except RevisionCompactedError:
+            pass  # The deletion may have been compacted, so try the lock again.
         return True
 
     def release(self) -> bool:
@@ -167,14 +170,13 @@ class Lock:
                 f"lock {self.name!r} was not acquired within {TIMEOUT_S} s, because another client "
                 "holds it; call acquire(timeout=...) to wait longer"
             )
-        self._entered_in_process = os.getpid()
         return self
 
     def __exit__(
         self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
+        exception_type: type[BaseException] | None,
+        exception_value: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        if self._entered_in_process == os.getpid():
+        if self._acquired_in_process == os.getpid():
             self.release()

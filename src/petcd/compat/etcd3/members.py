@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Protocol
+from typing import Protocol, cast
 
 
 class Alarm:
@@ -45,13 +45,13 @@ class Member:
         name: str,
         peer_urls: Sequence[str],
         client_urls: Sequence[str],
-        etcd_client: MemberClient,
+        etcd_client: MemberClient | None = None,
     ) -> None:
         self.id = id
         self.name = name
         self.peer_urls = peer_urls
         self.client_urls = client_urls
-        self._etcd_client = etcd_client
+        self._etcd_client = cast(MemberClient, etcd_client)
 
     def __str__(self) -> str:
         return f"Member {self.id}: peer urls: {self.peer_urls}, client urls: {self.client_urls}"

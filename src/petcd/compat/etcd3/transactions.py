@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
-from petcd.client.requests.kv import lease_id
 from petcd.client.transactions import HasId
+from petcd.compat.etcd3 import etcdrpc
+from petcd.compat.etcd3.arguments import to_bool, to_lease_id
+from petcd.compat.etcd3.messages import to_wire
 from petcd.wire import kv as wire
 
 Text = str | bytes
+_OPERATORS: dict[int | None, str] = {
+    wire.CompareResult.EQUAL: "==",
+    wire.CompareResult.NOT_EQUAL: "!=",
+    wire.CompareResult.LESS: "<",
+    wire.CompareResult.GREATER: ">",
+}
 
 
 def to_bytes(text: Text) -> bytes:
@@ -52,20 +61,27 @@ class BaseCompare:
     __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
-        keys = self.key if self.range_end is None else f"[{self.key!r}, {self.range_end!r})"
-        names = wire.CompareResult.names()
-        relation = "?" if self.op is None else names[self.op]
-        return f"{type(self).__name__}: {keys!r} {relation} {self.value!r}"
+        keys = self.key if self.range_end is None else f"[{self.key!s}, {self.range_end!s})"
+        return f"{type(self)}: {keys!s} {_OPERATORS.get(self.op)} '{self.value}'"
 
-    def build_message(self) -> wire.Compare:
-        """Build the wire message. Raises ValueError if no comparison operator was applied."""
+    def build_message(self) -> etcdrpc.Compare:
+        """Build the message. Raises ValueError if no comparison operator was applied."""
+        compare = etcdrpc.Compare(key=to_bytes(self.key), result=self.op)
+        if self.range_end is not None:
+            compare.range_end = to_bytes(self.range_end)
         if self.op is None:
             raise ValueError("op must be one of =, !=, < or >")
-        made = wire.Compare(key=to_bytes(self.key), result=self.op, target=self.target)
-        if self.range_end is not None:
-            made.range_end = to_bytes(self.range_end)
-        setattr(made, self._field, self._operand())
-        return made
+        self.build_compare(compare)
+        return compare
+
+    def build_compare(self, compare: etcdrpc.Compare) -> None:
+        """Set the target and the operand. A subclass can override this method.
+
+        Args:
+            compare: The message to complete.
+        """
+        compare.target = self.target
+        setattr(compare, self._field, self._operand())
 
     def _operand(self) -> Any:
         return int(self.value)
@@ -149,8 +165,8 @@ class Put:
         return wire.PutRequest(
             key=to_bytes(self.key),
             value=to_bytes(self.value),
-            lease=lease_id(self.lease),
-            prev_kv=self.prev_kv,
+            lease=to_lease_id(self.lease),
+            prev_kv=to_bool("prev_kv", self.prev_kv),
         )
 
 
@@ -195,7 +211,8 @@ class Delete:
     def request(self) -> wire.DeleteRangeRequest:
         """Build the standalone `DeleteRangeRequest`."""
         end = b"" if self.range_end is None else to_bytes(self.range_end)
-        return wire.DeleteRangeRequest(key=to_bytes(self.key), range_end=end, prev_kv=self.prev_kv)
+        prev_kv = to_bool("prev_kv", self.prev_kv)
+        return wire.DeleteRangeRequest(key=to_bytes(self.key), range_end=end, prev_kv=prev_kv)
 
 
 class Txn:
@@ -224,13 +241,20 @@ class Txn:
     def request(self) -> wire.TxnRequest:
         """Build the standalone `TxnRequest`."""
         return wire.TxnRequest(
-            compare=[each.build_message() for each in self.compare],
-            success=[each.message() for each in self.success or ()],
-            failure=[each.message() for each in self.failure or ()],
+            compare=[to_wire(each.build_message()) for each in self.compare],
+            success=_messages("success", self.success),
+            failure=_messages("failure", self.failure),
         )
 
 
 Operation = Put | Get | Delete | Txn
+
+
+def _messages(name: str, operations: Iterable[Operation] | None) -> list[wire.RequestOp]:
+    given = list(operations or ())
+    if not all(isinstance(each, Operation) for each in given):
+        raise TypeError(f"{name} must contain only the operations put, get, delete and txn")
+    return [each.message() for each in given]
 
 
 class Transactions:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from petcd.client.requests.kv import lease_id as lease_to_id
+from petcd.compat.etcd3.arguments import to_lease_id as lease_to_id
 from petcd.compat.etcd3.events import Event, WatchResponse
 from petcd.compat.etcd3.transactions import to_bytes
 from petcd.wire.ranges import prefix_end
@@ -19,11 +19,13 @@ def increment_last_byte(byte_string: bytes) -> bytes:
         IndexError: `byte_string` is empty. python-etcd3 raises the same exception, so an unset
             prefix never selects every key.
     """
-    if not byte_string:
+    prefix = bytes(byte_string)
+    if not prefix:
         raise IndexError("the prefix is empty; use get_all() or a range to select every key")
-    return prefix_end(byte_string)
+    return prefix_end(prefix)
 
 
 def response_to_event_iterator(response_iterator: Iterable[WatchResponse]) -> Iterator[Event]:
     """Iterate over the events of all watch responses, in order."""
-    return (event for response in response_iterator for event in response.events)
+    for response in response_iterator:
+        yield from response.events

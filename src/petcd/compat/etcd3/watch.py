@@ -1,35 +1,65 @@
-"""Watches in python-etcd3's style: consumed by a callback or an iterator, and cancelled by ID."""
+"""Watches in python-etcd3's style: consumed by a callback or an iterator, and cancelled by ID.
+
+The module `watching` reads the stream and calls the callbacks.
+"""
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import count
 from threading import Event as Signal
-from threading import Thread, Timer
+from threading import Timer
 from typing import Any
+from weakref import WeakValueDictionary
 
 from petcd.base.durations import DURATION_S_MAX
-from petcd.client import errors as e
-from petcd.client.blocking.watches import Watch, Watches
+from petcd.compat.etcd3.arguments import to_bool, to_int
+from petcd.compat.etcd3.combined import combined
 from petcd.compat.etcd3.connecting import CONNECT_S, translating
-from petcd.compat.etcd3.events import WatchResponse, responses
-from petcd.compat.etcd3.exceptions import ConnectionFailedError, Etcd3Exception, WatchTimedOut
+from petcd.compat.etcd3.events import WatchResponse
+from petcd.compat.etcd3.exceptions import ConnectionFailedError, WatchTimedOut
 from petcd.compat.etcd3.transactions import Text, to_bytes
-from petcd.wire.watch import WatchCreateRequest
-
-_log = logging.getLogger("petcd.compat.etcd3")
-Callback = Callable[[WatchResponse | Exception], Any]
+from petcd.compat.etcd3.watching import Callback as Callback
+from petcd.compat.etcd3.watching import Subscription, Watches
+from petcd.wire.watch import FilterType, WatchCreateRequest
 
 
 class Watcher:
-    """Tracks a client's watches. Each watch survives lost connections until it is cancelled."""
+    """Tracks a client's watches. Each watch survives lost connections until it is cancelled.
+
+    Attributes:
+        timeout (float | None): Seconds to wait for the server to create a watch.
+    """
 
     def __init__(self, watches: Watches, timeout: float | None) -> None:
         self._watches = watches
-        self._timeout = timeout
+        self.timeout = timeout
         self._numbers = count(1)
-        self._open: dict[int, ActiveWatch] = {}
+        self._open: WeakValueDictionary[int, Subscription] = WeakValueDictionary()
+
+    def add_callback(
+        self,
+        key: Text,
+        callback: Callback,
+        range_end: Text | None = None,
+        start_revision: int | None = None,
+        progress_notify: bool = False,
+        filters: Sequence[int] | None = None,
+        prev_kv: bool = False,
+    ) -> int:
+        """Create a watch and return its ID.
+
+        The client's callback thread passes each response to `callback`, and the exception if the
+        watch fails.
+        """
+        if not callable(callback):
+            raise TypeError(f"callback must be callable, not {type(callback).__name__}")
+        request = _request(key, range_end, start_revision, progress_notify, filters, prev_kv)
+        return self._start(Subscription(self._watches, request, callback))
+
+    def call_back(self, key: Text, callback: Callback, **options: Any) -> int:
+        """Create a watch as `add_callback` does. This is that method's name in petcd 0.4.0."""
+        return self.add_callback(key, callback, **options)
 
     def begin(
         self,
@@ -40,49 +70,62 @@ class Watcher:
         filters: Sequence[int] | None = None,
         prev_kv: bool = False,
     ) -> tuple[int, ActiveWatch]:
-        """Create a watch and wait for the server to confirm it. Return its ID and the watch.
+        """Create a watch, and return its ID and an iterable of its responses."""
+        request = _request(key, range_end, start_revision, progress_notify, filters, prev_kv)
+        subscription = Subscription(self._watches, request, None)
+        return self._start(subscription), ActiveWatch(subscription)
 
-        `progress_notify` has no effect: the client always requests progress notifications, to know
-        where to resume, and never passes them to the application.
-
-        Raises WatchTimedOut if the server does not confirm the watch within the client's timeout.
-        If the client has no timeout, waits for `CONNECT_S` seconds and then raises
-        ConnectionFailedError.
-        """
-        request = WatchCreateRequest(
-            key=to_bytes(key),
-            range_end=b"" if range_end is None else to_bytes(range_end),
-            start_revision=start_revision or 0,
-            filters=list(filters or ()),
-            prev_kv=prev_kv,
-            progress_notify=True,
-        )
-        watch = self._watches.open(request, lambda events: responses(list(events)))
-        timeout = WatchTimeout(watch, CONNECT_S if self._timeout is None else self._timeout)
-        active = ActiveWatch(watch)
-        with timeout, translating():
-            active.enter()
-        if timeout.has_expired:
-            raise ConnectionFailedError() if self._timeout is None else WatchTimedOut()
+    def _start(self, subscription: Subscription) -> int:
+        """Wait until the server has created the watch. Raises Etcd3Exception."""
+        limit_s = CONNECT_S if self.timeout is None else self.timeout
+        until = self._watches.channel.io.now() + limit_s
+        try:
+            with translating():
+                self._watches.add(subscription)
+                if not subscription.started.wait(until):
+                    raise self._timeout_error()
+                if subscription.rejection is not None:
+                    raise subscription.rejection
+        except BaseException:
+            subscription.cancel()
+            raise
         number = next(self._numbers)
-        self._open[number] = active
-        return number, active
-
-    def call_back(self, key: Text, callback: Callback, **options: Any) -> int:
-        """Create a watch and return its ID.
-
-        A new thread passes each response to `callback`. If the watch fails, the thread passes the
-        exception to `callback`.
-        """
-        number, active = self.begin(key, **options)
-        Thread(target=_deliver, args=(active, callback), name="petcd watch", daemon=True).start()
+        self._open[number] = subscription
         return number
 
-    def cancel(self, number: int) -> None:
-        """Cancel a watch, unless it was already cancelled."""
-        active = self._open.pop(number, None)
-        if active is not None:
-            active.watch.cancel()
+    def _timeout_error(self) -> Exception:
+        if self.timeout is None:
+            return ConnectionFailedError()
+        is_connected = any(reader.stream.is_open for reader in self._watches.readers.copy())
+        return WatchTimedOut() if is_connected else combined(WatchTimedOut, ConnectionFailedError)
+
+    def cancel(self, number: int | None = None, *, watch_id: int | None = None) -> None:
+        """Cancel the watch with the ID `number` or `watch_id`, unless it was already cancelled."""
+        subscription = self._open.pop(number or watch_id or 0, None)
+        if subscription is not None:
+            subscription.cancel()
+
+
+def _request(
+    key: Text,
+    range_end: Text | None,
+    start_revision: int | None,
+    progress_notify: bool,
+    filters: Sequence[int] | None,
+    prev_kv: bool,
+) -> WatchCreateRequest:
+    request = WatchCreateRequest(
+        key=to_bytes(key),
+        range_end=b"" if range_end is None else to_bytes(range_end),
+        start_revision=to_int("start_revision", start_revision),
+        progress_notify=bool(progress_notify),
+        filters=[to_int("each of filters", each) for each in filters or ()],
+        prev_kv=to_bool("prev_kv", prev_kv),
+    )
+    if not FilterType.names().keys() >= set(request.filters):
+        raise ValueError("filters must contain only FilterType.NOPUT and FilterType.NODELETE")
+    request.encode()  # A number that is out of range must raise here, not in the reader thread.
+    return request
 
 
 class ActiveWatch:
@@ -92,28 +135,28 @@ class ActiveWatch:
     compacted, that error is also raised during iteration, not when the watch is created.
     """
 
-    def __init__(self, watch: Watch[WatchResponse]) -> None:
+    def __init__(self, watch: Subscription) -> None:
         self.watch = watch
-        self._compacted: e.Compacted | None = None
 
     def enter(self) -> None:
-        """Wait until the server has created the watch. Raises ClientError."""
-        try:
-            self.watch.__enter__()
-        except e.Compacted as error:
-            self._compacted = error
+        """Wait until the server has created the watch."""
+        self.watch.started.wait()
 
     def __iter__(self) -> Iterator[WatchResponse]:
         with translating():
-            if self._compacted is not None:
-                raise self._compacted
-            yield from self.watch
+            while (response := self.watch.next()) is not None:
+                if isinstance(response, Exception):
+                    raise response
+                yield response
+
+    def __del__(self) -> None:
+        self.watch.cancel()  # The application has dropped the iterator.
 
 
 class WatchTimeout:
     """Cancels a watch if the `with` block takes longer than `seconds` (None: no limit)."""
 
-    def __init__(self, watch: Watch[WatchResponse], seconds: float | None) -> None:
+    def __init__(self, watch: Subscription, seconds: float | None) -> None:
         self._watch = watch
         self._expired = Signal()
         is_endless = seconds is None or seconds > DURATION_S_MAX
@@ -139,16 +182,14 @@ class WatchTimeout:
             self._timer.join()
 
 
-def _deliver(active: ActiveWatch, callback: Callback) -> None:
-    try:
-        for response in active:
-            _safely(callback, response)
-    except Etcd3Exception as error:
-        _safely(callback, error)
+class Watch:
+    """A watch ID together with its client and its iterator, for applications to keep."""
 
+    def __init__(self, watch_id: int, iterator: object = None, etcd_client: Any = None) -> None:
+        self.watch_id = watch_id
+        self.iterator = iterator
+        self.etcd_client = etcd_client
 
-def _safely(callback: Callback, item: WatchResponse | Exception) -> None:
-    try:
-        callback(item)
-    except Exception:
-        _log.exception("Watch callback failed")
+    def cancel(self) -> None:
+        """Cancel the watch."""
+        self.etcd_client.cancel_watch(self.watch_id)
