@@ -1,13 +1,17 @@
 """`petcd doctor` learns what a member knows: warnings, settings, and why it cannot start."""
 
+import asyncio
 import base64
+import io
 import json
 import shutil
 import socket
 import subprocess
 import sys
+import threading
 import urllib.request
 from collections.abc import Iterator
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -27,7 +31,10 @@ from doctor_reports import (
 )
 from secure_members import SecureMember
 
+from petcd.cli import petcd_runner
+from petcd.cli.ctl.console import Console
 from testkit.clusters import fresh_members
+from testkit.ports import free_port
 from testkit.servers import Server
 
 pytestmark = pytest.mark.timeout(300)
@@ -121,6 +128,59 @@ class TestPasswordCluster:
         until(ask, lambda report: report["failure_tolerance"])
         victim.kill()
         until(ask, lambda report: first(report).startswith("member_unreachable"))
+
+
+async def relay(member: Server, port: int, drops: threading.Event) -> asyncio.Server:
+    """Forward to a member's peer port. While `drops` is set, a large response stalls."""
+
+    async def copy(source, sink, may_stall: bool) -> None:
+        with suppress(OSError), closing(sink):
+            while data := await source.read(65536):
+                if may_stall and drops.is_set() and len(data) > 4000:
+                    await source.read()
+                    return
+                sink.write(data)
+
+    async def serve(reader, writer) -> None:
+        with suppress(OSError), closing(writer):
+            from_member, to_member = await asyncio.open_connection("127.0.0.1", member.peer_port)
+            await asyncio.gather(copy(reader, to_member, False), copy(from_member, writer, True))
+
+    return await asyncio.start_server(serve, "127.0.0.1", port)
+
+
+def test_dropped_large_packets_are_named_before_any_large_write() -> None:
+    members, drops, port = fresh_members(["petcd"] * 3), threading.Event(), free_port()
+    victim, ask = members[2], command(members[0], "--skip=hashes")
+    victim.flags += (f"--listen-peer-urls={victim.peer_url}",)
+    victim.peer_url = f"http://127.0.0.1:{port}"
+
+    def scenario() -> None:
+        with running(members):
+            drops.set()
+            report = finding(ask, "link_drops_packets", member="m3", peer="m1, m2")
+            assert first(report).startswith("link_drops") and not report["failure_tolerance"]
+            drops.clear()
+            until(
+                ask, lambda report: report["failure_tolerance"] and "conditions" in report["passed"]
+            )
+
+    async def main() -> None:
+        with closing(await relay(victim, port, drops)):
+            await asyncio.to_thread(scenario)
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+
+    asyncio.run(main())
+
+
+def test_advice_carries_the_credentials_of_the_environment(tmp_path: Path) -> None:
+    member, out = SecureMember("petcd", Authority(tmp_path, days=YEAR), "m1"), io.BytesIO()
+    words = member.etcdctl_flags()
+    variables = {f"ETCDCTL_{words[at][2:].upper()}": words[at + 1] for at in (0, 2, 4, 6)}
+    with running([member]):
+        petcd_runner.run(["doctor"], variables, console := Console(io.BytesIO(), out, out))
+        console.flush()
+    assert f"ETCDCTL_CACERT={variables['ETCDCTL_CACERT']} " in out.getvalue().decode()
 
 
 def test_a_member_without_its_peer_certificate_uses_the_client_port(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import textwrap
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import aclosing
+from dataclasses import replace
 from itertools import groupby
 
 from petcd.api.doctor.advice import CONFIG_FILE
@@ -57,7 +58,6 @@ def run(session: Session) -> None:
         skipped=skipped,
         backup_age_max_s=flags.seconds("max-backup-age"),
         scrub_delay_max_s=flags.seconds("max-scrub-delay"),
-        variables=_variables(session),
     )
     try:
         report = asyncio.run(_examine(session, options))
@@ -92,7 +92,7 @@ async def _examine(session: Session, options: Options) -> DoctorResponse:
     if options.scrub_delay_max_s <= 0:
         raise UsageError("--max-scrub-delay: all durations must be positive")
     async with aclosing(open_source(session, reports_outage=True)) as source:
-        return await examine(source, options)
+        return await examine(source, replace(options, variables=_variables(session)))
 
 
 def open_source(session: Session, *, reports_outage: bool = False) -> ClientSource:

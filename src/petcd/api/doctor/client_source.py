@@ -56,6 +56,7 @@ class Contact:
     facts: MemberFacts | None = None
     error: str = ""
     status_error: e.ClientError | None = None
+    are_facts_late: bool = False
 
     @property
     def member_id(self) -> int:
@@ -234,6 +235,8 @@ class ClientSource:
     ) -> MemberFacts | None:
         target = pages.state_target(each.address for each in self._endpoints) + more
         page = await pages.fetch(contact.endpoint, self._page_tls, target, timeout_s, self._token)
+        if not more:
+            contact.are_facts_late = page.error == "timed out"
         return pages.facts_in_state(page.text)
 
     @property
@@ -406,7 +409,8 @@ class ClientSource:
         if page.error == "timed out":
             return pages.timed_out(timeout_s)
         if probe := pages.probe_in(page.text or page.failure):
-            return probe
+            late = "its large responses time out, although small responses arrive"
+            return probe._replace(failure=probe.failure or late * contact.are_facts_late)
         try:
             read = RangeRequest(key=b"health", count_only=True)
             await self._call(contact, methods.RANGE, read, RangeResponse, timeout_s=timeout_s)

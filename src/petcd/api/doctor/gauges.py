@@ -134,7 +134,7 @@ def member_families(facts: MemberFacts) -> list[Family]:
         ),
         gauge(
             ROUND_TRIP,
-            "The median of the last three round-trip times to each peer.",
+            "The shorter of the last two round-trip times to each peer.",
             [((f"{each.ID:x}",), each.time_us / 1e6) for each in facts.round_trips],
             by=("To",),
         ),

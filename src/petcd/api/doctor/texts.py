@@ -97,8 +97,8 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "member_unreachable": (
         "Member {member} does not respond ({reason}).",
-        "The cause is unknown. Read the member's log, check its host and network, and start the "
-        "member if it is not running.",
+        "The member has reported no cause. Read its log, check its host, listen URLs and firewall, "
+        "and start the member if it is not running.",
     ),
     "member_not_started": (
         "Member {member} was added to the cluster, but has never started.",

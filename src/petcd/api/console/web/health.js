@@ -11,7 +11,7 @@ import { count, t } from "./words.js";
 const EVERY_MS = 1000;
 const STANDALONE_EVERY_MS = 1500; // `petcd console` connects to every member for each report
 const CONFIRM_MS = 300;
-const TIMEOUT_MS = 12000;
+const TIMEOUT_MS = 15000;
 
 const listeners = [];
 let isConfirming = false;

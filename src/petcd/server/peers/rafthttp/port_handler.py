@@ -23,6 +23,7 @@ comes from a web page and is rejected. Source: etcd's rafthttp/http.go and etcdh
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
@@ -51,6 +52,7 @@ from petcd.server.peers.rafthttp.identity import (
 )
 from petcd.server.peers.rafthttp.messages import decode_message
 from petcd.server.peers.rafthttp.network import PeerNetwork
+from petcd.server.peers.rafthttp.prober import LARGE_BYTES
 from petcd.server.peers.rafthttp.snapshot_sink import SnapshotSink
 from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
 from petcd.server.peers.rafthttp.streams import MESSAGE_BYTES_MAX
@@ -269,7 +271,9 @@ class PortHandler:
 
     def _probing(self, request: HttpRequest, respond: HttpResponder) -> None:
         now = datetime.fromtimestamp(self._wall(), UTC).isoformat().replace("+00:00", "Z")
-        respond.send(200, [_TEXT], b'{"OK":true,"Now":"%s"}\n' % now.encode())
+        # The padding lets the caller of a large request test both directions.
+        padding = os.urandom(min(len(request.body), LARGE_BYTES))
+        respond.send(200, [_TEXT], b'{"OK":true,"Now":"%s"}\n' % now.encode() + padding)
 
 
 def path_of(request: HttpRequest) -> str:

@@ -63,14 +63,13 @@ class Prober:
         self.error = ""
         """Why the last probe has failed, or ""."""
         self._warned: set[str] = set()
-        self._latest_s: deque[float] = deque(maxlen=3)
+        self._latest_s: deque[float] = deque(maxlen=2)
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     @property
     def recent_round_trip_s(self) -> float:
-        """The median of the last probes, or 0 before the second. One slow probe has no effect."""
-        times = sorted(self._latest_s)
-        return times[-2] if len(times) > 1 else 0.0
+        """The faster of the last two probes, or 0 before the second. Load delays single probes."""
+        return min(self._latest_s) if len(self._latest_s) > 1 else 0.0
 
     def stop(self) -> None:
         """Stop probing."""
