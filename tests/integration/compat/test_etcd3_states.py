@@ -43,6 +43,35 @@ def test_a_lock_is_waited_for_though_the_history_of_its_holder_is_compacted():
         assert client.lock("name").acquire(timeout=5)
 
 
+@pytest.mark.parametrize("timeout", [None, 60])
+def test_a_lock_is_still_waited_for_if_its_watch_is_not_created_in_time(timeout):
+    class Client(etcd3.Etcd3Client):
+        def watch_once(self, *args, **kwargs):
+            server.pause()
+            try:
+                return super().watch_once(*args, **kwargs)
+            finally:
+                server.resume()
+                holder.release()
+
+    with petcd.Server() as server, Client(port=server.port) as client:
+        holder = client.lock("name")
+        holder.acquire()
+        client.watcher.timeout = 0.05
+        assert client.lock("name").acquire(timeout)
+
+
+def test_a_with_statement_releases_a_lock_that_a_subclass_has_acquired():
+    class Lock(etcd3.Lock):
+        def acquire(self, timeout=10):
+            return self.etcd_client.put_if_not_exists(self.key, self.uuid)
+
+    with petcd.Server() as server, etcd3.client(port=server.port) as client:
+        with Lock("name", etcd_client=client) as lock:
+            assert lock.is_acquired()
+        assert not lock.is_acquired()
+
+
 def test_the_value_of_a_lock_depends_on_neither_the_clock_nor_the_mac_address():
     lock = etcd3.locks.Lock("name", etcd_client=None)
     assert uuid.UUID(bytes=lock.uuid).version == 4

@@ -95,8 +95,7 @@ class Lock:
                 self.lease, self._acquired_in_process = lease, os.getpid()
                 return True
             lease.revoke()
-            left = None if until is None else until - time.monotonic()
-            if (left is not None and left <= 0) or not self._freed(held_at, left):
+            if not self._wait(held_at, until):
                 return False
 
     def _taken(self, lease: Lease) -> int:
@@ -118,7 +117,11 @@ class Lock:
         revision: int = holder.response_header.revision
         return revision
 
-    def _freed(self, held_at: int, timeout: float | None) -> bool:
+    def _wait(self, held_at: int, until: float | None) -> bool:
+        """Wait until the lock may be free. Return False if the deadline passes first."""
+        timeout = None if until is None else until - time.monotonic()
+        if timeout is not None and timeout <= 0:
+            return False
         try:
             self.etcd_client.watch_once(
                 self.key,
@@ -126,8 +129,8 @@ class Lock:
                 start_revision=held_at + 1,
                 filters=[FilterType.NOPUT],
             )
-        except WatchTimedOut:
-            return False
+        except WatchTimedOut:  # Also if the watch was not created in time, or the client closed.
+            return until is None or time.monotonic() < until
         except RevisionCompactedError:
             pass  # The deletion may have been compacted, so try the lock again.
         return True
@@ -170,6 +173,7 @@ class Lock:
                 f"lock {self.name!r} was not acquired within {TIMEOUT_S} s, because another client "
                 "holds it; call acquire(timeout=...) to wait longer"
             )
+        self._acquired_in_process = os.getpid()  # A subclass may have replaced `acquire`.
         return self
 
     def __exit__(
