@@ -110,17 +110,20 @@ def test_a_callback_that_raises_is_logged_and_one_that_exits_ends_only_its_watch
     assert (caplog.text.count("callback failed"), caplog.text.count("SystemExit")) == (2, 1)
 
 
-def test_the_backlog_of_a_blocked_callback_is_bounded_and_loses_nothing(etcd, monkeypatch):
-    monkeypatch.setattr(watching, "KEPT_EVENTS_MAX", 5)
+@pytest.mark.parametrize(("events_max", "size"), [(5, 1), (50, 80_000)])
+def test_the_backlog_of_a_blocked_callback_is_bounded_and_loses_nothing(
+    etcd, monkeypatch, events_max, size
+):
+    monkeypatch.setattr(watching, "KEPT_EVENTS_MAX", events_max)
     inbox, gate = Inbox(), threading.Event()
     number = etcd.add_watch_callback("a", lambda response: gate.wait(WAIT_S) and inbox(response))
-    values = [b"%d" % number for number in range(40)]
+    values = [bytes([number]) * size for number in range(40)]
     marks, _ = etcd.watch("mark")
     for value in values:
         etcd.put("a", value)
         etcd.put("mark", "")
         next(marks)
-    assert etcd.watcher._open[number].queued < 20
+    assert etcd.watcher._open[number].inbox.qsize() < 20
     gate.set()
     assert inbox.take(40) == values
 

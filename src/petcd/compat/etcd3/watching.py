@@ -45,6 +45,9 @@ TICK_S = 1.0
 """How often the reader checks an idle stream, and how long it pauses after a transient error."""
 OPEN_S = 60.0
 """How often the reader forgets cancelled watches while it cannot connect."""
+EVENT_BYTES = 8192
+"""A backlog counts an event once more for each multiple of this size, so that `KEPT_EVENTS_MAX`
+also bounds its memory."""
 Callback = Callable[[WatchResponse | Exception], Any]
 Item = WatchUpdate | e.ClientError
 Inbox: TypeAlias = "queue.SimpleQueue[tuple[Subscription, Item] | None]"
@@ -72,7 +75,7 @@ class Subscription:
         """The first revision that the application has not received, or 0 before the start."""
         self.highest_revision = 0
         self.queued = self.consumed = 0
-        """Counts of events. Each count has one writer, so neither needs a lock."""
+        """Sums of `_weight`. Each sum has one writer, so neither needs a lock."""
         self.is_paused = self.is_ahead = False
 
     def cancel(self) -> None:
@@ -106,7 +109,7 @@ class Subscription:
         events = [new_event(from_wire(etcdrpc.Event, event)) for event in item.events or ()]
         last = events[-1].mod_revision if events else item.header.revision
         self.unread_revision = max(self.unread_revision, last + 1)
-        self.consumed += len(events) or 1
+        self.consumed += _weight(item)
         if self.is_paused and self.consumed == self.queued and (reader := self.reader):
             reader.notify(self)
         return WatchResponse(from_wire(etcdrpc.ResponseHeader, item.header), events)
@@ -296,7 +299,7 @@ class Reader:
             else:
                 self._fail(subscription, error)
         elif update.events or (subscription.wants_progress and not isinstance(update, Broadcast)):
-            subscription.queued += len(update.events or ()) or 1
+            subscription.queued += _weight(update)
             is_full = subscription.queued - subscription.consumed > KEPT_EVENTS_MAX
             if is_full and state.id is not None and not state.ended:
                 subscription.is_paused = True
@@ -319,6 +322,13 @@ class Reader:
             state.on_created = None
             if not state.ended:
                 self.stream.session.cancel(state)
+
+
+def _weight(update: WatchUpdate) -> int:
+    events = update.events or ()
+    pairs = (pair for event in events for pair in (event.kv, event.prev_kv) if pair)
+    size = sum(len(pair.key) + len(pair.value) for pair in pairs)
+    return (len(events) or 1) + size // EVENT_BYTES
 
 
 def _compacted(reason: str, revision: int) -> e.Compacted:
