@@ -1,11 +1,13 @@
 """The drop-in's own behavior. tests/conformance compares the rest with python-etcd3."""
 
+import copy
 import pickle
 
 import pytest
 
 import petcd
 import petcd.compat.etcd3 as etcd3
+from petcd.compat.etcd3 import messages
 from testkit.ports import free_port
 
 
@@ -48,13 +50,36 @@ def test_results_still_work_as_in_0_4_0():
     assert pickle.loads(pickle.dumps(updated)) == updated
 
 
+def test_a_result_is_wrapped_only_where_it_is_read_and_keeps_its_changes(monkeypatch):
+    class Client(etcd3.Etcd3Client):
+        def get_all_response(self):
+            response = super().get_all_response()
+            response.kvs.pop(0)
+            response.kvs[0].value = b"changed"
+            return response
+
+    with petcd.Server() as server, Client(port=server.port) as client:
+        first, second = client.put("a1", "1"), client.put("a2", "2")
+        assert [value for value, _ in client.get_all()] == [b"changed"]
+        monkeypatch.delitem(messages._CLASSES, "KeyValue")  # Wrapping a key would now fail.
+        assert [value for value, _ in client.get_prefix("a")] == [b"1", b"2"]
+        monkeypatch.undo()
+    first.prev_kv.version = 7
+    assert copy.deepcopy(first).prev_kv.version == 7 and not second.prev_kv
+
+
+def test_a_compaction_error_can_be_pickled():
+    error = pickle.loads(pickle.dumps(etcd3.exceptions.RevisionCompactedError(7)))
+    assert error.compacted_revision == 7
+
+
 def test_an_error_with_two_classes_can_be_pickled():
     with petcd.Server() as server, etcd3.client(port=server.port) as client:
         client.close()
         with pytest.raises(etcd3.exceptions.RpcError) as caught:
             client.get("a")
-    copy = pickle.loads(pickle.dumps(caught.value))
-    assert isinstance(copy, ValueError) and copy.details() == caught.value.details()
+    loaded = pickle.loads(pickle.dumps(caught.value))
+    assert isinstance(loaded, ValueError) and loaded.details() == caught.value.details()
 
 
 def test_each_grpc_option_without_an_effect_is_logged_by_name(caplog):

@@ -24,7 +24,7 @@ from petcd.compat.etcd3.leases import Lease
 from petcd.compat.etcd3.locks import Lock
 from petcd.compat.etcd3.members import Alarm as Alarm
 from petcd.compat.etcd3.members import Member
-from petcd.compat.etcd3.messages import from_wire
+from petcd.compat.etcd3.messages import from_wire, to_wire
 from petcd.compat.etcd3.transactions import (
     BaseCompare,
     Delete,
@@ -67,7 +67,9 @@ class KVMetadata:
         response_header (ResponseHeader): The response's header, with the store's revision.
     """
 
-    def __init__(self, keyvalue: etcdrpc.KeyValue, header: etcdrpc.ResponseHeader) -> None:
+    def __init__(
+        self, keyvalue: etcdrpc.KeyValue | kv.KeyValue, header: etcdrpc.ResponseHeader
+    ) -> None:
         self.key = keyvalue.key
         self.create_revision = keyvalue.create_revision
         self.mod_revision = keyvalue.mod_revision
@@ -249,7 +251,8 @@ class Etcd3Client:
             `(value, metadata)`, or `(None, None)` if the key does not exist.
         """
         response = self.get_response(key, **kwargs)
-        return next(_pairs(response), (None, None))
+        found = _key_values(response)
+        return _pair(found[0], response.header) if found else (None, None)
 
     def get_prefix_response(self, key_prefix: Text, **kwargs: Any) -> etcdrpc.RangeResponse:
         """Read the keys with a prefix and return the full response.
@@ -460,11 +463,12 @@ class Etcd3Client:
             ```
         """
         request = Txn(list(compare), list(success or ()), list(failure or ())).request()
-        response = from_wire(etcdrpc.TxnResponse, self._call(methods.TXN, request, kv.TxnResponse))
+        response = self._call(methods.TXN, request, kv.TxnResponse)
+        header = from_wire(etcdrpc.TxnResponse, response).header
         results = [
-            [_pair(found, response.header) for found in each.response_range.kvs]
-            if each.HasField("response_range")
-            else each
+            from_wire(etcdrpc.ResponseOp, each)
+            if each.response_range is None
+            else [_pair(found, header) for found in each.response_range.kvs]
             for each in response.responses
         ]
         return response.succeeded, results
@@ -940,9 +944,17 @@ def _prefixed(prefix: Text, options: dict[str, Any]) -> dict[str, Any]:
     return {**options, "range_end": end}
 
 
-def _pair(found: etcdrpc.KeyValue, header: etcdrpc.ResponseHeader) -> Pair:
+def _key_values(response: Any) -> Sequence[kv.KeyValue]:
+    """Return `response.kvs` without the cost of wrappers. A subclass may supply any response."""
+    source = to_wire(response) if isinstance(response, etcdrpc.RangeResponse) else response
+    found: Sequence[kv.KeyValue] = source.kvs
+    return found
+
+
+def _pair(found: kv.KeyValue, header: etcdrpc.ResponseHeader) -> Pair:
     return found.value, KVMetadata(found, header)
 
 
 def _pairs(response: etcdrpc.RangeResponse) -> Iterator[Pair]:
-    return (_pair(found, response.header) for found in response.kvs)
+    found, header = _key_values(response), response.header
+    return ((each.value, KVMetadata(each, header)) for each in found)

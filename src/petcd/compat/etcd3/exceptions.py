@@ -54,6 +54,9 @@ class RevisionCompactedError(Etcd3Exception):
         self.compacted_revision = compacted_revision
         super().__init__()
 
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self.compacted_revision,), vars(self)
+
 
 class StatusCode(IntEnum):
     """The gRPC status codes, which equal the members of `grpc.StatusCode` with the same names."""

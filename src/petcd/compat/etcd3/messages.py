@@ -1,8 +1,9 @@
 """The base classes that give the messages of `etcdrpc` the behavior of protobuf's messages.
 
-The classes of `petcd.wire` do the encoding. A `Message` keeps its field values in its `__dict__`,
-and supplies a default when a missing field is read. A default sub-message is stored, so that it can
-be modified, but it counts as absent until it is modified.
+A `Message` wraps a message of `petcd.wire`, which holds the scalar fields and does the encoding. A
+sub-message is wrapped when it is first read. From then on, the wrapper in the parent's `__dict__`
+is the field's value. An absent sub-message is a new default, which can be modified, and which
+counts as absent until then.
 
 In protobuf, every message is true. Here an absent sub-message is false and equals `None`, because
 applications written for petcd 0.4.0 test `if response.prev_kv:`. That test cannot tell anything
@@ -14,6 +15,7 @@ Source: the reference of protobuf's Python generated code, and its text format s
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from operator import attrgetter
 from typing import Any, ClassVar, Self, TypeVar
 
 from petcd.wire import codec
@@ -79,32 +81,61 @@ class Repeated(list[M]):
         return self[-1]
 
 
+class _Nested:
+    """The descriptor of a field that holds messages. Python skips it once the value is stored."""
+
+    def __init__(self, field: Field) -> None:
+        self._field = field
+
+    def __get__(self, parent: Message | None, owner: object = None) -> Any:
+        if parent is None:
+            return self
+        name, kind = self._field.name, _class_of(self._field)
+        source = getattr(parent._source, name)
+        value: Message | Repeated[Message]
+        if isinstance(source, list):
+            value = Repeated(kind, [from_wire(kind, each) for each in source])
+        elif source is None:
+            value = kind()
+            vars(value)["_is_default"] = True
+        else:
+            value = from_wire(kind, source)
+        return vars(parent).setdefault(name, value)
+
+
+def _descriptor(field: Field) -> object:
+    if field.target is not None:
+        return _Nested(field)
+    read = attrgetter(f"_source.{field.name}")
+    return property((lambda self: read(self) or _zero(field)) if field.oneof else read)
+
+
 class Message:
     """A message with the fields of the wire message that the subclass names with `wire=`."""
 
-    __slots__ = ("__dict__", "_is_default")
-    _is_default: bool
+    _source: codec.Message
+    _is_default = False
     FIELDS: ClassVar[tuple[Field, ...]]
     _wire: ClassVar[type[codec.Message]]
     _fields: ClassVar[dict[str, Field]]
-    _optional: ClassVar[list[Field]]
-    """The sub-messages and the members of oneofs."""
 
     def __init_subclass__(cls, wire: type[codec.Message] | None = None) -> None:
         if wire is None:
             return
         _CLASSES[wire.__name__] = cls
         cls._wire, cls.FIELDS, cls._fields = wire, wire.FIELDS, {f.name: f for f in wire.FIELDS}
-        cls._optional = [f for f in wire.FIELDS if f.target or f.oneof]
         constants = [(f"{f.name.upper()}_FIELD_NUMBER", f.number) for f in wire.FIELDS]
         for nested in vars(cls).values():
             if isinstance(nested, type) and issubclass(nested, Enum):
                 constants += nested.items()
         for name, number in constants:
             setattr(cls, name, number)
+        for field in wire.FIELDS:
+            setattr(cls, field.name, _descriptor(field))
 
     def __init__(self, **values: Any) -> None:
         """Set the given fields. A sub-message can be a dict, and an enum value can be a name."""
+        vars(self)["_source"] = self._wire()
         for name, value in values.items():
             field = self._field(name)
             if value is not None and field.repeated():
@@ -117,37 +148,25 @@ class Message:
             raise ValueError(f"{type(self).__name__} has no field {name!r}")
         return self._fields[name]
 
-    def __getattr__(self, name: str) -> Any:
-        if name == "_is_default":
-            return False
+    def __setattr__(self, name: str, value: Any) -> None:
         field = self._fields.get(name)
         if field is None:
             raise AttributeError(f"{type(self).__name__} has no field {name!r}")
-        if field.repeated():
-            return vars(self).setdefault(name, Repeated(_class_of(field)) if field.target else [])
-        if field.target is None:
-            return _zero(field)
-        default = _class_of(field)()
-        default._is_default = True
-        return vars(self).setdefault(name, default)
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        if name == "_is_default":
-            return super().__setattr__(name, value)
-        if name not in self._fields:
-            raise AttributeError(f"{type(self).__name__} has no field {name!r}")
-        self.ClearField(self._fields[name].oneof or name)
-        if value is not None:
+        self.ClearField(field.oneof or name)
+        if value is not None and field.target is None:
+            setattr(self._source, name, value)
+        elif value is not None:
             vars(self)[name] = value
-        return None
 
     def _has(self, field: Field) -> bool:
-        is_scalar_choice = field.oneof and field.target is None
-        return field.name in vars(self) and bool(is_scalar_choice or vars(self)[field.name])
+        if field.name in vars(self):
+            return bool(vars(self)[field.name])
+        value = getattr(self._source, field.name)
+        return value is not None if field.oneof else bool(value)
 
     def ListFields(self) -> list[tuple[Field, Any]]:
         """Return each field that is set, which has a `name` and a `number`, with its value."""
-        return [(field, vars(self)[field.name]) for field in self.FIELDS if self._has(field)]
+        return [(field, getattr(self, field.name)) for field in self.FIELDS if self._has(field)]
 
     def HasField(self, field_name: str) -> bool:
         """Return whether a sub-message, a oneof or a member of a oneof is set.
@@ -176,16 +195,16 @@ class Message:
         known = self._fields.get(field_name)
         for field in [known] if known else self._members(field_name):
             vars(self).pop(field.name, None)
-        self._is_default = False
+            setattr(self._source, field.name, [] if field.repeated() else field.zero())
+        self.SetInParent()
 
     def Clear(self) -> None:
         """Reset all fields."""
-        vars(self).clear()
-        self._is_default = False
+        self.ParseFromString(b"")
 
     def SetInParent(self) -> None:
         """Make this sub-message present in its parent, even if it is empty."""
-        self._is_default = False
+        vars(self).pop("_is_default", None)
 
     def SerializeToString(self, *, deterministic: bool = True) -> bytes:
         """Encode the message. The encoding is always deterministic."""
@@ -205,9 +224,7 @@ class Message:
 
     def ParseFromString(self, serialized: bytes) -> int:
         """Replace all fields with those of an encoded message, and return its length."""
-        decoded = self.FromString(serialized)
-        self.Clear()
-        vars(self).update(vars(decoded))
+        object.__setattr__(self, "__dict__", {"_source": self._wire.decode(serialized)})
         return len(serialized)
 
     def MergeFromString(self, serialized: bytes) -> int:
@@ -256,7 +273,7 @@ class Message:
 
     def __setstate__(self, state: tuple[bytes, bool]) -> None:
         self.ParseFromString(state[0])
-        self._is_default = state[1]
+        vars(self)["_is_default"] = state[1]
 
     def __repr__(self) -> str:
         return "".join(f"{line}\n" for line in _lines(self))
@@ -283,31 +300,22 @@ class Message:
 
 
 def from_wire(cls: type[M], wire: codec.Message) -> M:
-    """Convert a wire message."""
+    """Wrap a wire message, which then belongs to the result."""
     message = cls.__new__(cls)
-    values = message.__dict__
-    for name in cls._fields:
-        values[name] = getattr(wire, name)
-    for field in cls._optional:
-        value = values[field.name]
-        if value is None:
-            del values[field.name]
-        elif field.repeated():
-            kind = _class_of(field)
-            values[field.name] = Repeated(kind, [from_wire(kind, each) for each in value])
-        elif field.target is not None:
-            values[field.name] = from_wire(_class_of(field), value)
+    message.__dict__["_source"] = wire
     return message
 
 
 def to_wire(message: Message) -> Any:
-    """Convert a message to an instance of its wire class."""
-    values = {}
-    for field, value in message.ListFields():
-        if field.target is not None:
-            value = [to_wire(each) for each in value] if field.repeated() else to_wire(value)
-        values[field.name] = value
-    return message._wire(**values)
+    """Return the wire message, after updating the sub-messages that have been read or assigned."""
+    for name, value in vars(message).copy().items():
+        if name not in message._fields:
+            continue
+        if message._fields[name].repeated():
+            setattr(message._source, name, [to_wire(each) for each in value])
+        else:
+            setattr(message._source, name, to_wire(value) if value else None)
+    return message._source
 
 
 def _class_of(field: Field) -> type[Message]:

@@ -8,7 +8,7 @@ from typing import Any
 from petcd.client.transactions import HasId
 from petcd.compat.etcd3 import etcdrpc
 from petcd.compat.etcd3.arguments import to_bool, to_lease_id
-from petcd.compat.etcd3.messages import to_wire
+from petcd.compat.etcd3.messages import from_wire, to_wire
 from petcd.wire import kv as wire
 
 Text = str | bytes
@@ -66,11 +66,11 @@ class BaseCompare:
 
     def build_message(self) -> etcdrpc.Compare:
         """Build the message. Raises ValueError if no comparison operator was applied."""
-        compare = etcdrpc.Compare(key=to_bytes(self.key), result=self.op)
-        if self.range_end is not None:
-            compare.range_end = to_bytes(self.range_end)
+        key = to_bytes(self.key)
+        end = b"" if self.range_end is None else to_bytes(self.range_end)
         if self.op is None:
             raise ValueError("op must be one of =, !=, < or >")
+        compare = from_wire(etcdrpc.Compare, wire.Compare(key=key, range_end=end, result=self.op))
         self.build_compare(compare)
         return compare
 
