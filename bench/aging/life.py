@@ -9,13 +9,14 @@ with its documented bound instead.
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from bench.aging.site import ETCD, HOUR_S, Layout, Site, database_file, running_site
 from bench.aging.verdicts import Settings, Verdict, megabytes
 from bench.aging.workload import Workload
+from petcd.storage.backup.names import parse_name
 
 STEPS_PER_DAY = 2
 OPERATOR_STEPS = 10  # Each kind of maintenance happens once in this many steps.
@@ -85,6 +86,27 @@ def file_sizes(directory: Path) -> list[int]:
     return sizes
 
 
+def count_backup_files(directory: Path) -> int:
+    """Count the files, and the segments of one run and hour as the one file that they will become.
+
+    A writer finishes a segment each real second, so a slow machine has more unmerged segments.
+    """
+    counted = set[object]()
+    for _, _, names in os.walk(directory):
+        for name in names:
+            file = parse_name(name)
+            if file is None or file.is_snapshot:
+                counted.add(name)
+            else:
+                counted.add((file.run, file.end.time_ms // (1000 * HOUR_S)))
+    return len(counted)
+
+
+def count_series(metrics: Iterable[str]) -> int:
+    """Count the series, except those that a busy machine adds for each kind of slow step."""
+    return sum(not series.startswith("petcd_long_steps_total") for series in metrics)
+
+
 async def take_sample(site: Site) -> Sample:
     member = site.cluster.members[0]
     assert member.process is not None
@@ -99,8 +121,8 @@ async def take_sample(site: Site) -> Sample:
         wal=sum(wal),
         other_files=len(file_sizes(data_dir)) - len(wal),
         backup=sum(backup),
-        backup_files=len(backup),
-        series=len(await site.metrics(member)),
+        backup_files=count_backup_files(site.backup_dir),
+        series=count_series(await site.metrics(member)),
         descriptors=len(os.listdir(f"/proc/{member.process.pid}/fd")),
         leases=len(leases),
     )

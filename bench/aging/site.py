@@ -12,7 +12,8 @@ import ssl
 import sys
 from base64 import b64encode
 from collections import deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from typing import NamedTuple
@@ -28,6 +29,7 @@ ETCD = "etcd-3.7"
 HOUR_S = 3_600
 RETENTION_S = 12 * HOUR_S
 TIMEOUT_S = 60.0
+WRITE_INTERVAL_S = 0.5
 ROOT = "root"  # also the password
 FLAGS = (
     "--quota-backend-bytes=0",  # the default
@@ -150,7 +152,8 @@ class Site:
                 if ends_s.get(lease, 0) <= self.clock.now_s:
                     await client.leases.revoke(lease)
 
-    async def _wait_serving(self) -> None:
+    async def _wait_serving(self, meanwhile: Callable[[], Awaitable[object]] | None = None) -> None:
+        """Wait until every member is ready, and call `meanwhile` after each failed check."""
         for member in self.cluster.members:
 
             async def serves(member: Server = member) -> bool:
@@ -158,6 +161,9 @@ class Site:
                     raise ServerFailed(f"{self.kind} member {member.name} exited: {member.log()}")
                 with contextlib.suppress(OSError, ServerFailed):
                     return bool(await asyncio.to_thread(self.http, member, [("GET", "/readyz")]))
+                if meanwhile is not None:
+                    await meanwhile()
+                    await asyncio.sleep(WRITE_INTERVAL_S)
                 return False
 
             def describe(member: Server = member) -> str:
@@ -209,7 +215,11 @@ class Site:
         new.initial_cluster_state = "existing"
         self.cluster.introduce()
         new.spawn()
-        await self._wait_serving()
+        async with self.client() as client:
+            # etcd 3.7 does not count a snapshot as applied until it has applied a later entry. If
+            # the snapshot has over 5,000 entries, a new member of an idle cluster therefore rejects
+            # its own registration as "too many requests", and never becomes ready.
+            await self._wait_serving(meanwhile=partial(client.delete, "/absent"))
 
     async def smallest_file_bytes(self) -> int:
         """Compact all history, defragment the first member, and return the size of its file."""

@@ -1,9 +1,13 @@
 """The verdicts and options of `./dev bench aging`."""
 
+from pathlib import Path
+
 import pytest
 
 from bench.aging.command import options
-from bench.aging.life import FIGURES, Life, Sample, judge
+from bench.aging.life import FIGURES, Life, Sample, count_backup_files, judge
+from petcd.storage.backup.names import file_name
+from petcd.storage.backup.records import Mark, Position
 
 MB = 1_000_000
 STEADY = Sample(
@@ -35,6 +39,15 @@ def test_a_figure_that_keeps_growing_misses_its_target(field: str) -> None:
 
 def test_a_file_of_more_than_125_percent_of_etcds_misses_its_target() -> None:
     assert missed(ETCD.samples, 126 * MB) == ["compacted and defragmented file"]
+
+
+def test_unmerged_segments_count_once_per_hour(tmp_path: Path) -> None:
+    for index, time_s in enumerate([*range(50), 43_200, 43_201]):
+        end = Mark(index + 1, 1, 1000 * time_s)
+        (tmp_path / file_name(Position(index, 1), end, "1xa")).touch()
+    (tmp_path / file_name(None, end, "1xa")).touch()
+    (tmp_path / "leftover.tmp").touch()
+    assert count_backup_files(tmp_path) == 4
 
 
 def test_a_run_that_ends_before_the_backup_levels_off_is_rejected(capsys) -> None:
