@@ -9,6 +9,7 @@ with its documented bound instead.
 import asyncio
 import contextlib
 import os
+import re
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -16,7 +17,6 @@ from typing import NamedTuple
 from bench.aging.site import ETCD, HOUR_S, Layout, Site, database_file, running_site
 from bench.aging.verdicts import Settings, Verdict, megabytes
 from bench.aging.workload import Workload
-from petcd.storage.backup.names import parse_name
 
 STEPS_PER_DAY = 2
 OPERATOR_STEPS = 10  # Each kind of maintenance happens once in this many steps.
@@ -27,6 +27,7 @@ MAX_WALS = 5  # the default
 EXTRA_WALS = 2
 # A shorter run lowers the limits of the WAL and of the Raft log in memory, in order to reach them.
 DAYS_TO_FILL_LOGS = 60
+SEGMENT_NAME = re.compile(r"^segment-.*-(?P<hour>\d{8}T\d\d)[\d.]+Z-(?P<run>\w+)\.backup$")
 
 
 class Sample(NamedTuple):
@@ -91,15 +92,8 @@ def count_backup_files(directory: Path) -> int:
 
     A writer finishes a segment each real second, so a slow machine has more unmerged segments.
     """
-    counted = set[object]()
-    for _, _, names in os.walk(directory):
-        for name in names:
-            file = parse_name(name)
-            if file is None or file.is_snapshot:
-                counted.add(name)
-            else:
-                counted.add((file.run, file.end.time_ms // (1000 * HOUR_S)))
-    return len(counted)
+    names = [name for _, _, names in os.walk(directory) for name in names]
+    return len({SEGMENT_NAME.sub(r"\g<hour>-\g<run>", name) for name in names})
 
 
 def count_series(metrics: Iterable[str]) -> int:

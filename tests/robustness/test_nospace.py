@@ -4,7 +4,8 @@ Each seed picks a workload, a limit, the security settings, the cluster size, an
 are deleted before or after `doctor` prints its commands. `PETCD_NOSPACE_SEEDS=42` runs every pair
 of workload and limit, with and without TLS and authentication.
 
-A small disk is a tmpfs, which only root can mount; elsewhere those cases are skipped.
+A small disk is a tmpfs, which only root can mount; elsewhere those cases are skipped. A disk quota
+is a btrfs quota group, which also needs `mkfs.btrfs`.
 """
 
 import asyncio
@@ -12,6 +13,7 @@ import base64
 import io
 import json
 import os
+import resource
 import shutil
 import ssl
 import subprocess
@@ -20,11 +22,13 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from pathlib import Path
 from random import Random
 
 import pytest
 from certificates import Authority
+from released import extract_release
 from secure_members import SecureMember
 
 import petcd
@@ -160,6 +164,28 @@ def _disk(directory: Path, size_bytes: int) -> Iterator[None]:
         subprocess.run(["umount", "-l", str(directory)], check=True)
 
 
+def _limit_file_size(member: Server, size_bytes: int) -> None:
+    resource.prlimit(member.process.pid, resource.RLIMIT_FSIZE, (size_bytes, -1))
+
+
+@contextmanager
+def _disk_with_quota(directory: Path) -> Iterator[Callable[[int], None]]:
+    """Mount a large disk, and yield a function that sets its quota."""
+    if os.geteuid() != 0 or not shutil.which("mkfs.btrfs"):
+        pytest.skip("a disk quota needs root and mkfs.btrfs")
+    image, run = directory.with_name("image"), partial(subprocess.run, capture_output=True)
+    directory.mkdir()
+    run(["truncate", "-s", "8G", image], check=True)
+    run(["mkfs.btrfs", image], check=True)
+    if run(["mount", "-o", "loop", image, directory]).returncode:
+        pytest.skip("btrfs cannot be mounted")
+    try:
+        run(["btrfs", "quota", "enable", directory], check=True)
+        yield lambda size: run(["btrfs", "qgroup", "limit", str(size), directory], check=True)
+    finally:
+        run(["umount", "-l", directory], check=True)
+
+
 def _start(stack: ExitStack, tmp_path: Path, count: int, limit: str, is_secure: bool) -> Cluster:
     """Only the last member gets the small disk, so with three members it receives no requests."""
     flags = (f"--quota-backend-bytes={QUOTA_BYTES[limit]}", "--auto-compaction-retention=0")
@@ -229,9 +255,67 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
             _delete(site, workload)
             commands = site.alarm_commands()
         output = _run_commands(commands)
+        exited = [each.log() for each in cluster.members if each.process.poll() is not None]
+        assert not exited, output
         assert _fill(site, workload, written + 1, written // 5) == written // 5, output
         assert all(member.process.poll() is None for member in cluster.members), output
         wait_until(lambda: len({each.dbSizeInUse for each in statuses()}) == 1, statuses)
+
+
+@pytest.mark.parametrize("limit", ["file size limit", "disk quota"])
+def test_a_limit_that_the_disk_does_not_show_raises_the_alarm(tmp_path: Path, limit: str) -> None:
+    """The limit holds the quota in pages and the WAL, but not the pages of a full quota of data."""
+    quota_bytes, wal_bytes = (16_000_000, 0) if limit == "file size limit" else (120 << 20, 3 << 26)
+    flags = (f"--quota-backend-bytes={quota_bytes}", "--auto-compaction-retention=0")
+    with ExitStack() as stack:
+        member = Server("petcd", *flags, folder=tmp_path)
+        set_limit = partial(_limit_file_size, member)
+        if limit == "disk quota":
+            set_limit = stack.enter_context(_disk_with_quota(tmp_path / "data"))
+        stack.callback(member.close)
+        asyncio.run(member.start())
+        set_limit(int(1.6 * quota_bytes) + wal_bytes)
+        site = Site(member, stack)
+
+        def put(site: Site, n: int) -> None:
+            site.client.transaction(
+                then=[petcd.Put(_name(50 * n + m), "x" * 4100) for m in range(50)]
+            )
+
+        written = _fill(site, put)
+        wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"), member.log)
+        status = site.client.maintenance.status()
+        assert 0.45 * quota_bytes < status.quota_bytes < 0.8 * quota_bytes
+        set_limit(20 * quota_bytes)
+        site.client.maintenance.defragment()
+        site.run(etcdctl, "alarm", "disarm")
+        _fill(site, put, written + 1)
+        status = site.client.maintenance.status()
+        assert status.database_bytes_in_use > 0.95 * status.quota_bytes == 0.95 * quota_bytes
+
+
+@pytest.mark.parametrize("other", ["etcd", "0.4.0"])
+def test_a_mixed_cluster_has_no_alarm_while_the_other_member_has_room(other: str) -> None:
+    """Values of this size take 1.35 times as many pages in LMDB as in etcd's file."""
+    quota_bytes = 8_000_000
+    flags = (f"--quota-backend-bytes={quota_bytes}", "--backend-batch-limit=1")  # current sizes
+    theirs = Server("etcd" if other == "etcd" else "petcd", *flags, name="theirs")
+    if other != "etcd":
+        source = extract_release("src", version=other) / "src"
+        theirs.program = ["env", f"PYTHONPATH={source}", sys.executable, "-m", "petcd.cli.etcd"]
+    ours = Server("petcd", *flags, name="ours")
+    with ExitStack() as stack:
+        asyncio.run(stack.enter_context(closing(Cluster([ours, theirs]))).start())
+        site, their_client = Site(ours, stack), Site(theirs, stack).client
+        for n in range(0, 9000, 10):
+            site.client.transaction(then=[petcd.Put(_name(n + m), "x" * 4100) for m in range(10)])
+            their_client.get("/absent")  # waits until the member has applied the puts
+            their_bytes = their_client.maintenance.status().database_bytes_in_use
+            if their_bytes > 0.85 * quota_bytes:
+                break
+        status = site.client.maintenance.status()
+        assert status.database_bytes_in_use < their_bytes < status.quota_bytes == quota_bytes
+        assert site.run(etcdctl, "alarm", "list") == ""
 
 
 def test_the_alert_rules_of_etcd_follow_the_data_and_not_the_pages() -> None:

@@ -285,7 +285,7 @@ class Timers:
                 quota_bytes=quota.bytes_max,
                 configured_quota_bytes=quota.configured_bytes,
                 file_bytes=self._runtime.maintenance.file_bytes(),
-                advice="enlarge the disk (or ulimit -v), or delete keys, compact and defragment",
+                advice="enlarge the disk or its limit, or delete keys and compact; then defragment",
             )
 
     def _clear_alarms(self) -> None:

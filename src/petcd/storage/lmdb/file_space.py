@@ -13,12 +13,18 @@ The pages may take half of the disk, less the reserve of `storage.disk_space`. T
 the operator delete keys, which writes tombstones, and defragment. That bound uses the disk's size
 and not its free space, so the temporary copy of a snapshot or a defragmentation raises no alarm.
 On a disk that other files fill, the pages must also leave half of the reserve free.
+
+A limit that the disk does not show, such as a user's disk quota, counts as the size of the disk.
+Such a limit is sought by trial (`storage.disk_limit`) as the pages near the quota, and again as
+they grow. A trial that has found a limit is not repeated until the file is replaced or reopened,
+because each such trial briefly leaves the user's other programs without space.
 """
 
 import shutil
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from petcd.storage.disk_limit import NO_LIMIT, find_limit
 from petcd.storage.disk_space import reserve_bytes
 
 # The size of a database without data. It is less than the pages of an empty LMDB or bbolt file.
@@ -59,14 +65,48 @@ class FileSpace:
         file_bytes: All pages.
         map_bytes: The size of the memory map, which the file cannot outgrow.
         disk: The disk of the file. Any thread may replace this attribute.
+        limit_bytes: The size to which a limit that the disk does not show lets the file grow.
     """
 
-    __slots__ = ("data_bytes", "disk", "file_bytes", "live_bytes", "manifest_bytes", "map_bytes")
+    __slots__ = (
+        "_quota_bytes",
+        "_tried_live_bytes",
+        "data_bytes",
+        "disk",
+        "file_bytes",
+        "limit_bytes",
+        "live_bytes",
+        "manifest_bytes",
+        "map_bytes",
+    )
 
     def __init__(self, data_bytes: int) -> None:
         self.data_bytes = data_bytes
         self.live_bytes = self.manifest_bytes = self.file_bytes = self.map_bytes = 0
         self.disk = Disk(0, 0)
+        self.limit_bytes = NO_LIMIT
+        self._quota_bytes = self._tried_live_bytes = 0
+
+    def forget_limit(self) -> None:
+        """Let `seek_limit` try again, because the operator may have raised the limit."""
+        self.limit_bytes, self._tried_live_bytes = NO_LIMIT, 0
+
+    def seek_limit(self, directory: str) -> None:
+        """Update `limit_bytes` if the last quota of `usable_quota` needs it. Blocks.
+
+        Call this before a commit, on its thread.
+        """
+        step_bytes = self._quota_bytes // _WARNING_PART
+        due_bytes = max(self._quota_bytes - step_bytes, self._tried_live_bytes)
+        if step_bytes <= 0 or self.live_bytes < due_bytes or self.limit_bytes != NO_LIMIT:
+            return
+        self._tried_live_bytes = self.live_bytes + step_bytes
+        # A disk of this size would not lower the quota before the next trial.
+        pages_bytes = self._tried_live_bytes + step_bytes
+        wanted_bytes = 2 * (pages_bytes + reserve_bytes(3 * pages_bytes))
+        self.limit_bytes = find_limit(
+            directory, file_bytes=self.file_bytes, wanted_bytes=wanted_bytes
+        )
 
     def in_use_bytes(self) -> int:
         """Return the size that the quota limits."""
@@ -79,6 +119,7 @@ class FileSpace:
 
     def usable_quota(self, quota_bytes: int) -> int:
         """Return `quota_bytes`, or the smaller size at which the data fills the disk or the map."""
+        self._quota_bytes = quota_bytes
         left_bytes = quota_bytes - (self.live_bytes - self.manifest_bytes)
         if quota_bytes < 0 or left_bytes > quota_bytes // _WARNING_PART:
             return quota_bytes
@@ -92,11 +133,13 @@ class FileSpace:
         room_bytes = self.map_bytes - reserve_bytes(self.map_bytes) - self.live_bytes
         disk = self.disk
         if not disk.total_bytes:
-            return room_bytes
-        reserve = reserve_bytes(disk.total_bytes)
+            disk = Disk(NO_LIMIT, NO_LIMIT)
+        total_bytes = min(disk.total_bytes, self.limit_bytes)
+        free_bytes = min(disk.free_bytes, self.limit_bytes - self.file_bytes)
+        reserve = reserve_bytes(total_bytes)
         below_floor_bytes = quota_bytes // _FLOOR_PART - self.in_use_bytes()
         return min(
             room_bytes,
-            max(disk.total_bytes // 2 - reserve - self.live_bytes, below_floor_bytes),
-            disk.free_bytes - reserve // 2 + self.file_bytes - self.live_bytes,
+            max(total_bytes // 2 - reserve - self.live_bytes, below_floor_bytes),
+            free_bytes - reserve // 2 + self.file_bytes - self.live_bytes,
         )
