@@ -113,8 +113,8 @@ class Surveyed:
 
     @property
     def probe_timeout_s(self) -> float:
-        """The least time for a health check, which lets an election pass."""
-        return max(3.0, min(self.facts.election_ms, 10_000) * 3 / 1000 if self.facts else 0)
+        """The time for a health check: three election timeouts, as far as the console can wait."""
+        return min(max(3.0, self.known.election_ms * 3 / 1000), 6.0)
 
     @property
     def has_tls_error(self) -> bool:
