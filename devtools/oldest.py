@@ -23,6 +23,8 @@ TEST_TOOLS = ("pytest", "pytest-timeout", "hypothesis", "grpcio", "h2", "httptoo
 TESTS = (
     "tests/smoke/test_apis.py",
     "tests/smoke/test_member_imports.py",
+    "tests/integration/embedded/test_server.py::test_a_closed_server_leaks_no_resources",
+    "tests/unit/server/login/test_jwt_tokens.py",
     "tests/unit/base/go_text",
     "tests/unit/base/test_saved_text.py",
     "tests/unit/api/json_gateway",

@@ -198,7 +198,8 @@ def test_markers_in_data_of_earlier_versions_are_hidden(start, tmp_path):
     """They had no notes then: what is left of the history has to prove them."""
     (tmp_path / "old").mkdir()
     with tarfile.open(OLD_DATA) as archive:
-        archive.extractall(tmp_path / "old", filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        archive.extractall(tmp_path / "old")
     for _ in range(2):
         member = start("old")
         # The file that was written with /lost/ was written again, and that was compacted.
