@@ -120,6 +120,22 @@ def test_a_member_waits_for_its_late_volumes_but_not_for_the_backups(host: Host)
     assert unit(host, "NRestarts") == "0"
 
 
+def test_an_unused_fstab_entry_delays_nothing_until_its_volume_has_been_used(host: Host) -> None:
+    configure(host, "ETCD_DATA_DIR=/own/data", "ETCD_BACKUP_DIR=/own/backup")
+    host.run(f"install -d -o etcd /own; systemctl start etcd; {PUT} kept old")
+    host.wait_for("petcd backup list")
+    host.run("echo /.disks/own /own none bind,noauto >> /etc/fstab; systemctl restart etcd")
+    host.run(f"{PUT} other key")
+    host.wait_for("petcd backup list /own/backup | grep ' 3 |'")
+    assert "volume" not in journal(host, "warning")
+
+    host.run("systemctl stop etcd; cp -a /own /.disks; mount /own; systemctl start etcd")
+    host.run(f"{PUT} kept new")
+    host.reboot()
+    wait_for_unit(host, "StatusText", "waiting for the volume at /own;")
+    assert host.run(f"mount /own; systemctl start etcd; {GET} kept") == "new\n"
+
+
 def test_the_strict_drop_in_needs_no_backup_directory(host: Host) -> None:
     host.run("sed -i /backup/d /etc/fstab; ! mountpoint -q /backup || umount /backup")
     host.run("rm -rf /backup; mkdir -p /data/etcd")

@@ -7,7 +7,6 @@ import signal
 import sys
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -29,7 +28,6 @@ from petcd.server.start.config_problems import report_problems
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.discovery.registry import ClusterFull
 from petcd.server.start.etcd_directory import is_freshly_restored
-from petcd.server.start.late_volume import VOLUME_WAIT_S
 from petcd.storage.errors import (
     BackendCorrupt,
     DataDirForeign,
@@ -41,8 +39,7 @@ from petcd.storage.errors import (
     WalNotFound,
     WalSnapshotNotFound,
 )
-from petcd.storage.volumes import missing_member_volume
-from petcd.storage.wal.log import Wal
+from petcd.storage.volumes import member_paths, missing_member_volume, mount_advice, record_volumes
 from petcd.tools.cluster_files.systemd_files import PERMANENT_EXIT_CODE
 from petcd.tools.compiling import fallback
 from petcd.tools.compiling.hot_modules import are_compiled
@@ -310,25 +307,19 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
 def wait_for_volumes(config: ServerConfig, log: Logger) -> None:
     """Return once the volumes of the data directory and the WAL are mounted. Blocks.
 
-    A start without data could only bootstrap an empty cluster or replace this member, so that wait
-    has no timeout. Data in the mount point is either an outdated copy, or the member's own data
-    below an unused entry in /etc/fstab. After `VOLUME_WAIT_S`, the member starts on that data.
+    The wait has no timeout: without its volume, the member could only bootstrap an empty cluster,
+    replace itself, or serve an outdated copy of its data.
     """
-    notifier, logged, until_s = Notifier(os.environ), "", time.monotonic() + VOLUME_WAIT_S
-    member = os.path.join(config.data_dir, "member")
+    notifier, logged = Notifier(os.environ), ""
     while volume := missing_member_volume(config.data_dir, config.wal_dir):
-        if time.monotonic() >= until_s and os.path.exists(os.path.join(member, "snap", "db")):
-            with suppress(OSError):
-                if Wal.exists(config.wal_dir or os.path.join(member, "wal")):
-                    log.warn("starting on the data in an unused mount point", mount_point=volume)
-                    return
-        advice = f"run `mount {volume}`, or remove its entry in /etc/fstab or its mount unit"
+        advice = mount_advice(volume)
         notifier.set_status(f"waiting for the volume at {volume}; {advice}")
         if volume != logged:
             log.warn("waiting for a volume to be mounted", mount_point=volume, advice=advice)
             logged = volume
             announce_exit(config, f"waiting for the volume at {volume}; {advice}")
         time.sleep(VOLUME_POLL_S)
+    record_volumes(*member_paths(config.data_dir, config.wal_dir))
 
 
 def is_permanent(error: BaseException, config: ServerConfig) -> bool:

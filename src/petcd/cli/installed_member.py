@@ -6,7 +6,7 @@ import pwd
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.server.config.flag_texts import ConfigError
-from petcd.storage.volumes import missing_member_volume, missing_volume
+from petcd.storage.volumes import missing_member_volume, missing_volume, mount_advice
 from petcd.tools.cluster_files.installed import (
     InstalledMember,
     Owner,
@@ -45,7 +45,7 @@ def check_backup_volume(directory: str) -> None:
 
 def _reject_missing(volume: str) -> None:
     if volume:
-        text = f"the volume at {volume} is not mounted; run `mount {volume}` first"
+        text = f"the volume at {volume} is not mounted; {mount_advice(volume)}"
         raise CommandError(ERROR, text)
 
 

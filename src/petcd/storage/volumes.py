@@ -7,40 +7,85 @@ A volume counts if systemd's `RequiresMountsFor=` would count it: it has an entr
 mount unit. That setting itself cannot follow the member's configuration, shows no reason while it
 waits, and never starts the member once a mount has timed out.
 
+An entry can also be unused: its device is gone, and the member's own files are in the mount point.
+Those files look like the outdated copy that stays behind when an operator moves the data to a
+volume. Each member therefore records the volumes that it has used, outside of those volumes.
+
 Sources: the manual pages fstab(5), systemd.mount(5), proc_pid_mountinfo(5) and sd_booted(3).
 """
 
 import glob
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from urllib.parse import quote
 
+from petcd.storage.files import replace_file
+from petcd.storage.old_data import has_old_data
+
+USED_VOLUMES_DIR = "/var/lib/etcd-volumes"
+"""Has an empty file for each volume that a member has used. The systemd unit creates it."""
 _UNIT_FILES = ("etc/systemd/system/*.mount", "run/systemd/system/*.mount")
 
 
-def missing_volume(*paths: str, root: str = "/") -> str:
+def missing_volume(*paths: str, has_files: bool = False, root: str = "/") -> str:
     """Return the mount point of an unmounted volume that should hold one of `paths`, or "".
 
-    Always returns "" on a system without systemd, such as a container, which may ignore its fstab.
-    Accesses no volume that holds none of the paths, because a network file system can hang. `root`
-    is the directory that contains `etc`, `proc` and `run`.
+    With `has_files`, the caller has found its files at `paths`, and only a volume that
+    `record_volumes` has seen counts. Always returns "" on a system without systemd, such as a
+    container, which may ignore its fstab. `root` is the directory that contains `etc` and `proc`.
     """
-    mount_table = _read(os.path.join(root, "proc/self/mountinfo"))
-    if not (mount_table and os.path.isdir(os.path.join(root, "run/systemd/system"))):
-        return ""
-    forms = [f"{form(path)}/" for path in paths for form in (os.path.abspath, os.path.realpath)]
-    mounted = set(_mount_points(mount_table))
-    for target, source in sorted(_configured_volumes(root)):
-        holds_path = target.startswith("/") and any(f.startswith(f"{target}/") for f in forms)
-        if holds_path and source != target and os.path.realpath(target) not in mounted:
+    for target, is_mounted in _volumes_of(paths, root):
+        if not is_mounted and (not has_files or os.path.exists(_record_path(target, root))):
             return target
     return ""
 
 
+def record_volumes(*paths: str, root: str = "/") -> None:
+    """Record the mounted volumes that hold `paths`, if this process may write the record."""
+    for target, is_mounted in _volumes_of(paths, root):
+        if is_mounted and not os.path.exists(path := _record_path(target, root)):
+            with suppress(OSError):
+                replace_file(path, b"")
+
+
+def member_paths(data_dir: str, wal_dir: str) -> tuple[str, str]:
+    """Return the directories of a member's database and WAL."""
+    member = os.path.join(data_dir, "member")
+    return os.path.join(member, "snap"), wal_dir or os.path.join(member, "wal")
+
+
 def missing_member_volume(data_dir: str, wal_dir: str) -> str:
     """Return the mount point of an unmounted volume for a member's database or WAL, or ""."""
-    member = os.path.join(data_dir, "member")
-    return missing_volume(os.path.join(member, "snap"), wal_dir or os.path.join(member, "wal"))
+    snap, wal = member_paths(data_dir, wal_dir)
+    has_data = os.path.exists(os.path.join(snap, "db")) and any(glob.iglob("*.wal", root_dir=wal))
+    return missing_volume(snap, wal, has_files=has_data or has_old_data(data_dir))
+
+
+def mount_advice(volume: str) -> str:
+    """Return what an operator can do about a missing volume."""
+    return f"run `mount {volume}`, or remove its entry in /etc/fstab or its mount unit"
+
+
+def _record_path(target: str, root: str) -> str:
+    return os.path.join(root, USED_VOLUMES_DIR.lstrip("/"), quote(os.fsencode(target), safe=""))
+
+
+def _volumes_of(paths: Iterable[str], root: str) -> Iterator[tuple[str, bool]]:
+    """Yield the mount point of each volume that should hold a path, and whether it is mounted.
+
+    Accesses no other volume, because a network file system can hang.
+    """
+    mount_table = _read(os.path.join(root, "proc/self/mountinfo"))
+    if not (mount_table and os.path.isdir(os.path.join(root, "run/systemd/system"))):
+        return
+    forms = [f"{form(path)}/" for path in paths for form in (os.path.abspath, os.path.realpath)]
+    mounted = set(_mount_points(mount_table))
+    for target, source in sorted(_configured_volumes(root)):
+        holds_path = target.startswith("/") and any(f.startswith(f"{target}/") for f in forms)
+        if holds_path and source != target:
+            yield target, os.path.realpath(target) in mounted
 
 
 def _configured_volumes(root: str) -> Iterator[tuple[str, str]]:

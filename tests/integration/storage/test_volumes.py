@@ -1,9 +1,11 @@
 """Which volumes count as missing, given a system's fstab, mount units and mount table."""
 
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from petcd.storage import volumes
 from petcd.storage.volumes import missing_volume
 
 ROOT_MOUNT = "1 0 8:1 /@ / rw - btrfs /dev/sda1 rw,subvol=/@\n"
@@ -60,3 +62,36 @@ def test_a_mount_unit_counts_unless_systemd_does_not_run(tmp_path: Path) -> None
     assert missing(tmp_path, "/vol/etcd", fstab="") == "/vol"
     (tmp_path / "run/systemd/system").rmdir()
     assert missing_volume("/vol/etcd", root=str(tmp_path)) == ""
+
+
+DATABASE, WAL = "member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"
+
+
+@pytest.mark.parametrize(
+    ("files", "is_own"),
+    [
+        ((), False),
+        ((DATABASE,), False),
+        ((WAL,), False),
+        ((DATABASE, WAL), True),
+        ((f"member.old-1/{DATABASE}",), True),
+    ],
+)
+def test_complete_data_in_a_mount_point_counts_until_the_volume_has_been_used(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, files: tuple[str, ...], is_own: bool
+) -> None:
+    data, root = f"{tmp_path}/vol", str(tmp_path)
+    for name in files:
+        Path(data, name).parent.mkdir(parents=True)
+        Path(data, name).touch()
+    Path(root + volumes.USED_VOLUMES_DIR).mkdir(parents=True)
+    monkeypatch.setattr(volumes, "missing_volume", partial(missing_volume, root=root))
+
+    def start(mounts: str) -> str:
+        missing(tmp_path, data, f"/dev/sdb {data} ext4 nofail", mounts)
+        volumes.record_volumes(*volumes.member_paths(data, ""), root=root)
+        return volumes.missing_member_volume(data, "")
+
+    assert start("") == ("" if is_own else data)
+    assert start(f"2 1 8:16 / {data} rw - ext4 /dev/sdb rw\n") == ""
+    assert start("") == data

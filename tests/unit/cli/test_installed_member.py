@@ -9,6 +9,7 @@ import pytest
 from petcd.cli import etcdutl, installed_member, petcd_runner
 from petcd.storage import volumes
 from petcd.storage.datadir import DataDir
+from petcd.tools.cluster_files.installed import member_with
 from tests.support.backup_histories import Backup, random_history
 from tests.support.commands import run
 
@@ -55,5 +56,9 @@ def test_set_aside_does_not_default_if_another_member_may_be_meant(host: Path) -
 def test_no_command_uses_a_bare_mount_point(host: Path, volume: str, command: str) -> None:
     (host / "etc/fstab").write_text(f"/dev/sdb {host}/{volume} ext4 nofail\n")
     ran = run(etcdutl if command == "set-aside" else petcd_runner, *command.split())
-    assert ran.code == 1 and f"run `mount {host}/{volume}` first" in ran.err
+    assert ran.code == 1 and f"run `mount {host}/{volume}`" in ran.err
     assert not os.listdir(host / "data")
+
+
+def test_the_installed_member_has_the_flags_of_debians_unit() -> None:
+    assert member_with({"DAEMON_ARGS": "--data-dir '/my data'"}).data_dir == "/my data"

@@ -7,13 +7,14 @@ that continued there would fill the wrong disk, and its backups would disappear 
 from __future__ import annotations
 
 import errno
+import glob
 import os
 import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 
 from petcd.storage.disk_space import DiskSpace
-from petcd.storage.volumes import missing_volume
+from petcd.storage.volumes import missing_volume, record_volumes
 
 
 class BackupDirectory:
@@ -36,8 +37,10 @@ class BackupDirectory:
         """
         is_created = False
         if not self._mount_point:
-            if volume := missing_volume(self.path):
+            has_files = any(glob.iglob("*/*", root_dir=self.path))
+            if volume := missing_volume(self.path, has_files=has_files):
                 raise OSError(errno.ENODEV, "the backup's volume is not mounted; mount it", volume)
+            record_volumes(self.path)
             try:
                 os.mkdir(self.path, 0o700)
                 is_created = True

@@ -24,7 +24,7 @@ from petcd.client.reports import Member
 from petcd.client.settings import Tls
 from petcd.storage.datadir import INSTALLED
 from petcd.storage.files import replace_file
-from petcd.storage.volumes import missing_member_volume, missing_volume
+from petcd.storage.volumes import missing_member_volume, missing_volume, mount_advice
 from petcd.tools.cluster_files import installation
 from petcd.tools.cluster_files.folder import ROOT_CERTIFICATE, read
 from petcd.tools.cluster_files.installation import InstallError, Plan
@@ -265,7 +265,7 @@ def _check_volumes(plan: Plan) -> None:
     member, backup = plan.member, plan.member.config.backup
     volume = missing_member_volume(member.data_dir, member.wal_dir)
     if volume or (backup and (volume := missing_volume(backup.directory))):
-        raise InstallError(f"the volume at {volume} is not mounted; run `mount {volume}` first")
+        raise InstallError(f"the volume at {volume} is not mounted; {mount_advice(volume)}")
 
 
 def _add_user() -> None:

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from petcd.server.config.flag import Flag as ServerFlag
 from petcd.server.config.flag import Support
 from petcd.server.config.flag_table import SECTIONS
+from petcd.storage.volumes import USED_VOLUMES_DIR
 from petcd.tools.cluster_files.addresses import MemberAddress
 
 STATE_DIR = "/var/lib/etcd/"
@@ -68,7 +69,7 @@ Before=shutdown.target
 [Service]
 Type=notify
 User=etcd
-StateDirectory=etcd
+StateDirectory=etcd {os.path.basename(USED_VOLUMES_DIR)}
 WorkingDirectory={STATE_DIR}
 EnvironmentFile=-{CONFIG_FILE}
 ExecStart={program}
