@@ -317,6 +317,8 @@ def explain(error: ClientError) -> str:
         return f"{_UNHEALTHY}: enough members must have been connected for five seconds"
     if error.message == _NOT_READY:
         return f"{_NOT_READY}; if this lasts, `petcd doctor` shows what the leader is waiting for"
+    if error.explain() == "timed out":
+        return "timed out: no cluster with a quorum responds at the --join URLs"
     return error.explain()
 
 

@@ -189,6 +189,12 @@ def test_temporary_rejections_are_retried_and_logged():
     assert "five seconds" in cluster.log.reasons[0] and "member remove" in cluster.log.reasons[1]
 
 
+def test_a_timeout_says_what_the_member_waits_for():
+    cluster = Cluster(failures=[errors.out_of_time("", True)])
+    assert cluster.add() == NEW_ID
+    assert cluster.log.reasons[0].startswith("timed out: no cluster with a quorum")
+
+
 @pytest.mark.parametrize(
     ("failure", "advice"),
     [
