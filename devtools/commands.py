@@ -139,6 +139,10 @@ def render(arguments: list[str]) -> int:
 
 
 def faults(arguments: list[str]) -> int:
+    if arguments[:1] == ["lifecycle"]:
+        ensure("runtime", "dev")
+        command = [str(PYTHON), "-P", "-m", "faults.lifecycle", *arguments[1:]]
+        exec_command(command, with_checkout_on_path())
     ensure("runtime", "bench")
     env = {**with_checkout_on_path(), "PETCD_REAL_ETCD": str(ensure_real_etcd())}
     if builds.has_compiled_petcd():

@@ -24,7 +24,8 @@ def options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="./dev faults",
         description="Inject faults into a cluster under load and check the clients' history. "
-        "`./dev faults disasters` runs the disaster matrix instead.",
+        "`./dev faults disasters` runs the disaster matrix instead, and `./dev faults lifecycle` "
+        "the operations of a production cluster.",
         epilog="faults: " + ", ".join(BY_NAME),
     )
     parser.add_argument("--cycles", type=int, default=20, metavar="N", help="number of faults")

@@ -18,7 +18,7 @@ from importlib.metadata import distribution
 from pathlib import Path
 
 import petcd
-from package import deb, tree
+from package import deb, scripts, tree
 from package.environment import PYTHON
 from petcd.tools.compiling.wheel import description, pack
 from petcd.version import PETCD_VERSION
@@ -32,6 +32,13 @@ import pathlib, sys
 from package import deb, tree
 root, wheel, into = map(pathlib.Path, sys.argv[1:])
 deb.build(tree.make(root, wheel, bytecode=False), into, {DATE}, "none")
+"""
+_BUILD_NEXT = f"""
+dpkg-deb --raw-extract "$0" root
+sed -i '/^Version:/s/$/+1/' root/DEBIAN/control
+echo '# A new comment.' >> root{scripts.TEMPLATE_FILE}
+dpkg-deb --root-owner-group -Znone --build root next.deb > /dev/null
+mkdir -p "${{1%/*}}"; mv next.deb "$1"
 """
 
 
@@ -48,6 +55,26 @@ def current_deb() -> Path:
         deb.build(tree.make(work / "tree", wheel), into, DATE, "none")
 
     return _cached("current", digest.hexdigest()[:16], build)
+
+
+def wheel_deb(wheel: Path) -> Path:
+    """Returns the package of a wheel."""
+
+    def build(work: Path, into: Path) -> None:
+        deb.build(tree.make(work / "tree", wheel), into, DATE, "none")
+
+    return _cached("wheel", hashlib.sha256(wheel.read_bytes()).hexdigest()[:16], build)
+
+
+def next_deb(package: Path) -> Path:
+    """Returns a later version of `package`, with a changed comment in the settings' template."""
+    result = package.with_name("next") / package.name
+    with package.open("rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not result.exists():
+            with tempfile.TemporaryDirectory(dir=package.parent) as work:
+                subprocess.run(["sh", "-ec", _BUILD_NEXT, package, result], cwd=work, check=True)
+    return result
 
 
 def released_deb(version: str, commit: str) -> Path:

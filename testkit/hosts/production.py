@@ -64,8 +64,14 @@ class ProductionCluster:
     def wait_until_healthy(self) -> None:
         """Waits until every member serves clients. Asks systemd first, which costs little CPU."""
         for host in self.members.values():
-            host.wait_for("systemctl show -P StatusText etcd | tee >(cat >&2) | grep '^serving'")
+            status = "systemctl show -P StatusText etcd | tee >(cat >&2) | grep '^serving'"
+            host.wait_for(f"{status}; systemctl is-active etcd")
         self.operator.wait_for(f"{_CONNECT}etcdctl endpoint health --cluster || ! sleep 2")
+
+    def cpu_s(self) -> float:
+        """Returns the CPU time that the hosts have used."""
+        cgroup = Path((self.shared.parent / "cgroup").read_text())
+        return int((cgroup / "cpu.stat").read_text().split()[1]) / 1e6
 
     def start_load(self, client: str = "root", interval_s: float = 0.2) -> None:
         """Writes new keys below LOAD_PREFIX until `stop_load`, and waits for the first write."""

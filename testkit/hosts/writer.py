@@ -15,11 +15,13 @@ DIRECTORY = Path("/root/petcd-tls")
 
 
 def connect(name: str) -> petcd.Client[str]:
-    settings = "".join(path.read_text() for path in DIRECTORY.glob("members/*/etcd.yaml"))
-    urls = re.findall(r"(?m)^advertise-client-urls: \W*(https://[\w.:]+)", settings)
+    """A directory of 0.4.0 has no etcdctl.env, and a plaintext cluster has only that file."""
+    paths = [*DIRECTORY.glob("etcdctl.env"), *DIRECTORY.glob("members/*/etcd.yaml")]
+    text = "".join(path.read_text() for path in paths)
+    urls = ",".join(re.findall(r"(?m)(?:ENDPOINTS=|^advertise-client-urls: )(\S+)", text))
     pair = str(DIRECTORY / "clients" / f"{name}.pem")
-    tls = petcd.Tls(ca=str(DIRECTORY / "ca.pem"), cert=pair, key=pair)
-    return petcd.Client(urls, tls=tls, timeout=3)
+    tls = petcd.Tls(ca=str(DIRECTORY / "ca.pem"), cert=pair, key=pair) if "https" in urls else None
+    return petcd.Client(sorted(set(urls.split(","))), tls=tls, timeout=3)
 
 
 def main(name: str, prefix: str, interval_s: str, path: str) -> None:

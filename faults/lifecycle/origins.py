@@ -1,0 +1,89 @@
+"""The ways in which a sequence gets its cluster. Each function also starts the write load."""
+
+import re
+from pathlib import Path
+
+from faults.lifecycle.site import DATA_VOLUME, LOAD_INTERVAL_S, Site
+from testkit.hosts import manual
+from testkit.hosts.image import DEBIAN_ETCD
+
+SETTINGS = "/etc/etcd/etcd.conf"
+
+
+def install(site: Site) -> None:
+    """Leads from empty hosts to the production cluster."""
+    site.install_package(site.operator)
+    for host in site.members.values():
+        site.prepare(host)
+    flags = site.layout.backup_dir + f" --data-dir {DATA_VOLUME}" * site.layout.has_data_volume
+    site.run_block(manual.blocks("Install a cluster")[1], {"/var/backups/etcd": flags})
+    site.run_block(manual.blocks("Connect")[1])
+    site.cluster.start_load("app", LOAD_INTERVAL_S)
+
+
+def upgrade_release(site: Site) -> None:
+    """Upgrades the TLS cluster of 0.4.0's manual, and adds the production setup."""
+    members = ",".join(f"{name}={host.address}" for name, host in site.members.items())
+    output = site.run(site.operator, f"petcd init --member {members}")
+    site.run_printed([line for line in manual.printed_commands(output) if "scp " in line])
+    for name, host in site.members.items():
+        host.write(SETTINGS, f'ETCD_CONFIG_FILE="/etc/etcd/{name}/etcd.yaml"\n')
+        site.run(host, "chown -R etcd: /etc/etcd; systemctl enable --now --no-block etcd")
+    site.cluster.start_load("root", LOAD_INTERVAL_S)
+    for host in site.members.values():
+        host.wait_for("systemctl is-active etcd")
+        site.deliver(host)
+
+    upgrade, setup, authentication = manual.blocks("Add the production setup to a TLS cluster")
+    site.run_block(upgrade)
+    site.install_package(site.operator)
+    site.run_block(setup)
+    site.run_block(manual.blocks("Connect")[1])
+    site.run_block(authentication)
+    site.cluster.stop_load()
+    site.cluster.start_load("app", LOAD_INTERVAL_S)
+
+
+def replace_debians_etcd(site: Site) -> None:
+    """Converts a plaintext cluster of Debian's etcd-server, one member at a time.
+
+    Two members have the default name, which is the hostname. The third has a configuration file.
+    """
+    site.is_production = False
+    hosts = site.cluster.members = {host.name: host for host in site.members.values()}
+    for name, host in hosts.items():
+        host.run(f"dpkg --install {DEBIAN_ETCD}/*.deb; systemctl stop etcd; rm -r /var/lib/etcd/*")
+        for path, text in _debian_files(site, name).items():
+            host.write(str(path), text)
+        host.run("systemctl start --no-block etcd")
+    urls = ",".join(f"http://{host.address}:2379" for host in hosts.values())
+    site.operator.write("petcd-tls/etcdctl.env", f"export ETCDCTL_ENDPOINTS={urls}\n")
+    site.install_package(site.operator)
+    site.cluster.start_load("root", LOAD_INTERVAL_S)
+
+    for host in hosts.values():
+        output = site.install_package(host)
+        [(line, path)] = re.findall(r"petcd: to convert etcd's data, add (\S+) to (\S+)", output)
+        [command] = re.findall(r"petcd: .* then run: (.*\S)", output)
+        site.run(host, f"printf '%s\\n' {line} ETCD_BACKUP_DIR=/var/lib/etcd/backup >> {path}")
+        site.run(host, command)
+        site.cluster.wait_for_write()
+
+
+def _debian_files(site: Site, name: str) -> dict[Path, str]:
+    client, peer = (f"http://{site.members[name].address}:{port}" for port in (2379, 2380))
+    peers = [f"{other}=http://{host.address}:2380" for other, host in site.members.items()]
+    flags = {
+        **dict.fromkeys(("listen-client-urls", "advertise-client-urls"), client),
+        **dict.fromkeys(("listen-peer-urls", "initial-advertise-peer-urls"), peer),
+        "initial-cluster": ",".join(peers),
+    }
+    defaults, config = Path("/etc/default/etcd"), Path("/etc/etcd.yaml")
+    if name != "h3":
+        lines = [f"ETCD_{flag.upper().replace('-', '_')}={text}\n" for flag, text in flags.items()]
+        return {defaults: "".join(lines)}
+    flags |= {"name": name, "data-dir": "/var/lib/etcd/from-file"}
+    return {
+        defaults: f'DAEMON_ARGS="--config-file {config}"\n',
+        config: "".join(f"{flag}: {text}\n" for flag, text in flags.items()),
+    }

@@ -1,0 +1,145 @@
+"""The named and the random sequences of steps, and how one sequence runs."""
+
+import contextlib
+import random
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from faults.lifecycle import failures, operations, origins, verdict
+from faults.lifecycle.site import Layout, Site
+from package.development import released_deb
+from testkit.hosts.image import CommandFailed
+from testkit.hosts.production import production_hosts
+
+Step = Callable[[Site], None]
+RELEASE = ("0.4.0", "c797d4ab")
+RANDOM_STEPS = 3
+INTERRUPTIONS = 0.15
+
+
+class Sequence(NamedTuple):
+    """The first of the `steps` is from `origins`. With `is_bare`, new machines have no package."""
+
+    layout: Layout
+    steps: tuple[Step, ...]
+    is_bare: bool = False
+    interruptions: float = 0.0
+
+    def __str__(self) -> str:
+        options = [name for name, is_set in self.layout._asdict().items() if is_set]
+        return ", ".join(step.__name__ for step in self.steps) + f" ({', '.join(options)})"
+
+
+_PLAIN, _VOLUMES = Layout(), Layout(has_data_volume=True, has_shared_backup=True)
+NAMED = {
+    "operations": Sequence(
+        _PLAIN,
+        (
+            *(origins.install, operations.edit_settings, operations.renew_certificates),
+            *(operations.change_setting, operations.rotate_ca, operations.upgrade),
+            *(operations.reset_root_password, failures.reboot, operations.connect),
+        ),
+        is_bare=True,
+    ),
+    "hosts": Sequence(
+        _PLAIN,
+        (
+            *(origins.install, failures.delete_data, failures.replace_machine, operations.add_host),
+            *(operations.retire_host, failures.move_to_another_address),
+        ),
+    ),
+    "disasters": Sequence(
+        _PLAIN,
+        (
+            *(origins.install, failures.lose_quorum, operations.restore),
+            failures.lose_quorum_and_replace_first,
+        ),
+    ),
+    "unit": Sequence(
+        _PLAIN,
+        (
+            *(origins.install, failures.boot_without_quorum, failures.set_bad_value),
+            *(failures.harden_without_backup_directory, failures.hang_up, failures.kill),
+        ),
+    ),
+    "volumes": Sequence(
+        _VOLUMES,
+        (
+            *(origins.install, failures.delay_volumes, failures.harden_without_backup_directory),
+            *(failures.lose_data_volume, failures.unlist_volumes, failures.unlist_one_volume),
+            failures.lose_all_machines,
+        ),
+    ),
+    "release": Sequence(
+        _PLAIN,
+        (
+            *(origins.upgrade_release, operations.renew_certificates, failures.replace_machine),
+            *(failures.cut_power, operations.add_host, operations.rotate_ca, operations.restore),
+        ),
+    ),
+    "debian": Sequence(_PLAIN, (origins.replace_debians_etcd, failures.cut_power), is_bare=True),
+}
+_ANYWHERE = (
+    *(operations.change_setting, operations.edit_settings, operations.renew_certificates),
+    *(operations.rotate_ca, operations.add_host, operations.retire_host, operations.upgrade),
+    *(operations.restore, operations.reset_root_password, failures.delete_data),
+    *(failures.replace_machine, failures.move_to_another_address, failures.lose_quorum),
+    *(failures.lose_quorum_and_replace_first, failures.boot_without_quorum, failures.set_bad_value),
+    failures.harden_without_backup_directory,
+)
+_ON_DATA_VOLUME = (failures.lose_data_volume, failures.delay_volumes, failures.unlist_volumes)
+_BETWEEN = (failures.reboot, failures.kill, failures.cut_power)
+
+
+def draw(seed: int) -> Sequence:
+    """Returns random steps, each followed by a reboot, a kill or a power cut."""
+    rng = random.Random(seed)
+    layout = Layout(rng.random() < 0.5, rng.random() < 0.5)
+    choices: list[Step] = [*_ANYWHERE, *_ON_DATA_VOLUME * layout.has_data_volume]
+    choices += [failures.lose_all_machines] * layout.has_shared_backup
+    steps: list[Step] = [origins.install]
+    for step in rng.sample(choices, RANDOM_STEPS):
+        steps += [step, rng.choice(_BETWEEN)]
+    return Sequence(layout, tuple(steps), interruptions=INTERRUPTIONS)
+
+
+@contextlib.contextmanager
+def running_site(name: str, sequence: Sequence, deb: Path, logs: Path) -> Iterator[Site]:
+    """Boots a sequence's hosts. `logs` gets the transcript, and finally each host's journal."""
+    preinstalled = None if sequence.is_bare else deb
+    if origins.upgrade_release in sequence.steps:
+        preinstalled = released_deb(*RELEASE)
+    logs.mkdir(parents=True, exist_ok=True)
+    with (
+        tempfile.TemporaryDirectory(prefix="petcd-lifecycle-") as directory,
+        production_hosts(Path(directory), preinstalled, 4) as cluster,
+        (logs / "transcript").open("w") as transcript,
+    ):
+        try:
+            yield Site(cluster, sequence.layout, deb, preinstalled, random.Random(name), transcript)
+        finally:
+            for host in (*cluster.hosts.values(), cluster.operator):
+                with contextlib.suppress(CommandFailed):
+                    journal = host.attempt("journalctl -u etcd -u load").stdout
+                    (logs / f"{host.name}.log").write_text(journal)
+
+
+def run_steps(site: Site, sequence: Sequence) -> list[str]:
+    """Runs the steps and stops the load. Returns the problems, up to the first step with any."""
+    for step in sequence.steps:
+        site.note(f"==== {step.__name__}")
+        try:
+            step(site)
+            site.cluster.wait_until_healthy()
+            site.cluster.wait_for_write()
+            found = [] if step in _BETWEEN else verdict.cluster_problems(site)
+        except (AssertionError, CommandFailed, subprocess.TimeoutExpired) as error:
+            found = [str(error)]
+        if found:
+            return [f"{step.__name__}: {text}" for text in found]
+        site.interruptions = sequence.interruptions
+    site.cluster.stop_load()
+    return verdict.problems(site)
