@@ -29,7 +29,8 @@ def hand_over(directory: str | Path, original: os.stat_result) -> None:
     for path in (Path(directory), *Path(directory).rglob("*")):
         if _chown(path, original.st_uid, original.st_gid) or path.is_symlink():
             continue
-        shared = original.st_mode & stat.S_IRWXO
+        # A directory that everyone may only list can hold files that are private.
+        shared = original.st_mode & stat.S_IRWXO if original.st_mode & stat.S_IWOTH else 0
         if _chown(path, -1, original.st_gid):
             shared |= original.st_mode & (stat.S_IRWXG | stat.S_ISGID)
         if not shared & (stat.S_IWGRP | stat.S_IWOTH):

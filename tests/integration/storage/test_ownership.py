@@ -51,3 +51,12 @@ def test_files_that_their_owner_could_not_use_are_an_error(shared):
     with as_user(USER), pytest.raises(PermissionError, match=f"to user {OWNER}; run as that user"):
         (shared / "new").mkdir()
         hand_over(shared / "new", (shared / "original").stat())
+
+
+def test_a_directory_that_everyone_can_list_makes_no_file_public(shared):
+    shared.chmod(0o2775)
+    with as_user(USER):
+        (shared / "new").mkdir(0o700)
+        (shared / "new/db").touch(0o600)
+        hand_over(shared / "new", shared.stat())
+    assert_both_can_write(shared / "new")
