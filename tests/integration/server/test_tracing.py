@@ -129,7 +129,9 @@ def test_nothing_is_loaded_when_traces_are_off() -> None:
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
-def test_a_collector_that_is_gone_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("variable", ["UNUSED", "CERTIFICATE", "CLIENT_KEY"])
+def test_a_missing_collector_or_tls_file_is_only_reported(monkeypatch, tmp_path, variable) -> None:
+    monkeypatch.setenv(f"OTEL_EXPORTER_OTLP_{variable}", str(tmp_path / "missing.pem"))
     monkeypatch.setattr("petcd.server.tracing.collector.SHUTDOWN_TIMEOUT_S", 0.01)
     with socket.socket() as nobody:
         nobody.bind(("127.0.0.1", 0))

@@ -11,7 +11,6 @@
 import sys
 from importlib import import_module
 
-from petcd.client.errors import InvalidArgument
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import TracingConfig
 from petcd.server.observability.log import LogLines
@@ -23,7 +22,7 @@ def start_tracing(config: TracingConfig, log: LogLines) -> Tracer:
     try:
         provider = import_module("petcd.server.tracing.provider")
         tracing: Tracer = provider.OpenTelemetry(config, log)
-    except (ValueError, InvalidArgument) as error:
+    except ValueError as error:
         raise ConfigError(f"an OTEL_* variable is invalid: {error}") from None
     except ModuleNotFoundError as error:
         raise ConfigError(

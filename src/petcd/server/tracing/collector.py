@@ -35,9 +35,8 @@ class Collector(SpanExporter):
     """
 
     def __init__(self, address: str, variables: Variables, log: LogLines) -> None:
-        endpoints = [parse_endpoint(f"{'https' if variables.tls else 'http'}://{address}")]
-        io = Io(tls=client_tls(endpoints, variables.tls))
-        self._channel = Channel(endpoints=endpoints, io=io)
+        self._endpoints = [parse_endpoint(f"{'https' if variables.tls else 'http'}://{address}")]
+        self._channel: Channel | None = None
         self._variables = variables
         self._address = address
         self._log = log
@@ -49,6 +48,9 @@ class Collector(SpanExporter):
         if self.is_ending and self._has_failed:
             return SpanExportResult.FAILURE
         try:
+            if self._channel is None:  # An unusable TLS file must not stop the member's start.
+                io = Io(tls=client_tls(self._endpoints, self._variables.tls))
+                self._channel = Channel(endpoints=self._endpoints, io=io)
             timeout_s = SHUTDOWN_TIMEOUT_S if self.is_ending else self._variables.timeout_s
             self._channel.unary(EXPORT, encode_spans(spans), timeout_s, self._variables.headers)
         except ClientError as error:
@@ -63,7 +65,8 @@ class Collector(SpanExporter):
 
     def shutdown(self) -> None:
         """Close the connection."""
-        self._channel.close()
+        if self._channel is not None:
+            self._channel.close()
 
 
 def encode_spans(spans: Sequence[ReadableSpan]) -> bytes:
