@@ -18,6 +18,7 @@ from petcd.base.go_text.redaction import redact_key_path
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.log_flags import STREAMS
+from petcd.server.config.password_sources import shown_path
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
@@ -28,6 +29,7 @@ from petcd.wire.doctor import CertificateExpiry
 UNUSABLE = "cannot use a file that this member needs"
 FILE_BYTES_MAX = 4 << 20
 _STREAMS = ("/dev/fd/", "/dev/std", "/proc/")
+_SECRET_FILES = ("auth-token", "join-password-file", "backup-key-file")
 
 
 @dataclass(slots=True)
@@ -106,10 +108,13 @@ class NeededFiles:
             yield path, self._load("config-file", [path], self._reload)
         config = self._next
         yield from _access_problems(self._config)
+        running = {path for _, files, _ in _loaders(self._config) for path in files}
         for flag, files, load in _loaders(config):
             if any(map(_is_pipe, files)):
                 continue  # A pipe can be read only once.
-            unreadable = [(path, why) for path in files if (why := _unreadable(flag, path))]
+            # An edited configuration file may have a secret in place of that secret's path.
+            show = shown_path if flag in _SECRET_FILES and not running.issuperset(files) else str
+            unreadable = [(show(p), why) for p in files if (why := _unreadable(flag, p, show(p)))]
             yield from unreadable or [(files[0], self._load(flag, files, load))]
         for flag, path in _equal_files(config).items():
             self._load(f"digest of {flag}", [path], partial(self._digest, flag, path))
@@ -148,11 +153,11 @@ def _is_pipe(path: str) -> bool:
     return False
 
 
-def _unreadable(flag: str, path: str) -> str:
+def _unreadable(flag: str, path: str, shown: str) -> str:
     try:
         os.close(os.open(path, os.O_RDONLY))
     except OSError as error:
-        return f"--{flag}: open {redact_key_path(path)}: {error.strerror}"
+        return f"--{flag}: open {redact_key_path(shown)}: {error.strerror}"
     return ""
 
 
