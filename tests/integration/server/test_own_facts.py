@@ -2,6 +2,7 @@
 
 from base64 import b64decode
 from contextlib import closing
+from urllib.request import urlopen
 
 import pytest
 
@@ -45,6 +46,18 @@ def test_writes_that_do_not_raise_the_revision_are_reported(cluster, call):
 def test_an_initial_root_password_is_not_a_write(cluster):
     cluster.start("a", initial_root_password="secret")
     assert not state(cluster).has_users_or_leases
+
+
+def test_an_anonymous_caller_does_not_learn_of_empty_passwords(cluster):
+    cluster.start("a", initial_root_password="secret")
+    server = cluster.servers["a"]
+    for message in ("some users accept an empty password", "cannot write the audit log"):
+        server._log.warn(message)
+    facts = MemberFacts.decode(b64decode(cluster.http("a", "/petcd/state?facts")[1]["facts"]))
+    assert [each.code for each in facts.conditions] == ["audit_log_failing"]
+    with urlopen(f"http://127.0.0.1:{server.client_addresses[0][1]}/metrics") as response:
+        metrics = response.read()
+    assert b"audit_log_failing" in metrics and b"empty_passwords" not in metrics
 
 
 def test_an_empty_v2_directory_raises_the_revision(cluster):

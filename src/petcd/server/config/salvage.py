@@ -34,7 +34,7 @@ def salvage_config(arguments: Sequence[str], environment: Mapping[str, str]) -> 
             with suppress(ValueError):
                 if text:
                     settings.set(flag, text)
-    if path := settings.text("config-file"):
+    if os.path.isfile(path := settings.text("config-file")):  # Reopening a pipe would block.
         from petcd.server.config.config_file import salvage_file  # optional part
 
         salvage_file(path, flags, settings)

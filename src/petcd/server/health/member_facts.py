@@ -84,9 +84,15 @@ def _settings(config: ServerConfig, files: list[CertificateFile]) -> dict[str, s
     return {name: printable(value) for name, value in values.items() if value}
 
 
+def _withhold_weaknesses(facts: MemberFacts) -> None:
+    """Remove the condition that would tell an anonymous caller how to log in."""
+    facts.conditions = [each for each in facts.conditions if each.code != "empty_passwords"]
+
+
 def withhold_names(facts: MemberFacts, addresses: Sequence[str] = ()) -> None:
     """Remove the names, paths and URLs, except for the client URLs at `addresses`."""
     facts.shared = []
+    _withhold_weaknesses(facts)
     for each in facts.conditions:
         each.detail, each.path = system_error_in(each.detail), ""
         each.advice = re.sub(r"\S*/\S*", "...", each.advice)
@@ -242,6 +248,7 @@ class OwnFacts:
     def families(self) -> list[Family]:
         """Return the state, the facts, and the findings that follow from them, as metrics."""
         facts = self.message()
+        _withhold_weaknesses(facts)
         text = "1 for each incident finding of petcd doctor that this member's own facts show."
         samples = [(labels, 1) for labels in sorted(own_findings(facts))]
         findings = gauge("petcd_finding", text, samples, by=("code", "severity"))
