@@ -82,11 +82,6 @@ CONDITIONS: dict[str, Condition] = {
     "lowered the space quota, because the disk has little room for the database file": Condition(
         "quota_lowered", shows=("quota_bytes", "configured_quota_bytes")
     ),
-    "starting on the data in an unused mount point": Condition(
-        "volume_unmounted",
-        "Mount the volume and restart the member, or remove the entry in /etc/fstab.",
-        shows=("mount_point",),
-    ),
     "failed to scrub the database": _SCRUB,
     "failed to rewrite the corrupt WAL": _SCRUB._replace(severity="critical"),
     "rewrote the corrupt WAL from memory": _CORRUPTION,
