@@ -3,6 +3,7 @@ root, `debootstrap` and `nft`."""
 
 import argparse
 import multiprocessing
+import os
 import queue
 import sys
 import traceback
@@ -16,6 +17,7 @@ from faults.incidents import trial
 from faults.incidents.kinds import KINDS, REPORTED
 from faults.incidents.site import NAMES, Site
 from faults.incidents.trial import Failure, Healthy, Incident
+from faults.namespaces import die_with_parent
 from package.development import current_deb
 from testkit.hosts import image
 from testkit.hosts.production import production_hosts
@@ -58,6 +60,8 @@ def run_trial(site: Site, case: Incident | Healthy, logs: Path) -> Failure:
 def _work(
     waiting: "queue.Queue[tuple[str, Incident | Healthy]]", deb: Path, logs: Path
 ) -> list[Failure]:
+    os.setsid()  # Linux divides the CPU by session, and many clusters time out on one share.
+    die_with_parent()
     results = []
     with _site(deb) as site, suppress(queue.Empty):
         while True:

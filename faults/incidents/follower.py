@@ -44,8 +44,9 @@ class Follower:
 
     def _run(self, step: Json) -> bool:
         print(f"  {step['host']}$ {step['command']}")
-        node = next((each for each in self._site.nodes if each.is_mentioned(step["host"])), None)
-        if step["host"] and node is None:
+        host = step["host"] or ""
+        node = next((each for each in self._site.nodes if each.is_mentioned(host)), None)
+        if host and node is None:
             print("  no such host")
             return False
         ended = self._site.run_advice(node, step["command"])
