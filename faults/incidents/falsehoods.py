@@ -14,7 +14,6 @@ CLAIMS = {
     "tls": r"^\w*(tls|certificate)",
     "clock": r"^\w*clock",
     "disk": r"^\w*(slow_disk|disk_slow)",
-    "network": r"^slow_network",
     "backup": r"^backup_(not_restorable|verification_failed|key_mismatch|unavailable)",
 }
 """For each trait of a fault, the statements that are false unless some fault has that trait."""
@@ -44,6 +43,8 @@ def falsehoods(
         for trait, remedy in _REMEDIES.items():
             if any(remedy in step["command"] for step in finding["commands"]) > is_true(trait):
                 yield f"{code} advises {remedy}"
+        if code == "slow_network" and finding is report["findings"][0] and not is_true("network"):
+            yield "slow_network comes first, but the network works"  # A busy host delays probes.
         if re.search(r"^no_quorum|has no quorum", text) and len(failing) < len(nodes):
             yield f"{code} denies the quorum, but a member accepts writes"
         named = {node for node in nodes if node.is_mentioned(text)}

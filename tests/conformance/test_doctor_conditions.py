@@ -31,8 +31,10 @@ from doctor_reports import (
 )
 from secure_members import SecureMember
 
+from petcd.api.doctor.pages import resolve
 from petcd.cli import petcd_runner
 from petcd.cli.ctl.console import Console
+from petcd.client.endpoint import parse_endpoint
 from testkit.clusters import fresh_members
 from testkit.ports import free_port
 from testkit.servers import Server
@@ -106,6 +108,12 @@ class TestPasswordCluster:
         )
         assert "--audit-log is not set on m1, m2 but set on m3" in json.dumps(report)
         assert b"max-txn-ops" not in anonymous_facts(odd)
+
+    def test_an_endpoint_that_is_no_member_and_does_not_respond_is_reported(self, members) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            stray = f"127.0.0.1:{silent.getsockname()[1]}"
+            ask = command(members[0], "--user=app:secret", f"--endpoints={stray}")
+            finding(ask, "endpoint_unreachable", member=stray)
 
     def test_a_member_that_cannot_start_says_why(self, members) -> None:
         victim, ask = members[2], command(members[0], "--user=app:secret", "--dial-timeout=1s")
@@ -200,3 +208,10 @@ def test_a_member_without_its_peer_certificate_uses_the_client_port(tmp_path: Pa
         program = [sys.executable, "-m", "petcd.cli.etcd", f"--config-file={path}"]
         subprocess.run(program, capture_output=True, check=False)
         assert "invalid YAML" in first(finding(command(survivor), "member_exited", member="m2"))
+
+
+def test_a_host_name_is_shown_with_its_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    real = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *more: real("127.0.0.7", *more))
+    for host, expected in ("m1.test", {"m1.test": ["127.0.0.7"]}), ("127.0.0.7", {}):
+        assert asyncio.run(resolve(parse_endpoint(f"http://{host}:2379"), WAIT_S)) == expected

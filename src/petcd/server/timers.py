@@ -54,6 +54,7 @@ CHECKPOINTS_MAX = 1_000
 # The delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find
 # an alarm to disarm.
 ALARM_PAUSE_S = 10.0
+STALL_WINDOW_S = 5.0
 DISK_WARNING_INTERVAL_S = 600.0
 _LOWERED = "lowered the space quota, because the disk has little room for the database file"
 
@@ -111,6 +112,7 @@ class Timers:
             config.watch_progress_interval_s, environment.randrange
         )
         self._hub = hub
+        self._stalled_s, self._stalls, self._window_start_s = 0.0, 0, self._loop.time()
         self._confirming = False
         self._revokes_left = 0  # in the current `LEASE_INTERVAL_S`
         self._headroom_since_s: float | None = None
@@ -172,11 +174,18 @@ class Timers:
         """Record how late a Raft tick ran.
 
         This measures event loop lag: client requests on the same loop were delayed by the same
-        time.
+        time. Missed ticks that fill half of a window are logged, unless they are a single pause.
         """
         delay_s = max(0.0, delay_s)
         self.latest_s = max(self.latest_s, delay_s)
         self.delays_s.observe(delay_s)
+        if delay_s > self._config.heartbeat_s:
+            self._stalled_s, self._stalls = self._stalled_s + delay_s, self._stalls + 1
+        if (span_s := self._loop.time() - self._window_start_s) >= STALL_WINDOW_S:
+            if self._stalls > 1 and self._stalled_s > span_s / 2:
+                share = f"{self._stalled_s / span_s:.0%}"
+                self._log.warn("the process stalls for most of the time", stalled=share)
+            self._stalled_s, self._stalls, self._window_start_s = 0.0, 0, self._loop.time()
 
     def _run_periodic_checks(self) -> None:
         self._revokes_left = REVOKES_MAX

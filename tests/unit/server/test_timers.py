@@ -71,3 +71,14 @@ def test_each_heartbeat_reports_its_delay(loop, timers):
 def test_missed_heartbeats_are_skipped(loop, timers):
     loop.beat(5.0)
     assert len(loop.due) == 1 and loop.due[0][0] >= loop.now_s
+
+
+@pytest.mark.parametrize(
+    ("delays_s", "warnings"), [([0.7] * 14, 2), ([0.05] * 200, 0), ([60] + [0] * 99, 0)]
+)
+def test_only_repeated_stalls_that_fill_half_of_the_time_are_logged(
+    loop, timers, delays_s, warnings
+):
+    for late_s in [*delays_s, 0.7]:
+        loop.beat(late_s)
+    assert timers._log.warn.call_count == warnings

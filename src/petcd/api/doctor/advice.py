@@ -103,6 +103,7 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
     "peer_tls_failed": lambda m, _: [LOG, *_list(m, "peer-cert-file")],
     "peer_url_unreachable": lambda m, _: ["ss -ltnp", _edit(m), RESTART],
     "link_drops_packets": lambda m, _: ["ip link"],
+    "slow_process": lambda m, _: ["top -b -n 1 | head -n 20", "systemctl cat etcd"],
     "clock_drift": lambda m, _: ["date -u"],
     "file_unusable": lambda m, f: [f"ls -ld {quote(p)}" if (p := f.params.get("path")) else LOG],
     "disk_nearly_full": lambda m, f: [_df(m, f.params["use"] + "-dir")],
@@ -135,6 +136,10 @@ class Adviser:
     def commands(self, found: Found) -> list[Step]:
         """Return the next steps, which are safe whatever the cause turns out to be."""
         about, copies = found.about or self._survey.members, self._copies
+        pair = dict(self._options.variables).get("ETCDCTL_CERT")
+        if found.code == "member_tls_failed" and about[0].rejects_client and pair:
+            shown = Step(command=f"openssl x509 -noout -issuer -dates -in {quote(pair)}")
+            return [shown, *_on(about, LOG, *_list(about[0], "trusted-ca-file"))]
         if found.code in _ON_EACH_HOST:
             about = (
                 about[:1] if found.code == "settings_differ" else about

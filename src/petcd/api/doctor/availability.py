@@ -1,7 +1,7 @@
 """The checks of whether the members serve, and whether they serve the right data. No I/O."""
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from itertools import combinations, permutations
 
 from petcd.api.doctor.copies import Copies, has_data
@@ -98,6 +98,9 @@ def check_members(survey: Survey, _: Options) -> Results:
             yield finding(_FAULT_CODES[fault], WARNING, each, details=details)
         yield from _check_member(survey, each, has_fault=bool(fault))
     yield from _check_links(survey)
+    if len(survey.responding) == len(survey.members):  # Otherwise, a stray may be an alias.
+        for each in survey.strays:
+            yield finding("endpoint_unreachable", WARNING, each, reason=each.error)
     if (leader := survey.leader) and leader.facts and leader.facts.membership_waiting:
         reason = leader.facts.membership_waiting
         # petcd 0.3.0 gives this reason for every voter that is down, without a pending change.
@@ -116,10 +119,10 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
         yield finding("member_not_started", WARNING, each)
     elif each.facts is None:
         if each.has_tls_error and not has_fault:
-            yield finding("member_tls_failed", WARNING, each, reason=each.error)
+            details = "the member rejects this client's certificate" * each.rejects_client
+            yield finding("member_tls_failed", WARNING, each, reason=each.error, details=details)
         if survey.responding:
-            urls = each.settings.get("listen-client-urls", "its client URLs")
-            details = each.relayed and f"the member is running, and listens on {urls}"
+            details = "; ".join(_evidence(survey, each))
             yield finding("member_unreachable", WARNING, each, reason=each.error, details=details)
     elif each.is_waiting and (has_fault or is_joining or each.has_leader or not each.runs_raft):
         reason = ": ".join(filter(None, (state.phase, state.reason)))
@@ -128,9 +131,22 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
         entries = survey.lag(each) or 0
         yield finding("member_failing", WARNING, each, reason=each.probe.failure, entries=entries)
     elif health in (NO_LEADER, WAITING) and survey.has_quorum:
-        yield finding("member_without_leader", WARNING, each)
+        details = "; ".join(_evidence(survey, each))
+        yield finding("member_without_leader", WARNING, each, details=details)
     elif each.is_waiting:
         yield finding("member_waiting", WARNING, each)
+
+
+def _evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
+    """Yield what is known about the connections of a member that has reported no cause."""
+    if each.relayed:
+        urls = each.settings.get("listen-client-urls", "its client URLs")
+        yield f"the member is running, and listens on {urls}"
+    for host, addresses in each.resolved.items():
+        yield f"{host} resolves to {', '.join(addresses)}"
+    for peer in survey.members:
+        if error := each.link(peer).error:
+            yield f"it cannot reach {peer.name} ({error})"
 
 
 def pair_findings(

@@ -103,17 +103,18 @@ def _check_lag(survey: Survey, _: Options) -> Results:
 
 
 def _latency_finding(
-    code: str, each: Surveyed, facts: MemberFacts, time_us: int, **values: object
+    code: str, each: Surveyed, facts: MemberFacts, time_us: int, *peers: Surveyed
 ) -> Found:
     """Return a finding that is critical if the latency exceeds half of the election timeout."""
     return finding(
         code,
         CRITICAL if time_us / 1000 > facts.election_ms / 2 else WARNING,
         each,
+        *peers,
         latency=_duration(time_us / 1e6),
         heartbeat=_duration(facts.heartbeat_ms / 1000),
         election=_duration(facts.election_ms / 1000),
-        **values,
+        **({"peer": names(peers)} if peers else {}),
     )
 
 
@@ -183,8 +184,7 @@ def _check_network(survey: Survey, _: Options) -> Results:
         limit_ms = facts.election_ms / ROUND_TRIPS_PER_ELECTION_MIN
         if trip and trip.time_us / 1000 > limit_ms and (trip.ID, each.member.ID) not in reported:
             reported.add((each.member.ID, trip.ID))
-            peer = peers[trip.ID].name
-            yield _latency_finding("slow_network", each, facts, trip.time_us, peer=peer)
+            yield _latency_finding("slow_network", each, facts, trip.time_us, peers[trip.ID])
 
     def is_measured(each: Surveyed, facts: MemberFacts) -> bool:
         return peers.keys() <= {each.member.ID, *(trip.ID for trip in facts.round_trips)}
@@ -224,7 +224,19 @@ def _check_alarms(survey: Survey, _: Options) -> Results:
     for member_id, kind in sorted({(int(one[1] or 0), one[2]) for one in matches if one}):
         each = by_id.get(member_id)
         name = f"{member_id:x}" if each is None else each.name
-        yield finding(f"alarm_{kind.lower()}", CRITICAL, *([each] if each else []), member=name)
+        about = [each] if each else []
+        details = _quotas(survey, each) if each and kind == "NOSPACE" else ""
+        yield finding(f"alarm_{kind.lower()}", CRITICAL, *about, member=name, details=details)
+
+
+def _quotas(survey: Survey, full: Surveyed) -> str:
+    """Return a member's size and quota, and the quotas of the members that have more."""
+    if not (own := full.status) or own.dbSizeQuota <= 0:
+        return ""
+    quotas = {each.name: each.status.dbSizeQuota for each in survey.members if each.status}
+    larger = (f"{name} has {format_size(n)}" for name, n in quotas.items() if n > own.dbSizeQuota)
+    used = f"{format_size(own.dbSizeInUse)} in use, and a quota of {format_size(own.dbSizeQuota)}"
+    return "; ".join([f"it has {used}", *larger])
 
 
 def _check_hashes(survey: Survey, _: Options) -> Results:

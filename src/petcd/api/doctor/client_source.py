@@ -150,9 +150,11 @@ class ClientSource:
             if facts and facts.status and (header := facts.status.header) and header.cluster_id:
                 clusters.setdefault(header.cluster_id, []).append(endpoint.text)
         if members := self._members or self._stored_members():
-            listed = [self._surveyed(member) for member in members]
-            await asyncio.gather(*(self._relay(each) for each in listed if each.facts is None))
+            listed = await asyncio.gather(*map(self._investigated, members))
             survey = Survey(listed + self._applicants(listed, clusters), clusters=clusters)
+            taken = {parse_endpoint(url).address for each in members for url in each.clientURLs}
+            others = (each for address, each in self._contacts.items() if address not in taken)
+            survey.strays = [_unlisted(each) for each in others if each.facts is None]
         else:
             found = [_unlisted(each) for each in self._contacts.values()]
             survey = Survey(found, is_listed=False, clusters=clusters)
@@ -182,6 +184,22 @@ class ClientSource:
                     each.member.isLearner = True
                     found.append(each)
         return found
+
+    async def _investigated(self, member: Member) -> Surveyed:
+        """Return a member. If it has not responded, add what its peers and the resolver know."""
+        if (each := self._surveyed(member)).facts is not None:
+            return each
+        relayed = await self._relay(member)
+        contacts = [self._contacts.get(parse_endpoint(url).address) for url in member.clientURLs]
+        if relayed:  # The member runs, so the timeout may be due to a busy host, even this one.
+            late = [one for one in contacts if one and one.error.startswith("no response")]
+            await asyncio.gather(*map(self._visit, late))
+            each = self._surveyed(member)
+        if each.facts is None:
+            each.relayed = relayed
+            for contact in filter(None, contacts):
+                each.resolved |= await pages.resolve(contact.endpoint, self._timeouts.dial_s)
+        return each
 
     def _surveyed(self, member: Member) -> Surveyed:
         starting = (one for one in self._contacts.values() if one.is_starting_as(member))
@@ -221,7 +239,7 @@ class ClientSource:
             self._visits.append(asyncio.create_task(self._visit(contact)))
 
     async def _connect(self, contact: Contact) -> None:
-        dial_s = self._timeouts.dial_s
+        dial_s, contact.error = self._timeouts.dial_s, ""
         try:
             until = self._io.now() + dial_s
             contact.connection = await self._io.connect([contact.endpoint], until, lambda: True)
@@ -243,19 +261,14 @@ class ClientSource:
     def _token(self) -> bytes:
         return next((v for name, v in self._metadata if name in (b"token", b"authorization")), b"")
 
-    async def _relay(self, each: Surveyed) -> None:
-        """Get the facts of a member that does not respond here through a connected peer."""
-        for contact in self._contacts.values():
-            if (
-                contact.facts
-                and each.member.ID in (contact.facts.connected or ConnectedPeers()).IDs
-            ):
-                facts = await self._state(
-                    contact, self._timeouts.request_s, f"&of={each.member.ID:x}"
-                )
-                if facts and facts.state and facts.state.member_id == each.member.ID:
-                    each.relayed = facts
-                    return
+    async def _relay(self, member: Member) -> MemberFacts | None:
+        """Return the facts of a member that does not respond here, through a connected peer."""
+        for contact in list(self._contacts.values()):
+            if contact.facts and member.ID in (contact.facts.connected or ConnectedPeers()).IDs:
+                facts = await self._state(contact, self._timeouts.request_s, f"&of={member.ID:x}")
+                if facts and facts.state and facts.state.member_id == member.ID:
+                    return facts
+        return None
 
     async def _visit(self, contact: Contact) -> None:
         async with asyncio.TaskGroup() as tasks:

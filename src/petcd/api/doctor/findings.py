@@ -21,7 +21,7 @@ _DATA = (
 )
 _LINKS = ("link_drops_packets", "link_rejects_connections", "peer_rejects_requests")
 _CUT_OFF = (*_DATA, *_LINKS, "peer_tls_failed", "peer_url_unreachable", "removal_unconfirmed")
-_BEHIND = (*_CUT_OFF, "slow_disk", "link_broken", "snapshot_failing", "memory_low")
+_BEHIND = (*_CUT_OFF, "slow_disk", "slow_process", "link_broken", "snapshot_failing", "memory_low")
 _BACKUP = ("backup_key_mismatch", "backup_disk_nearly_full", "backup_unavailable")
 _ABSENT = (
     *("member_unreachable", "member_not_started", "member_starting"),
@@ -40,8 +40,9 @@ CAUSES: dict[str, tuple[str, ...]] = {
     ),
     "member_unreachable": (
         *(*_DATA, "member_tls_failed", "peer_tls_failed", "cluster_unreachable"),
-        "connections_refused",
+        *("connections_refused", "slow_process"),
     ),
+    **dict.fromkeys(("slow_network", "slow_disk", "link_drops_packets"), ("slow_process",)),
     "member_not_started": _DATA,
     "member_starting": (
         *(*_BEHIND, "member_repaired", "certificate_expired", "member_cannot_copy"),
@@ -164,6 +165,8 @@ def by_cause(found: Sequence[Found]) -> list[list[Found]]:
         group = groups.setdefault(root, [root])
         if each is not root:
             group.append(each)
+            if each.code not in FINDINGS and "details" in each.params:
+                root.params.setdefault("details", each.params["details"])  # the member's own error
 
     def urgency(group: list[Found]) -> tuple[bool, bool, int]:
         is_critical = any(each.severity == CRITICAL for each in group)

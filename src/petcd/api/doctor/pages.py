@@ -152,6 +152,18 @@ async def _connect(
     )
 
 
+async def resolve(endpoint: Endpoint, timeout_s: float) -> dict[str, list[str]]:
+    """Return the addresses of an endpoint's host by its name, or {} if there is no name."""
+    with suppress(OSError, AddressError, ValueError):
+        host = split_host_port(endpoint.address)[0]
+        if endpoint.network != "unix" and host not in ("", "localhost"):
+            async with asyncio.timeout(timeout_s):
+                found = await asyncio.get_running_loop().getaddrinfo(host, None)
+            addresses = sorted({str(each[4][0]) for each in found})
+            return {} if ":" in host or host in addresses else {host: addresses}
+    return {}
+
+
 def _json_object(text: str) -> dict[str, Any]:
     try:
         value = json.loads(text)

@@ -52,6 +52,7 @@ class Surveyed:
 
     `url` is the client URL at which the member has responded. `probe` is None unless the
     member's health check has run. `relayed` has the facts of a member that only its peers reach.
+    `resolved` has the addresses of each host name in the URLs of a member that did not respond.
     """
 
     member: Member
@@ -60,6 +61,7 @@ class Surveyed:
     url: str = ""
     probe: Probe | None = None
     relayed: MemberFacts | None = None
+    resolved: dict[str, list[str]] = field(default_factory=dict)
 
     @property
     def name(self) -> str:
@@ -121,6 +123,12 @@ class Surveyed:
         """Whether a process listens at the member's URL, but the TLS handshake fails."""
         return self.facts is None and ("x509: " in self.error or "tls: " in self.error)
 
+    @property
+    def rejects_client(self) -> bool:
+        """Whether the member has sent a TLS alert about the caller's certificate."""
+        alert = self.error.partition("remote error: tls: ")[2]
+        return self.facts is None and ("certificate" in alert or "unknown ca" in alert)
+
     def link(self, peer: "Surveyed") -> PeerFacts:
         """Return what this member knows about `peer`. The ID is 0 if it knows nothing."""
         return next((one for one in self.state.peers if one.ID == peer.member.ID), PeerFacts())
@@ -157,6 +165,7 @@ class Survey:
         has_auth: Whether authentication is enabled, or None if that is unknown.
         hashes: Comparable hashes of the voters, or the reason why there are none.
         clusters: The user's endpoints that reported a cluster ID, grouped by that ID.
+        strays: The user's endpoints that neither respond nor are a member's client URL.
     """
 
     members: list[Surveyed]
@@ -166,6 +175,7 @@ class Survey:
     has_auth: bool | None = None
     hashes: dict[Surveyed, KeyHash] | str = "not_requested"
     clusters: dict[int, list[str]] = field(default_factory=dict)
+    strays: list[Surveyed] = field(default_factory=list)
 
     @property
     def voters(self) -> list[Surveyed]:

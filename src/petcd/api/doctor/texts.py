@@ -100,6 +100,12 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "The member has reported no cause. Read its log, check its host, listen URLs and firewall, "
         "and start the member if it is not running.",
     ),
+    "endpoint_unreachable": (
+        "The endpoint {member} does not respond ({reason}), and is not a member's client URL.",
+        "Remove the endpoint from the clients' settings, or check the proxy at that address. If "
+        "its member was removed by mistake, move its data directory away, run etcdctl member "
+        "add, and start it.",
+    ),
     "member_not_started": (
         "Member {member} was added to the cluster, but has never started.",
         "Start the member. If it is running, add its client URL to --endpoints to see what it "

@@ -115,6 +115,13 @@ CONDITIONS: dict[str, Condition] = {
     "out of memory; a task was aborted": Condition(
         "memory_low", "Raise the member's memory limit.", lasts_s=30
     ),
+    "the process stalls for most of the time": Condition(
+        "slow_process",
+        "Check the host's CPU load and swapping, the member's CPU limit, and `petcd top`.",
+        lasts_s=10,
+        times=2,
+        shows=("stalled",),
+    ),
     "refused client connections": Condition(
         "connections_refused", lasts_s=10, shows=("connections_max",)
     ),

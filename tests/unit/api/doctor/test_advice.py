@@ -398,3 +398,48 @@ def test_the_commands_for_a_full_quota_go_to_a_member_that_responds() -> None:
     assert not hosts(alarm.commands, "compaction"), "the first commands must discard nothing"
     assert "compaction --physical" in alarm.fallback[0].command
     assert not [step for step in (*alarm.commands, *alarm.fallback) if "m3:" in step.command]
+
+
+def test_a_member_without_a_cause_comes_with_the_evidence() -> None:
+    cut_off = up(3, leader=0)
+    cut_off.state.peers[0].error = "i/o timeout"
+    assert "it cannot reach m1 (i/o timeout)" in incidents(up(1), up(2), cut_off)[0].problem
+    moved = down(3, "no response within 2s")
+    moved.resolved = {"m3": ["10.0.0.99"]}
+    assert "m3 resolves to 10.0.0.99" in incidents(up(1), up(2), moved)[0].problem
+
+
+@pytest.mark.parametrize(
+    ("error", "is_clients"),
+    [("remote error: tls: certificate expired", True), ("x509: certificate has expired", False)],
+)
+def test_a_rejected_client_certificate_is_not_blamed_on_the_member(error, is_clients) -> None:
+    options = Options(variables=(("ETCDCTL_CERT", "/my.pem"),))
+    first = report_of(Survey([up(1), up(2), down(3, error)]), options).findings[0]
+    assert ("this client's certificate" in first.problem) == is_clients
+    assert ("/my.pem" in first.commands[0].command) == is_clients
+
+
+def test_a_stalling_member_explains_the_slow_round_trips_to_it() -> None:
+    members = [up(1), up(2), up(3)]
+    members[0].facts.election_ms = 1000
+    members[0].facts.round_trips = [d.RoundTrip(ID=3, time_us=300_000)]
+    assert outline(incidents(*members)) == ["slow_network"]
+    members[2].facts.conditions = [d.ConditionFacts(code="slow_process", severity="warning")]
+    assert outline(incidents(*members)) == ["slow_process", "+slow_network"]
+
+
+def test_a_space_alarm_shows_that_other_members_have_a_larger_quota() -> None:
+    members = [up(1), up(2), up(3)]
+    for each, quota in zip(members, (9000, 1000, 1000), strict=True):
+        each.status.dbSizeQuota, each.status.errors = quota, ["memberID:2 alarm:NOSPACE"]
+    assert incidents(*members)[0].problem.endswith("a quota of 1.0 kB; m1 has 9.0 kB")
+
+
+def test_a_cause_shows_the_error_that_its_member_has_logged() -> None:
+    member = with_backup(up(3), 50, "unavailable")
+    member.facts.conditions = [
+        d.ConditionFacts(code="backup_failing", severity="warning", detail="Permission denied")
+    ]
+    first = incidents(up(1), up(2), member)[0]
+    assert first.code == "backup_unavailable" and "Permission denied" in first.problem
