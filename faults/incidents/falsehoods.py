@@ -18,6 +18,7 @@ CLAIMS = {
 }
 """For each trait of a fault, the statements that are false unless some fault has that trait."""
 _REMEDIES = {"tls": "--renew", "data": "set-aside"}
+_MEASURED = ("slow_network", "slow_process")  # A busy machine makes any member slow.
 _DOWN = r"is not running|is down|has stopped|has exited"
 
 
@@ -43,12 +44,10 @@ def falsehoods(
         for trait, remedy in _REMEDIES.items():
             if any(remedy in step["command"] for step in finding["commands"]) > is_true(trait):
                 yield f"{code} advises {remedy}"
-        if code == "slow_network" and finding is report["findings"][0] and not is_true("network"):
-            yield "slow_network comes first, but the network works"  # A busy host delays probes.
         if re.search(r"^no_quorum|has no quorum", text) and len(failing) < len(nodes):
             yield f"{code} denies the quorum, but a member accepts writes"
         named = {node for node in nodes if node.is_mentioned(text)}
-        if named and not named & involved and not is_true("shared"):
+        if named and not named & involved and not is_true("shared") and code not in _MEASURED:
             yield f"{code} blames only members that work"
         if named and named <= running and re.search(_DOWN, text):
             yield f"{code} says that a running member is down"

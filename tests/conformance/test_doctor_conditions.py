@@ -26,6 +26,7 @@ from doctor_reports import (
     finding,
     has,
     own_route,
+    run,
     running,
     until,
 )
@@ -215,3 +216,16 @@ def test_a_host_name_is_shown_with_its_addresses(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(socket, "getaddrinfo", lambda host, *more: real("127.0.0.7", *more))
     for host, expected in ("m1.test", {"m1.test": ["127.0.0.7"]}), ("127.0.0.7", {}):
         assert asyncio.run(resolve(parse_endpoint(f"http://{host}:2379"), WAIT_S)) == expected
+
+
+def test_a_client_whose_certificate_keeps_being_rejected_is_reported(tmp_path: Path) -> None:
+    (tmp_path / "other").mkdir()
+    stranger = Authority(tmp_path / "other", days=YEAR).sign("app")
+    with running([SecureMember("petcd", Authority(tmp_path, days=YEAR), "m1")]) as (member,):
+        wrong = (*member.etcdctl_flags(), f"--cert={stranger.cert}", f"--key={stranger.key}")
+
+        def ask() -> Report:
+            run(petcd_runner, "doctor", *wrong)
+            return command(member)()
+
+        finding(ask, "client_rejected", member="m1")

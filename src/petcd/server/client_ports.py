@@ -80,7 +80,8 @@ class ClientPorts:
         listener.holds_http2 = True
         listener.on_refused = self._log_refused_connections
         listener.on_evicted = self._log_eviction
-        listener.on_rejected = self.metrics_listener.on_rejected = rejections(log.warn)
+        listener.on_rejected = self._log_rejection
+        self.metrics_listener.on_rejected = rejections(log.warn)
 
     async def start(
         self,
@@ -126,6 +127,12 @@ class ClientPorts:
 
     def _log_eviction(self, why: str, peer: str) -> None:
         self._log.warn("evicted a stalled client connection", remote_addr=peer, error=why)
+
+    def _log_rejection(self, why: str, peer: str, count: int) -> None:
+        rejections(self._log.warn)(why, peer, count)
+        if why.startswith("the client's certificate"):  # Port scans and TCP checks present none.
+            fields: dict[str, object] = {"client": peer, "error": why}
+            self._log.conditions.observe("a client's certificate is rejected repeatedly", fields)
 
     def _log_refused_connections(self, count: int) -> None:
         self._log.warn(

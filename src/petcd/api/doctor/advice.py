@@ -98,6 +98,7 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
         ("backup_unavailable", "backup_failing"),
         lambda m, _: [f"ls -ld {_value(m, 'backup-dir')}", _df(m, "backup-dir")],
     ),
+    "client_url_local": lambda m, _: [_edit(m), RESTART],
     "member_tls_failed": lambda m, _: [LOG, "ss -ltnp", *_list(m, "cert-file")],
     "member_repaired": lambda m, _: [_KERNEL_LOG, f"rm -f {_value(m, 'data-dir')}/{REPAIRS_FILE}"],
     "peer_tls_failed": lambda m, _: [LOG, *_list(m, "peer-cert-file")],

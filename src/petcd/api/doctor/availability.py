@@ -116,7 +116,7 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
     health, state = survey.health(each), each.state
     is_joining = each.member.isLearner and not each.state.peers  # It has received no data yet.
     if health == NOT_STARTED:
-        yield finding("member_not_started", WARNING, each)
+        yield finding("member_not_started", WARNING, each, details=", ".join(each.member.peerURLs))
     elif each.facts is None:
         if each.has_tls_error and not has_fault:
             details = "the member rejects this client's certificate" * each.rejects_client
@@ -141,7 +141,7 @@ def _evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
     """Yield what is known about the connections of a member that has reported no cause."""
     if each.relayed:
         urls = each.settings.get("listen-client-urls", "its client URLs")
-        yield f"the member is running, and listens on {urls}"
+        yield f"its peers reach it, but its client port fails from here; it listens on {urls}"
     for host, addresses in each.resolved.items():
         yield f"{host} resolves to {', '.join(addresses)}"
     for peer in survey.members:

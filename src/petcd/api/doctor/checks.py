@@ -45,6 +45,7 @@ ROUND_TRIPS_PER_ELECTION_MIN = 10
 _ALARM = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)")
 # These releases match results to requests by an ID that has only 16 bits of the member ID.
 _SWAPPING_RELEASES = ("petcd 0.2.0", "petcd 0.3.0")
+_LOOPBACK = re.compile(r"https?://(localhost|127\.[\d.]+|\[::1\]):")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -92,6 +93,11 @@ def _check_settings(survey: Survey, _: Options) -> Results:
     for some, texts in differences.items():
         params = {"settings": ", ".join(texts), "details": "; ".join(texts.values())}
         yield finding("settings_differ", WARNING, *some, members=names(some), **params)
+    local = {
+        m: all(map(_LOOPBACK.match, urls)) for m in survey.members if (urls := m.member.clientURLs)
+    }
+    if not all(local.values()):
+        yield from (setup("client_url_local", m, url=m.client_url) for m in local if local[m])
     yield from gaps(survey.members, lambda each, facts: facts.shared)
 
 

@@ -2,8 +2,9 @@
 
 The source connects to the given endpoints, and to the advertised client URLs as soon as any
 endpoint returns the member list. All members are queried concurrently, so frozen members cost one
-dial timeout in total. The source bypasses the client's `Channel`, whose retries and failover would
-hide the failures that the checks look for.
+dial timeout in total. A busy host, even this one, also causes timeouts, so a URL is tried twice if
+all URLs have timed out, or if a peer reaches the member. The source bypasses the client's
+`Channel`, whose retries and failover would hide the failures that the checks look for.
 """
 
 import asyncio
@@ -57,6 +58,10 @@ class Contact:
     error: str = ""
     status_error: e.ClientError | None = None
     are_facts_late: bool = False
+
+    @property
+    def has_timed_out(self) -> bool:
+        return self.facts is None and self.error.startswith("no response")
 
     @property
     def member_id(self) -> int:
@@ -143,6 +148,8 @@ class ClientSource:
         for visit in self._visits:  # A visit may append further visits.
             await visit
             if visit is self._visits[-1] and not self._members:  # A stored list may be outdated.
+                if all(each.has_timed_out for each in self._contacts.values()):
+                    await asyncio.gather(*map(self._visit, list(self._contacts.values())))
                 self._add_members(stored_members(each.facts for each in self._contacts.values()))
         clusters: dict[int, list[str]] = {}
         for endpoint in self._endpoints:
@@ -191,8 +198,8 @@ class ClientSource:
             return each
         relayed = await self._relay(member)
         contacts = [self._contacts.get(parse_endpoint(url).address) for url in member.clientURLs]
-        if relayed:  # The member runs, so the timeout may be due to a busy host, even this one.
-            late = [one for one in contacts if one and one.error.startswith("no response")]
+        if relayed:
+            late = [one for one in contacts if one and one.has_timed_out]
             await asyncio.gather(*map(self._visit, late))
             each = self._surveyed(member)
         if each.facts is None:

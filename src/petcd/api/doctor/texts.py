@@ -220,6 +220,11 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "The settings of {members} differ from those of the other members: {settings}.",
         "Give all members the same values, and restart them one at a time.",
     ),
+    "client_url_local": (
+        "Unlike the other members, member {member} advertises a client URL that works only on its "
+        "own host: {url}.",
+        "Correct --advertise-client-urls, and restart the member.",
+    ),
     "clock_drift": (
         "The clock of member {member} differs from the clock of {peer}.",
         "Synchronize the clocks with NTP. Certificates, tokens and backups depend on them.",

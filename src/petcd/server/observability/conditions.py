@@ -122,6 +122,13 @@ CONDITIONS: dict[str, Condition] = {
         times=2,
         shows=("stalled",),
     ),
+    "a client's certificate is rejected repeatedly": Condition(
+        "client_rejected",
+        "Give that client a valid certificate, or stop the client.",
+        lasts_s=10,
+        times=3,
+        shows=("client", "error"),
+    ),
     "refused client connections": Condition(
         "connections_refused", lasts_s=10, shows=("connections_max",)
     ),

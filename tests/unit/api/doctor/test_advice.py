@@ -443,3 +443,11 @@ def test_a_cause_shows_the_error_that_its_member_has_logged() -> None:
     ]
     first = incidents(up(1), up(2), member)[0]
     assert first.code == "backup_unavailable" and "Permission denied" in first.problem
+
+
+def test_a_loopback_client_url_is_a_finding_only_beside_other_addresses() -> None:
+    members = [up(1), up(2)]
+    for each, expected in zip(members, (1, 0), strict=True):
+        each.member.clientURLs = ["http://localhost:2379"]
+        found = outline(report_of(Survey(members), Options()).findings)
+        assert found.count("client_url_local") == expected

@@ -12,6 +12,7 @@ export const FINDINGS = {
   link_broken: ["成员 {member} 与 {peer} 之间没有可用的连接。", "停止任何成员之前,请先检查这两个成员的成员间地址、防火墙规则和成员间证书。"],
   member_unreachable: ["成员 {member} 没有响应({reason})。", "该成员没有报告原因。请查看其日志,检查其主机、监听地址和防火墙。如果它未运行,请启动它。"],
   endpoint_unreachable: ["端点 {member} 没有响应({reason}),并且不是任何成员的客户端地址。", "请从客户端的设置中删除该端点,或检查该地址上的代理。如果其成员是被误移除的,请移走其数据目录,运行 etcdctl member add,然后启动它。"],
+  client_url_local: ["与其他成员不同,成员 {member} 公布的客户端地址只在其本机上可用:{url}。", "请更正 --advertise-client-urls,然后重启该成员。"],
   member_not_started: ["成员 {member} 已加入集群,但从未启动。", "请启动该成员。如果它正在运行,请将其客户端地址加入 --endpoints,以查看它在等待什么。"],
   member_without_leader: ["成员 {member} 未连接到领导者,只能提供过时的数据。", "请检查该成员与其他成员间地址之间的网络和 TLS 设置。"],
   member_failing: ["成员 {member} 有响应,但未通过健康检查({reason};尚未应用的已提交日志:{entries} 条)。", "其他检查都无法解释这一故障。停止任何成员之前,请先查看该成员的日志。"],
