@@ -183,7 +183,7 @@ class Timers:
             self._stalled_s, self._stalls = self._stalled_s + delay_s, self._stalls + 1
         if (span_s := self._loop.time() - self._window_start_s) >= STALL_WINDOW_S:
             if self._stalls > 1 and self._stalled_s > span_s / 2:
-                share = f"{self._stalled_s / span_s:.0%}"
+                share = f"{min(1.0, self._stalled_s / span_s):.0%}"
                 self._log.warn("the process stalls for most of the time", stalled=share)
             self._stalled_s, self._stalls, self._window_start_s = 0.0, 0, self._loop.time()
 

@@ -139,8 +139,8 @@ class Adviser:
         about, copies = found.about or self._survey.members, self._copies
         pair = dict(self._options.variables).get("ETCDCTL_CERT")
         if found.code == "member_tls_failed" and about[0].rejects_client and pair:
-            shown = Step(command=f"openssl x509 -noout -issuer -dates -in {quote(pair)}")
-            return [shown, *_on(about, LOG, *_list(about[0], "trusted-ca-file"))]
+            dates = Step(command=f"openssl x509 -noout -issuer -dates -in {quote(pair)}")
+            return [dates, *_on(about, LOG, *_list(about[0], "trusted-ca-file"))]
         if found.code in _ON_EACH_HOST:
             about = (
                 about[:1] if found.code == "settings_differ" else about
