@@ -78,6 +78,7 @@ class IdentityReview:
         self._provisional_index = -1  # the last index if the recovery was provisional then, or 0
         self._callers: dict[int, Caller] = {}  # the latest request of each removed peer
         self._committing: set[int] = set()  # the callers whose commit index has advanced
+        self._older_calls: dict[int, float] = {}  # the time of each older petcd's latest request
         state.is_provisional = self.is_provisional
         self._rejections: dict[int, tuple[bool | None, float]] = {}  # by peer, with the time
         self._has_news = asyncio.Event()
@@ -132,10 +133,13 @@ class IdentityReview:
         That peer may keep running while the recovery is provisional, whereas etcd would stop it
         now. The first write would stop the peer later, and lose what its quorum has acknowledged
         meanwhile. A commit index that advances shows such a quorum even if no report arrives.
+        petcd 0.4.0 sends no commit index, so it must either send a report or stop its requests.
         """
         previous = self._callers.get(caller.member_id)
         if previous is not None or len(self._callers) < CALLERS_MAX:
             self._callers[caller.member_id] = caller
+            if caller.claim and not caller.committed_index:
+                self._older_calls[caller.member_id] = self._loop.time()
         if previous is not None:
             if caller.committed_index <= previous.committed_index:
                 return
@@ -228,8 +232,10 @@ class IdentityReview:
             self._committing -= {
                 each.member_id for each in callers if () < each.last_write <= stored.last_write
             }
+            since_s = self._loop.time() - self._config.election_timeout_s
+            older = {peer_id for peer_id, at_s in self._older_calls.items() if at_s > since_s}
             self._member.holds_proposals = self.is_provisional() and (
-                bool(self._committing)
+                bool(self._committing or older - {each.member_id for each in callers})
                 or any(each.has_leader and each.lists_urls for each in callers)
                 or has_former_quorum(stored, reports)
             )
