@@ -28,6 +28,7 @@ from petcd.server.start.config_problems import report_problems
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.discovery.registry import ClusterFull
 from petcd.server.start.etcd_directory import is_freshly_restored
+from petcd.server.start.late_volume import VOLUME_WAIT_S
 from petcd.storage.errors import (
     BackendCorrupt,
     DataDirForeign,
@@ -39,7 +40,13 @@ from petcd.storage.errors import (
     WalNotFound,
     WalSnapshotNotFound,
 )
-from petcd.storage.volumes import member_paths, missing_member_volume, mount_advice, record_volumes
+from petcd.storage.volumes import (
+    expected_volume,
+    member_paths,
+    missing_member_volume,
+    mount_advice,
+    record_volumes,
+)
 from petcd.tools.cluster_files.systemd_files import PERMANENT_EXIT_CODE
 from petcd.tools.compiling import fallback
 from petcd.tools.compiling.hot_modules import are_compiled
@@ -308,10 +315,14 @@ def wait_for_volumes(config: ServerConfig, log: Logger) -> None:
     """Return once the volumes of the data directory and the WAL are mounted. Blocks.
 
     The wait has no timeout: without its volume, the member could only bootstrap an empty cluster,
-    replace itself, or serve an outdated copy of its data.
+    replace itself, or serve an outdated copy of its data. If the mount point has data and the
+    member has never used the volume, the member waits once for `VOLUME_WAIT_S`.
     """
-    notifier, logged = Notifier(os.environ), ""
-    while volume := missing_member_volume(config.data_dir, config.wal_dir):
+    notifier, logged, until_s = Notifier(os.environ), "", time.monotonic() + VOLUME_WAIT_S
+    paths = member_paths(config.data_dir, config.wal_dir)
+    while volume := missing_member_volume(config.data_dir, config.wal_dir) or (
+        expected_volume(*paths) if time.monotonic() < until_s else ""
+    ):
         advice = mount_advice(volume)
         notifier.set_status(f"waiting for the volume at {volume}; {advice}")
         if volume != logged:
@@ -319,7 +330,7 @@ def wait_for_volumes(config: ServerConfig, log: Logger) -> None:
             logged = volume
             announce_exit(config, f"waiting for the volume at {volume}; {advice}")
         time.sleep(VOLUME_POLL_S)
-    record_volumes(*member_paths(config.data_dir, config.wal_dir))
+    record_volumes(*paths)
 
 
 def is_permanent(error: BaseException, config: ServerConfig) -> bool:

@@ -9,7 +9,8 @@ waits, and never starts the member once a mount has timed out.
 
 An entry can also be unused: its device is gone, and the member's own files are in the mount point.
 Those files look like the outdated copy that stays behind when an operator moves the data to a
-volume. Each member therefore records the volumes that it has used, outside of those volumes.
+volume. Each member therefore records the volumes that it has used, outside of those volumes. A new
+volume has no record yet, so a member first waits a limited time for a volume that mounts at boot.
 
 Sources: the manual pages fstab(5), systemd.mount(5), proc_pid_mountinfo(5) and sd_booted(3).
 """
@@ -26,6 +27,7 @@ from petcd.storage.old_data import has_old_data
 
 USED_VOLUMES_DIR = "/var/lib/etcd-volumes"
 """Has an empty file for each volume that a member has used. The systemd unit creates it."""
+_UNUSED = "unused-"  # before the name of a volume that did not appear
 _UNIT_FILES = ("etc/systemd/system/*.mount", "run/systemd/system/*.mount")
 
 
@@ -36,16 +38,26 @@ def missing_volume(*paths: str, has_files: bool = False, root: str = "/") -> str
     `record_volumes` has seen counts. Always returns "" on a system without systemd, such as a
     container, which may ignore its fstab. `root` is the directory that contains `etc` and `proc`.
     """
-    for target, is_mounted in _volumes_of(paths, root):
+    for target, is_mounted, _ in _volumes_of(paths, root):
         if not is_mounted and (not has_files or os.path.exists(_record_path(target, root))):
             return target
     return ""
 
 
+def expected_volume(*paths: str, root: str = "/") -> str:
+    """Return an unmounted volume of `paths` that mounts at boot, and has no record as unused."""
+    for target, is_mounted, is_automatic in _volumes_of(paths, root):
+        is_unused = os.path.exists(_record_path(target, root, _UNUSED))
+        if is_automatic and not is_mounted and not is_unused:
+            return target
+    return ""
+
+
 def record_volumes(*paths: str, root: str = "/") -> None:
-    """Record the mounted volumes that hold `paths`, if this process may write the record."""
-    for target, is_mounted in _volumes_of(paths, root):
-        if is_mounted and not os.path.exists(path := _record_path(target, root)):
+    """Record which volumes of `paths` are used, if this process may write the record."""
+    for target, is_mounted, is_automatic in _volumes_of(paths, root):
+        path = _record_path(target, root, "" if is_mounted else _UNUSED)
+        if (is_mounted or is_automatic) and not os.path.exists(path):
             with suppress(OSError):
                 replace_file(path, b"")
 
@@ -68,12 +80,13 @@ def mount_advice(volume: str) -> str:
     return f"run `mount {volume}`, or remove its entry in /etc/fstab or its mount unit"
 
 
-def _record_path(target: str, root: str) -> str:
-    return os.path.join(root, USED_VOLUMES_DIR.lstrip("/"), quote(os.fsencode(target), safe=""))
+def _record_path(target: str, root: str, prefix: str = "") -> str:
+    name = prefix + quote(os.fsencode(target), safe="")
+    return os.path.join(root, USED_VOLUMES_DIR.lstrip("/"), name)
 
 
-def _volumes_of(paths: Iterable[str], root: str) -> Iterator[tuple[str, bool]]:
-    """Yield the mount point of each volume that should hold a path, and whether it is mounted.
+def _volumes_of(paths: Iterable[str], root: str) -> Iterator[tuple[str, bool, bool]]:
+    """Yield each volume of a path: its mount point, and whether it is mounted and mounts at boot.
 
     Accesses no other volume, because a network file system can hang.
     """
@@ -82,23 +95,27 @@ def _volumes_of(paths: Iterable[str], root: str) -> Iterator[tuple[str, bool]]:
         return
     forms = [f"{form(path)}/" for path in paths for form in (os.path.abspath, os.path.realpath)]
     mounted = set(_mount_points(mount_table))
-    for target, source in sorted(_configured_volumes(root)):
+    for target, source, is_automatic in sorted(_configured_volumes(root)):
         holds_path = target.startswith("/") and any(f.startswith(f"{target}/") for f in forms)
         if holds_path and source != target:
-            yield target, os.path.realpath(target) in mounted
+            yield target, os.path.realpath(target) in mounted, is_automatic
 
 
-def _configured_volumes(root: str) -> Iterator[tuple[str, str]]:
-    """Yield the mount point and the source of each volume."""
+def _configured_volumes(root: str) -> Iterator[tuple[str, str, bool]]:
+    """Yield the mount point and the source of each volume, and whether it may mount at boot."""
     for line in _read(os.path.join(root, "etc/fstab")).splitlines():
         fields = line.split()
         if len(fields) >= 2 and not fields[0].startswith("#"):
-            yield _path(fields[1]), _path(fields[0])
+            yield (
+                _path(fields[1]),
+                _path(fields[0]),
+                "noauto" not in "".join(fields[3:4]).split(","),
+            )
     for pattern in _UNIT_FILES:
         for name in glob.glob(pattern, root_dir=root):
             text = _read(os.path.join(root, name))
             values = dict(re.findall(r"(?m)^\s*(What|Where)\s*=\s*(.*\S)", text))
-            yield _path(values.get("Where", "")), _path(values.get("What", ""))
+            yield _path(values.get("Where", "")), _path(values.get("What", "")), True
 
 
 def _mount_points(mount_table: str) -> Iterator[str]:

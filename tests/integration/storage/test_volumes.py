@@ -2,9 +2,13 @@
 
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from petcd.cli import etcd_member
+from petcd.server.config.settings import default_config
 from petcd.storage import volumes
 from petcd.storage.volumes import missing_volume
 
@@ -95,3 +99,34 @@ def test_complete_data_in_a_mount_point_counts_until_the_volume_has_been_used(
     assert start("") == ("" if is_own else data)
     assert start(f"2 1 8:16 / {data} rw - ext4 /dev/sdb rw\n") == ""
     assert start("") == data
+
+
+@pytest.mark.parametrize(
+    ("options", "mounted_at_s", "waits_s"),
+    [("nofail", 20, [20, 0]), ("nofail", 600, [60, 0]), ("bind,noauto", 600, [0, 0])],
+)
+def test_a_member_waits_once_for_a_new_volume_that_will_cover_its_data(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str, mounted_at_s: int, waits_s: list
+) -> None:
+    data, root, pauses = f"{tmp_path}/vol", str(tmp_path), [0.0]
+    for name in (DATABASE, WAL):
+        Path(data, name).parent.mkdir(parents=True)
+        Path(data, name).touch()
+    Path(root + volumes.USED_VOLUMES_DIR).mkdir(parents=True)
+
+    def sleep(pause_s: float) -> None:
+        pauses.append(pause_s)
+        mounts = f"2 1 8:16 / {data} rw - ext4 /dev/sdb rw\n" * (sum(pauses) >= mounted_at_s)
+        missing(tmp_path, data, f"/dev/sdb {data} ext4 {options}", mounts)
+
+    clock = SimpleNamespace(monotonic=lambda: sum(pauses), sleep=sleep)
+    monkeypatch.setattr(etcd_member, "time", clock)
+    monkeypatch.setattr(etcd_member, "announce_exit", Mock())
+    monkeypatch.setattr(volumes, "missing_volume", partial(missing_volume, root=root))
+    for name in ("expected_volume", "record_volumes"):
+        monkeypatch.setattr(etcd_member, name, partial(getattr(volumes, name), root=root))
+    sleep(0)
+    for wait_s in waits_s:
+        before_s = sum(pauses)
+        etcd_member.wait_for_volumes(default_config(data), Mock())
+        assert sum(pauses) - before_s == pytest.approx(wait_s, abs=1)
