@@ -8,7 +8,7 @@ import pytest
 from cluster_runs import Manager, differences
 from etcdctl_runs import Seen
 
-from testkit.servers import ServerFailed, real_etcd, real_version
+from testkit.servers import ServerFailed, real_etcd
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 
@@ -115,7 +115,7 @@ def told(ctl: str, kind: str) -> list[Seen]:
     with contextlib.closing(Manager(ctl, kind)) as manager:
         for chapter in CHAPTERS:
             chapter(manager)
-    if ctl == "petcd" and real_version().startswith("3.5"):  # which does not mention a learner
+    if ctl == "petcd":  # The reference is etcdctl 3.5.1, which does not mention a learner.
         return [replace(s, out=s.out.replace(" as learner to", " to")) for s in manager.seen]
     return manager.seen
 
