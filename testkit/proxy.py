@@ -1,7 +1,7 @@
 """Loopback TCP proxies that inject network faults between members.
 
 All peers reach a member at the same address, so the member's proxy identifies the caller from the
-first bytes of a connection: every Raft request has an `X-Server-From` header. Connections without
+requests of a connection: every Raft request has an `X-Server-From` header. Connections without
 that header, such as requests for the version or the member list, and all TLS connections use the
 link `Network.unidentified`, which by default has no faults.
 
@@ -38,7 +38,7 @@ from collections.abc import Callable, Iterator
 from typing import cast
 
 SENDER = re.compile(rb"(?i)\r\nX-Server-From: *([0-9a-f]+)\r\n")
-HEAD_BYTES_MAX = 8_192  # a caller that has not said by then who it is will not do so
+HEADER_BYTES_MAX = 64  # of the header that SENDER matches
 WAITING_BYTES_MAX = 4 << 20  # of one direction; beyond it the sender has to wait, as with TCP
 CLOSING_S = 0.05  # sockets close in the turns of the loop that follow
 PIECE_PERIOD_S = 0.000_2
@@ -197,7 +197,7 @@ class Connection:
         self.proxy = proxy
         self.sender_id = 0  # not known
         self.is_lost = False
-        self.head: bytes | None = b""  # what came so far, while the sender is not known
+        self.head: bytes | None = b""  # the last bytes, while the sender is not known
         self.caller, self.called = End(self, True), End(self, False)
         self.request = Flow(self, self.caller, self.called, self.request_link)
         self.response = Flow(self, self.called, self.caller, self.response_link)
@@ -220,14 +220,13 @@ class Connection:
         self.request.run()
 
     def identify(self, data: bytes) -> None:
-        """Looks for the sender in the first bytes of a request."""
+        """Looks for the sender. A pooled connection can carry many probes before a Raft request."""
         if self.head is None:
             return
-        self.head += data
-        if found := SENDER.search(self.head):
+        found = SENDER.search(text := self.head + data)
+        self.head = None if found else text[-HEADER_BYTES_MAX:]
+        if found:
             self.sender_id = int(found[1], 16)
-        if found or len(self.head) > HEAD_BYTES_MAX:
-            self.head = None
             self.link_changed()
 
     def request_link(self) -> Link:

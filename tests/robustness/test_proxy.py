@@ -84,6 +84,16 @@ def test_forwarded_data_is_complete_and_in_order() -> None:
     with_pair(script)
 
 
+def test_a_cut_closes_a_connection_that_names_its_sender_after_many_probes() -> None:
+    async def script(pair: Pair) -> None:
+        await pair.dial(b"GET /raft/probing HTTP/1.1\r\n\r\n" * 1_000)
+        pair.network.link("a", "b").cut = True
+        pair.writer.write(HEAD)
+        assert await pair.is_cut_off()
+
+    with_pair(script)
+
+
 def test_a_held_direction_keeps_all_until_it_is_released() -> None:
     async def script(pair: Pair) -> None:
         await pair.dial()
