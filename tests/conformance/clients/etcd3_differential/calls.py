@@ -344,7 +344,8 @@ def last_calls():
     watch = "c.watch_once('a', start_revision=c.get('a')[1].mod_revision)"
     yield f"using(connect({root}), lambda c: {watch})"
     yield "outcome(lambda: connect(user='root', password='wrong').get('a'))"
-    added = "assigned(c.add_member([f'http://127.0.0.1:{silent_port}']), 'id', 0)"
+    # etcd derives a member's ID from its URL and the second, and rejects the removed learner's ID.
+    added = "assigned(c.add_member([f'http://localhost:{silent_port}']), 'id', 0)"
     yield f"using(connect({root}), lambda c: {added})"
 
 
