@@ -16,7 +16,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the limit is se
 
 VALUES = 150
 VALUE_BYTES = 1_000_000
-MEMORY_BYTES = 120 << 20
+MEMORY_BYTES = 136 << 20  # less than the values; the stack of each thread counts with 8 MiB
 WAIT_S = 60.0
 
 
