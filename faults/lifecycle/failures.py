@@ -212,9 +212,14 @@ def harden_without_backup_directory(site: Site) -> None:
     if site.layout.has_shared_backup:
         site.volumes[host.name][BACKUP_VOLUME].detach()
         site.reboot([name])
+        site.run(site.operator, site.install_line(name))
+        assert not host.run(f"ls {BACKUP_VOLUME}"), f"{name} has written into the mount point"
+        host.run("systemctl stop disk@backup.service")
         site.volumes[host.name][BACKUP_VOLUME].attach()
-        site.run(host, f"systemctl start {BACKUP_VOLUME}")
+        [mount] = re.findall(r"`(mount PATH)`", manual.section("Volumes", "deployment.md"))
+        site.run(host, mount.replace("PATH", BACKUP_VOLUME))
     else:
         site.run(host, f"systemctl stop etcd; rm -r {site.layout.backup_dir}")
         site.reboot([name])
+        assert "`petcd install` recreates" in manual.section("Volumes", "deployment.md")
         site.run(site.operator, site.install_line(name))

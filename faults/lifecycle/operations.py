@@ -20,6 +20,9 @@ def change_setting(site: Site) -> None:
     stopped, other = site.pick(2)
     site.run(site.members[stopped], "systemctl stop etcd")
     site.expect_refusal(site.operator, site.install_line(other), "cost the cluster its quorum")
+    site.members[other].filter_packets("input tcp dport 2379 reject with tcp reset")
+    site.expect_refusal(site.operator, site.install_line(other), "cost the cluster its quorum")
+    site.members[other].filter_packets()
     assert _starts(site)[other] == before[other], f"{other} has restarted without a quorum"
     site.run(site.members[stopped], "systemctl start etcd")
     site.run_printed(commands)

@@ -65,7 +65,8 @@ def replace_debians_etcd(site: Site) -> None:
         output = site.install_package(host)
         [(line, path)] = re.findall(r"petcd: to convert etcd's data, add (\S+) to (\S+)", output)
         [command] = re.findall(r"petcd: .* then run: (.*\S)", output)
-        site.run(host, f"printf '%s\\n' {line} ETCD_BACKUP_DIR=/var/lib/etcd/backup >> {path}")
+        host.run(f"echo ETCD_BACKUP_DIR=/var/lib/etcd/backup >> {path}")  # for the final verdict
+        site.run(host, f"echo {line} >> {path}")
         site.run(host, command)
         site.cluster.wait_for_write()
 

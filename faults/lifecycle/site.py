@@ -1,6 +1,7 @@
 """The hosts of one sequence, and an operator who follows the manual on them."""
 
 import random
+import re
 import subprocess
 import time
 from collections.abc import Mapping
@@ -177,6 +178,8 @@ class Site:
     def replace_machine(self, host: Host) -> None:
         self.note(f"{host.name} is a new machine")
         host.replace()
+        [forget_key] = re.findall(r"`(ssh-keygen .*?)`", manual.section("Replace a host"))
+        self.run(self.operator, substituted(forget_key, {"HOST": host.address}))
         for known in self.packages, self.volumes, self.settings:
             known.pop(host.name, None)
         self.prepare(host)

@@ -74,6 +74,8 @@ host)
   pivot_root . .old
   umount --lazy /.old
   mount --make-rshared /
+  key=/etc/ssh/ssh_host_ed25519_key
+  [ -e $key.pub ] || { rm -f $key; /usr/bin/ssh-keygen -q -t ed25519 -N '' -f $key; }
   exec "${CONFINED[@]}" /lib/systemd/systemd
   ;;
 enter)

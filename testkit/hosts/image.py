@@ -45,7 +45,8 @@ END
 mkdir -p /root/.ssh /.disks {DEBIAN_ETCD}
 ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
 cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
-echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" > /etc/ssh/ssh_known_hosts
+rm /etc/ssh/ssh_host_*  # Each machine creates its own key at its first boot.
+printf '%s\\n' 'StrictHostKeyChecking accept-new' 'LogLevel ERROR' > /root/.ssh/config
 sed -i /pam_loginuid/d /etc/pam.d/sshd  # needs a capability that the hosts lack
 echo force-unsafe-io > /etc/dpkg/dpkg.cfg.d/no-fsync
 

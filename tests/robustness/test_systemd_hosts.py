@@ -120,6 +120,21 @@ def test_a_member_waits_for_its_late_volumes_but_not_for_the_backups(host: Host)
     assert unit(host, "NRestarts") == "0"
 
 
+def test_a_late_volume_at_the_default_path_holds_back_the_unit(new_host: Host) -> None:
+    host = new_host
+    volume = host.add_volume("/var/lib/etcd")
+    host.install(current_deb())
+    host.run(f"systemctl enable --now etcd; {PUT} kept here")
+    volume.detach()
+    host.reboot()
+    host.wait_for("systemctl is-active multi-user.target")
+    assert unit(host, "MainPID") == "0" and host.run("ls /var/lib/etcd") == ""
+    host.run("systemctl kill --signal=KILL disk@var_lib_etcd.service")  # as a timeout would
+    host.wait_for("systemctl status etcd | grep 'Dependency failed' || [ ${PIPESTATUS[1]} = 0 ]")
+    volume.attach()
+    assert host.run(f"mount /var/lib/etcd; systemctl start etcd; {GET} kept") == "here\n"
+
+
 def test_an_unused_fstab_entry_delays_nothing_until_its_volume_has_been_used(host: Host) -> None:
     configure(host, "ETCD_DATA_DIR=/own/data", "ETCD_BACKUP_DIR=/own/backup")
     host.run(f"install -d -o etcd /own; systemctl start etcd; {PUT} kept old")

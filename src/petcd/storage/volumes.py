@@ -75,6 +75,11 @@ def missing_member_volume(data_dir: str, wal_dir: str) -> str:
     return missing_volume(snap, wal, has_files=has_data or has_old_data(data_dir))
 
 
+def missing_backup_volume(directory: str) -> str:
+    """Return the mount point of an unmounted volume for a backup directory, or ""."""
+    return missing_volume(directory, has_files=any(glob.iglob("*/*", root_dir=directory)))
+
+
 def mount_advice(volume: str) -> str:
     """Return what an operator can do about a missing volume."""
     return f"run `mount {volume}`, or remove its entry in /etc/fstab or its mount unit"

@@ -7,14 +7,13 @@ that continued there would fill the wrong disk, and its backups would disappear 
 from __future__ import annotations
 
 import errno
-import glob
 import os
 import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 
 from petcd.storage.disk_space import DiskSpace
-from petcd.storage.volumes import missing_volume, record_volumes
+from petcd.storage.volumes import missing_backup_volume, record_volumes
 
 
 class BackupDirectory:
@@ -37,8 +36,7 @@ class BackupDirectory:
         """
         is_created = False
         if not self._mount_point:
-            has_files = any(glob.iglob("*/*", root_dir=self.path))
-            if volume := missing_volume(self.path, has_files=has_files):
+            if volume := missing_backup_volume(self.path):
                 raise OSError(errno.ENODEV, "the backup's volume is not mounted; mount it", volume)
             record_volumes(self.path)
             try:

@@ -24,7 +24,7 @@ from petcd.client.reports import Member
 from petcd.client.settings import Tls
 from petcd.storage.datadir import INSTALLED
 from petcd.storage.files import replace_file
-from petcd.storage.volumes import missing_member_volume, missing_volume, mount_advice
+from petcd.storage.volumes import missing_backup_volume, missing_member_volume, mount_advice
 from petcd.tools.cluster_files import installation
 from petcd.tools.cluster_files.folder import ROOT_CERTIFICATE, read
 from petcd.tools.cluster_files.installation import InstallError, Plan
@@ -72,15 +72,15 @@ def install(plan: Plan, program: str, report: Report, *, is_new_cluster: bool) -
             "etcd.service runs another member; if that member is no longer needed, run "
             "`systemctl stop etcd` first"
         )
-    _check_volumes(plan)
     creates = is_new_cluster and not plan.member.has_data
+    backup_dir = _check_volumes(plan, creates=creates)
     unit_text = _new_unit(plan, program)
     restarts = is_running and bool(plan.settings or unit_text or creates)
     others = _check_cluster(plan, restarts=restarts)
     _add_user()
     owner = plan.member.owner
     _check_program(program, owner)
-    _make_directories(plan, owner)
+    _make_directories(plan, backup_dir, owner)
     installation.write_files(plan, owner)
     installation.mark_data(plan, owner)
     for line in [*(f"wrote {path}" for path in plan.files), *plan.notes]:
@@ -146,8 +146,9 @@ def _check_cluster(plan: Plan, *, restarts: bool) -> bool:
                 "outdated or skip a step of a CA rotation; use the current petcd init directory, "
                 "or stop all members before you install the files"
             )
-    if restarts and own in serving:
-        voters = [member for member in serving[own] if not member.is_learner]
+    if restarts and serving:  # A member that is too slow to respond may still be a needed voter.
+        listed = next(iter(serving.values()))
+        voters = [member for member in listed if not member.is_learner]
         others = [member for member in voters if own not in member.client_urls]
         urls = [url for member in others for url in member.client_urls[:1]]
         serving |= _serving([url for url in urls if url not in serving], plan.source)
@@ -260,12 +261,20 @@ def _state() -> dict[str, str]:
     return dict.fromkeys(names, "") | dict(line.split("=", 1) for line in lines if "=" in line)
 
 
-def _check_volumes(plan: Plan) -> None:
-    """Without its volumes, the member's data and backup would seem to be missing."""
+def _check_volumes(plan: Plan, *, creates: bool) -> str:
+    """Return the backup directory, or "" if its volume is missing. Raises InstallError.
+
+    Without its volume, the data would seem to be missing, and so would the backup that forbids a
+    new cluster. An outage of the backup's volume must not prevent a renewal or a replacement.
+    """
     member, backup = plan.member, plan.member.config.backup
+    backup_volume = missing_backup_volume(backup.directory) if backup else ""
     volume = missing_member_volume(member.data_dir, member.wal_dir)
-    if volume or (backup and (volume := missing_volume(backup.directory))):
+    if volume := volume or (backup_volume if creates else ""):
         raise InstallError(f"the volume at {volume} is not mounted; {mount_advice(volume)}")
+    if backup_volume:
+        plan.notes.append(f"no backup until {backup_volume} is mounted; then repeat this command")
+    return backup.directory if backup and not backup_volume else ""
 
 
 def _add_user() -> None:
@@ -287,16 +296,16 @@ def _check_program(program: str, owner: Owner) -> None:
         ) from None
 
 
-def _make_directories(plan: Plan, owner: Owner) -> None:
-    member, backup = plan.member, plan.member.config.backup
-    if backup and not os.path.isdir(os.path.dirname(backup.directory)):
+def _make_directories(plan: Plan, backup_dir: str, owner: Owner) -> None:
+    member = plan.member
+    if backup_dir and not os.path.isdir(os.path.dirname(backup_dir)):
         raise InstallError(
-            f"cannot create the backup directory {backup.directory}, because "
-            f"{os.path.dirname(backup.directory)} does not exist; mount or create it first"
+            f"cannot create the backup directory {backup_dir}, because "
+            f"{os.path.dirname(backup_dir)} does not exist; mount or create it first"
         )
     # With an own parent, the member can create its data directory again after a disk loss.
     make_owned(os.path.dirname(member.data_dir), owner)
-    for path in filter(None, (member.data_dir, member.wal_dir, backup.directory if backup else "")):
+    for path in filter(None, (member.data_dir, member.wal_dir, backup_dir)):
         # A network file system may deny root what it allows the member's user.
         with contextlib.suppress(PermissionError):
             make_owned(path, owner)
