@@ -130,6 +130,7 @@ class Listener(ConnectionGroup):
         self, tls: ServerTls | None, offer: Offer | None = None, allow_plaintext: bool = False
     ) -> Callable[[], asyncio.Protocol]:
         if tls is not None:
+            self.handshakes.start()
             return lambda: TlsSocket(
                 self, tls, ServerConnection(self, offer), allow_plaintext=allow_plaintext
             )
@@ -186,7 +187,7 @@ class Listener(ConnectionGroup):
             if timer is not None:
                 timer.cancel()
         self._sweeper = self._timer = None
-        self.handshakes.abort_all()
+        self.handshakes.close()
         for connection in list(self.connections):
             if connection.transport is not None:
                 connection.transport.abort()

@@ -8,6 +8,7 @@ import contextlib
 import os
 import socket
 import ssl
+import threading
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -25,7 +26,10 @@ from petcd.transport.router import UNARY, Method, Router
 from petcd.transport.tls import pem_files
 from petcd.transport.tls.cipher_suites import OPENSSL_NAMES, TLS13_SUITES, UNAVAILABLE
 from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings, client_context
+from petcd.transport.tls.handshakes import STEPS_MAX
 from petcd.transport.tls.self_check import handshake_failure
+from petcd.transport.tls.server_session import ServerSession
+from testkit.polling import wait_until
 
 GET = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 
@@ -524,19 +528,72 @@ def test_input_is_bounded_while_a_handshake_is_queued(place: Place) -> None:
 
         def write_eof(self) -> None: ...
 
+        def is_closing(self) -> bool:
+            return False
+
+        def abort(self) -> None: ...
+
     async def run() -> None:
         listener, lines = Listener(Router()), []
         listener.on_rejected = lambda why, peer, count: lines.append(peer)
         server: Any = listener._factory(ServerTls(place.settings(), print))()
         end: Any = Socket()
         server.connection_made(end)
-        server.data_received(b"\x16" + bytes(100_000))
+        server.data_received(b"\x16" + bytes(100))
+        server.data_received(bytes(100_000))
         assert end.reads
         server.data_received(bytes(100_000))
         assert not end.reads
-        await asyncio.sleep(0.001)  # a later timer than the scheduler's
-        assert end.reads
-        listener.report_rejections()
+        while not end.reads:
+            await asyncio.sleep(0.001)
+        await listener.close()
         assert lines == ["10.0.0.1:5"]
 
     asyncio.run(run())
+
+
+def test_stuck_handshakes_delay_neither_established_clients_nor_another_listener(
+    place: Place, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    handshake, stuck, release = ServerSession.handshake, threading.Event(), threading.Event()
+
+    def stick_once(session: ServerSession) -> bool:
+        if not stuck.is_set():
+            stuck.set()
+            release.wait(60)
+        return handshake(session)
+
+    async def connect(port: int) -> Any:
+        context = client_context(place.client_settings(place.client))
+        context.set_alpn_protocols(["http/1.1"])
+        return await asyncio.open_connection("localhost", port, ssl=context)
+
+    async def is_served(connection: Any) -> bool:
+        reader, writer = connection
+        with contextlib.closing(writer):
+            writer.write(GET)
+            return bool((await reader.read()).endswith(b"served"))
+
+    async def run() -> None:
+        tls = ServerTls(place.mutual(), print)
+        both = [Listener(Router(), lambda _, to: to.send(200, [], b"served")) for _ in "cp"]
+        clients, peers = [(await each.start("127.0.0.1", 0, tls))[1] for each in both]
+        established = await connect(clients)
+        while not both[0].connections:
+            await asyncio.sleep(0.001)
+        monkeypatch.setattr(ServerSession, "handshake", stick_once)
+        burst = [asyncio.create_task(connect(clients)) for _ in range(3 * STEPS_MAX)]
+        while not stuck.is_set() or len(both[0].handshakes) < len(burst):
+            await asyncio.sleep(0.001)
+        assert await is_served(established) and await is_served(await connect(peers))
+        assert not any(each.done() for each in burst)
+        for each in burst[::2]:  # These clients leave before, during and after their first step.
+            each.cancel()
+        release.set()
+        assert all([await is_served(await each) for each in burst[1::2]])
+        for each in both:
+            await each.close()
+
+    before = threading.active_count()
+    asyncio.run(run())
+    wait_until(lambda: threading.active_count() <= before)

@@ -1,12 +1,19 @@
-"""Limits the number and the duration of TLS handshakes.
+"""Runs the TLS handshakes of one listener on a thread, and limits their number and duration.
 
-A handshake takes a millisecond or two of CPU time, so each handshake runs as a job in its
-connection's share of the scheduler: see `server_socket`.
+A handshake takes a millisecond or two of CPU time, mostly in OpenSSL and without the GIL. On the
+event loop, the handshakes after a failover would delay the established clients. Each listener has
+its own thread, so peers never wait for the handshakes of clients.
+
+Invariant: from `begin_step` until `end_step`, only the thread uses a connection's TLS session.
 """
 
 from __future__ import annotations
 
 import asyncio
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from queue import SimpleQueue
 from typing import Protocol
 
 TIMEOUT_S = 10.0
@@ -14,11 +21,20 @@ TIMEOUT_S = 10.0
 lack of such a timeout was reported as the vulnerability GHSA-6vch-q96h-7gc3."""
 HANDSHAKES_MAX = 1000
 """The most handshakes in progress at one time."""
+STEPS_MAX = 8
+"""The most steps that the thread has at one time. They keep the thread busy during a long iteration
+of the event loop, and limit the loop's own work for handshakes in one iteration."""
 _TOO_SLOW = "the TLS handshake took too long"
 
 
 class Handshaking(Protocol):
     """A connection whose handshake is in progress."""
+
+    def begin_step(self) -> Callable[[], bool]:
+        """Return the function that processes the input so far on the thread."""
+
+    def end_step(self, outcome: bool | Exception) -> None:
+        """Continue with the result or the exception of that function, or of `begin_step`."""
 
     def time_out(self, why: str) -> None:
         """Close the connection and report the reason."""
@@ -28,14 +44,33 @@ class Handshaking(Protocol):
 
 
 class Handshakes:
-    """The handshakes in progress on one listener. Not thread-safe."""
+    """The handshakes in progress on one listener. Call its methods on the event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._started_at: dict[Handshaking, float] = {}  # start times, oldest first
+        self._waiting: dict[Handshaking, None] = {}  # in the order of their input
+        self._steps: SimpleQueue[tuple[Handshaking, Callable[[], bool]] | None] = SimpleQueue()
+        self._step_count = 0
+        self._thread: threading.Thread | None = None
 
     def __len__(self) -> int:
         return len(self._started_at)
+
+    def start(self) -> None:
+        """Start the thread now, because the process may be unable to start a thread later."""
+        if self._thread is None:
+            self._thread = threading.Thread(target=self._run, name="handshakes", daemon=True)
+            self._thread.start()
+
+    def close(self) -> None:
+        """Abort all handshakes, and wait briefly for the thread to end."""
+        self.abort_all()
+        self._waiting.clear()
+        if (thread := self._thread) is not None:
+            self._thread = None
+            self._steps.put(None)
+            thread.join(0.2)
 
     def begin(self, connection: Handshaking) -> None:
         """Track a new connection's handshake. If `HANDSHAKES_MAX` handshakes are already in
@@ -48,6 +83,37 @@ class Handshakes:
     def end(self, connection: Handshaking) -> None:
         """Stop tracking a connection whose handshake finished or whose client left."""
         self._started_at.pop(connection, None)
+        self._waiting.pop(connection, None)
+
+    def request_step(self, connection: Handshaking) -> None:
+        """Queue a connection that has new input, and no step on the thread."""
+        self._waiting[connection] = None
+        self._begin_steps()
+
+    def _begin_steps(self) -> None:
+        while self._waiting and self._step_count < STEPS_MAX:
+            del self._waiting[connection := next(iter(self._waiting))]
+            try:
+                self._steps.put((connection, connection.begin_step()))
+                self._step_count += 1
+            except Exception as error:
+                connection.end_step(error)
+
+    def _run(self) -> None:
+        for connection, step in iter(self._steps.get, None):
+            outcome: bool | Exception
+            try:
+                outcome = step()
+            except Exception as error:
+                outcome = error
+            with suppress(RuntimeError):  # The application has closed its event loop.
+                self._loop.call_soon_threadsafe(self._end_step, connection, outcome)
+            del connection, step, outcome  # An idle thread must not keep a closed connection.
+
+    def _end_step(self, connection: Handshaking, outcome: bool | Exception) -> None:
+        self._step_count -= 1
+        self._begin_steps()
+        connection.end_step(outcome)
 
     def end_slow(self, now: float) -> None:
         """Drop handshakes that started more than `TIMEOUT_S` before the loop time `now`."""

@@ -56,7 +56,7 @@ class ServerContext:
         context.set_mode(SSL.MODE_RELEASE_BUFFERS)  # saves 34 KiB for each idle connection
         _use_key_pair(context, settings.cert_file, settings.key_file)
         self.buffer = new_buffer()
-        """Scratch space for the sessions of this context, which all run on one event loop."""
+        """Scratch space for the sessions of this context. Only the event loop's thread uses it."""
         self.verifier: Verifier | None = None
         """Verifies client certificates. None if clients need no certificate."""
         if settings.requires_client_certificate():
@@ -116,7 +116,7 @@ class ServerSession:
         must check `rejection`, which is set if the client's certificate is not trusted.
 
         Raises HandshakeFailed. Whether this method returns or raises, the caller must then send the
-        result of `take_output()` to the client.
+        result of `take_output()` to the client. Only this method may run on another thread.
         """
         try:
             self._tls.do_handshake()

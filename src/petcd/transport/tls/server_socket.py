@@ -15,9 +15,9 @@ matches Go's `crypto/x509`. The `contexts` module decides which certificates are
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
-from petcd.base.scheduler import Job
 from petcd.transport.tcp_listening import address_text
 from petcd.transport.tls.handshake_errors import HandshakeFailed
 from petcd.transport.tls.source_addresses import hosts_to_resolve
@@ -32,6 +32,7 @@ _HANDSHAKE = 0x16
 _QUEUED_BYTES_MAX = 128 << 10
 """The server stops reading from the socket when more than this much handshake input is queued but
 not yet processed. A client normally sends only a few KiB in a handshake."""
+_LEFT = "the client left during the TLS handshake"
 _PLAINTEXT_RESPONSE = (
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
 )
@@ -40,8 +41,8 @@ _PLAINTEXT_RESPONSE = (
 
 class TlsSocket(asyncio.Protocol):
     """Runs the TLS handshake, then passes decrypted data to `above`, the `ServerConnection` that
-    serves HTTP on this socket. The handshake runs in the connection's share of the scheduler, and
-    `listener.handshakes` enforces the handshake timeout."""
+    serves HTTP on this socket. `listener.handshakes` runs the steps of the handshake on its thread,
+    and enforces the handshake timeout."""
 
     def __init__(
         self,
@@ -56,16 +57,16 @@ class TlsSocket(asyncio.Protocol):
         self._tls = tls
         self._above = above
         self._allow_plaintext = allow_plaintext
-        self._handshake = Job(above.share, "TLS handshake", self._step)
         self._queued = b""
-        """Handshake bytes that were received from the client but not yet processed. The next call
-        to `_step` processes them."""
+        """Bytes that the client has sent during the handshake, and that no step has taken yet."""
+        self._is_in_step = False
         self._session: ServerSession | None = None
         self._socket: asyncio.Transport | None = None
         self._peer = self._host = ""
         self._ready = False
         self._rejected = False
         self._closing = False
+        self._is_lost = False
         self._ended = False
         """Whether the client closed its side during the handshake."""
 
@@ -88,7 +89,7 @@ class TlsSocket(asyncio.Protocol):
         elif not self._closing:
             self._queue_handshake_data(data)
 
-    def _deliver(self, records: bytes = b"") -> None:
+    def _deliver(self, records: bytes) -> None:
         """Pass new input to the `ServerConnection`, which also decrypts any input left from the
         handshake."""
         self._above.data_received(records)
@@ -107,7 +108,7 @@ class TlsSocket(asyncio.Protocol):
     def eof_received(self) -> bool:
         if self._ready:
             self._above.eof_received()
-        elif self._queued and not self._closing:
+        elif (self._queued or self._is_in_step) and not self._closing:
             self._ended = True  # the queued input may hold an alert that says why the client left
             return True
         return False
@@ -121,13 +122,17 @@ class TlsSocket(asyncio.Protocol):
             self._above.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._is_lost = True
+        if not self._is_in_step:  # Otherwise, the step may find an alert with the client's reason.
+            self._report_loss(_LEFT)
+        self._listener.handshakes.end(self)
+        self._above.connection_lost(exc)
+
+    def _report_loss(self, why: str) -> None:
         has_sent_data = self._session is not None or self._queued
         if has_sent_data and not self._ready and not self._closing:
-            self._listener.rejected(self._peer, "the client left during the TLS handshake")
+            self._listener.rejected(self._peer, why)
         self._closing = True
-        self._listener.handshakes.end(self)
-        self._handshake.close()
-        self._above.connection_lost(exc)
 
     # -- the handshake ---------------------------------------------------------------------------
 
@@ -139,7 +144,8 @@ class TlsSocket(asyncio.Protocol):
         self._queued += data
         if len(self._queued) > _QUEUED_BYTES_MAX:
             self._socket.pause_reading()
-        self._handshake.start()
+        if not self._is_in_step:
+            self._listener.handshakes.request_step(self)
 
     def _handle_plaintext(self, data: bytes) -> None:
         """Handle a client that does not start with TLS: hand the socket to the `ServerConnection`
@@ -150,47 +156,53 @@ class TlsSocket(asyncio.Protocol):
             self._fail("the client does not speak TLS, this port does (https://)")
             return
         self._listener.handshakes.end(self)
-        self._handshake.close()
         self._socket.set_protocol(self._above)
         self._above.connection_made(self._socket)
         if not self._socket.is_closing():
             self._above.data_received(data)
 
-    def _step(self) -> bool:
-        """Advance the handshake with the queued input."""
+    def _take_queued(self) -> bytes:
         assert self._socket is not None
-        if self._closing:
-            return False
         data, self._queued = self._queued, b""
-        if len(data) > _QUEUED_BYTES_MAX:
+        if len(data) > _QUEUED_BYTES_MAX and not self._socket.is_closing():
             self._socket.resume_reading()
+        return data
+
+    def begin_step(self) -> Callable[[], bool]:
+        """Pass the queued input to the session, and return the function that advances it."""
+        self._is_in_step = True
         session = self._session = self._session or self._tls.new_session(
             prefers_http1=self._listener.holds_http2
         )
-        session.receive(data)
-        if self._advance_handshake(session):
-            self._deliver()
-            if self._ended:
-                self._above.eof_received()
+        session.receive(self._take_queued())
+        return session.handshake
+
+    def end_step(self, outcome: bool | Exception) -> None:
+        """Send the output of a step. `outcome` tells whether the handshake is complete."""
+        assert self._socket is not None
+        self._is_in_step, session = False, self._session
+        if self._is_lost or self._socket.is_closing():
+            self._report_loss(str(outcome) if isinstance(outcome, HandshakeFailed) else _LEFT)
+            return
+        if isinstance(outcome, Exception) and not isinstance(outcome, HandshakeFailed):
+            self.abort()
+            self._listener.failed("a TLS handshake", outcome)
+            return
+        assert session is not None
+        self._send(session.take_output())
+        if isinstance(outcome, HandshakeFailed):
+            self._take_queued()  # The socket must keep reading, to see the client's close.
+            self._fail(str(outcome))
+        elif outcome:
+            rejection = self._tls.rejection(session)
+            checks_source = rejection is None and self._tls.settings.check_source
+            if not (checks_source and self._start_lookup(session)):
+                self._open(rejection)
+        elif self._queued:
+            self._listener.handshakes.request_step(self)
+            return
         if self._ended:
             self._socket.close()
-        return False
-
-    def _advance_handshake(self, session: ServerSession) -> bool:
-        """Return whether the connection is now ready for requests."""
-        try:
-            is_complete = session.handshake()
-        except HandshakeFailed as error:
-            self._send(session.take_output())  # the alert
-            self._fail(str(error))
-            return False
-        self._send(session.take_output())
-        if not is_complete:
-            return False
-        rejection = self._tls.rejection(session)
-        if rejection is None and self._tls.settings.check_source and self._start_lookup(session):
-            return False
-        return self._open(rejection)
 
     def _start_lookup(self, session: ServerSession) -> bool:
         """Start a DNS lookup if the client's certificate has names but does not list the client's
@@ -217,13 +229,13 @@ class TlsSocket(asyncio.Protocol):
         self._socket.resume_reading()
         matches = not lookup.cancelled() and lookup.result()
         rejection = f"the client's certificate is not for {self._host}, where it connects from"
-        if self._open(None if matches else rejection):
-            self._deliver()
+        self._open(None if matches else rejection)
 
-    def _open(self, rejection: str | None) -> bool:
+    def _open(self, rejection: str | None) -> None:
         """Hand the socket to the `ServerConnection` after the handshake. If `rejection` is None,
         the connection then serves requests. Otherwise the connection sends the text `rejection` to
-        the client as an error, and closes. Return False if the socket is closing."""
+        the client as an error, and closes."""
+        data = self._take_queued()
         self._ready = True
         self._rejected = rejection is not None
         self._listener.handshakes.end(self)
@@ -232,7 +244,10 @@ class TlsSocket(asyncio.Protocol):
         if rejection is not None:
             self._listener.rejected(self._peer, rejection)
             self._above.reject(rejection)
-        return not self._closing
+        if not self._closing:
+            self._deliver(data)
+            if self._ended:
+                self._above.eof_received()
 
     def _fail(self, why: str) -> None:
         """Report the failed handshake, and close only the sending side of the socket. A full close
