@@ -1,6 +1,8 @@
 """POSTs to a v2 directory whose in-order keys have the higher names that etcd gave them."""
 
+import asyncio
 import json
+import queue
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from urllib.parse import urlsplit
@@ -9,6 +11,7 @@ import pytest
 from http_calls import HttpCalls
 
 import petcd
+from petcd.api.v2.in_order import InOrderPosts
 
 
 @pytest.fixture(scope="module")
@@ -53,6 +56,31 @@ def test_concurrent_posts_each_create_one_key_in_order(urls, members):
     nodes = listed(urls[0], directory)
     assert sorted(int(node["value"]) for node in nodes) == list(range(-1, 60))
     assert nodes == sorted(nodes, key=lambda node: node["createdIndex"])
+
+
+def test_a_delayed_post_does_not_sort_before_the_holder_of_a_lock(urls, monkeypatch):
+    send, held = InOrderPosts._send, queue.Queue()
+
+    def delay_first_attempt(self, post, *arguments):
+        if post.request.Val == "late" and not post.attempts:
+            held.put((asyncio.get_running_loop(), lambda: send(self, post, *arguments)))
+        else:
+            send(self, post, *arguments)
+
+    monkeypatch.setattr(InOrderPosts, "_send", delay_first_attempt)
+    imported = call(urls[0], "PUT", f"/lock/{10**6:020d}", "value=imported")[1]
+    with ThreadPoolExecutor(1) as pool:
+        late = pool.submit(call, urls[0], "POST", "/lock", "value=late")
+        loop, release = held.get(timeout=60)
+        released = call(urls[1], "POST", "/lock", "value=released")[1]
+        call(urls[1], "POST", "/lock", "value=holder")
+        for each in (imported, released):
+            call(urls[1], "DELETE", each["node"]["key"])
+        loop.call_soon_threadsafe(release)
+        status, body = late.result()
+    nodes = listed(urls[0], "/lock")
+    assert [node["value"] for node in nodes] == ["holder", "late"]
+    assert (status, body["node"]["key"]) == (201, nodes[1]["key"])
 
 
 def test_other_names_leave_the_revision_as_the_name(urls):

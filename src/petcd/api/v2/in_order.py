@@ -7,20 +7,25 @@ taken that name first. Every release applies such an entry alike, whereas a new 
 POST would make members of different releases diverge.
 
 The name is chosen after a linearizable read, so the new key sorts after the key of every POST that
-has completed. Applying the entry checks the user's permission for that name.
+has completed. Applying the entry checks the user's permission for that name. A concurrent POST may
+take the name and delete it again, so that the new key sorts before an older key. In a lock, both
+clients would then come first. Such a key is deleted before the response, and the POST is retried.
 """
 
 import re
 from bisect import bisect_left
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from petcd.api.service_host import Host
-from petcd.core.auth import Identity
+from petcd.base.steps import STEP_KEYS
+from petcd.core.auth import AuthError, Identity
 from petcd.core.member.apply import V2, Outcome
 from petcd.core.member.v2 import paths
-from petcd.core.member.v2.errors import NodeExists
+from petcd.core.member.v2.errors import NodeExists, V2Rejected
+from petcd.core.member.v2.nodes import Event, Node
 from petcd.core.member.v2.view import path_in_log
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request
@@ -75,18 +80,49 @@ class InOrderPosts:
         # Without a caller, these proposals share one queue, and so keep the order of their names.
         self._send(post, request.ID, request.encode(), None)
 
-    def _send(self, post: _Post, request_id: int, body: bytes, caller: object) -> None:
+    def _send(
+        self,
+        post: _Post,
+        request_id: int,
+        body: bytes,
+        caller: object,
+        settle: Callable[[_Post, Outcome], None] | None = None,
+    ) -> None:
         data = internal_request(request_id, V2, body, *(post.who or ()))
-        self._host.propose(request_id, data, self._settle, post, caller)
+        self._host.propose(request_id, data, settle or self._settle, post, caller)
 
     def _settle(self, post: _Post, outcome: Outcome) -> None:
         if self._proposed.get(post.prefix) == post.number:
             del self._proposed[post.prefix]
-        post.number, post.attempts = 0, post.attempts + 1
-        if isinstance(outcome, NodeExists) and post.attempts < _ATTEMPTS_MAX:
+        number, post.number, post.attempts = post.number, 0, post.attempts + 1
+        if post.attempts >= _ATTEMPTS_MAX:
+            post.finish(outcome)
+        elif isinstance(outcome, NodeExists):
             self._host.read(self._propose_named, post)
+        elif number and isinstance(outcome, Event) and self._precedes_older(post, outcome.node):
+            delete = Request(
+                ID=self._host.next_request_id(),
+                Method="DELETE",
+                Path=f"{post.request.Path}/{number:020d}",
+                PrevIndex=outcome.node.created,
+                Time=post.request.Time,
+            )
+            self._send(post, delete.ID, delete.encode(), None, partial(self._retry, outcome))
         else:
             post.finish(outcome)
+
+    def _retry(self, created: Event, post: _Post, deleted: Outcome) -> None:
+        if isinstance(deleted, Event):
+            self._host.read(self._propose_named, post)
+        else:  # After a rejection, a consumer has taken the key, or the user may not read it.
+            post.finish(created if isinstance(deleted, V2Rejected | AuthError) else deleted)
+
+    def _precedes_older(self, post: _Post, node: Node) -> bool:
+        """Whether an older in-order file follows a new file. Only concurrent POSTs follow it."""
+        member, end = self._host.member, post.prefix + b"%020d" % _NUMBER_END
+        keys = member.store.keys_from(node.path + b"\0", end, STEP_KEYS)
+        files = (member.applier.v2.file(k) for k in keys if _NAME.fullmatch(k, len(post.prefix)))
+        return not node.is_dir and any(each and each.created < node.created for each in files)
 
     def _has_later_names(self, prefix: bytes) -> bool:
         following = self._first(prefix, self._host.member.store.revision + 1)
