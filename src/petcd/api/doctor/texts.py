@@ -88,8 +88,8 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "link_drops_packets": (
         "Small requests between member {member} and {peer} succeed, but large requests time out.",
-        "The network drops large packets. Compare the MTU of the hosts, tunnels and routers "
-        "between these members before you stop any member.",
+        "Compare the MTU of the hosts, tunnels and routers between these members, and check for "
+        "packet loss, before you stop any member.",
     ),
     "cluster_unreachable": (
         "No endpoint responds ({reason}).",

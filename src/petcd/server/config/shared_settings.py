@@ -4,6 +4,7 @@ Shared settings should be equal on all members: every protective flag (`base.gua
 describes one member, and the flags that decide how the cluster behaves. Secrets are never included.
 """
 
+from petcd.core.member.quota import QUOTA_BYTES_DEFAULT
 from petcd.server.config.flag import Flag, Support
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import Settings
@@ -34,7 +35,11 @@ def _is_shared(flag: Flag) -> bool:
 
 def _comparable(settings: Settings, name: str) -> str:
     value = settings.value(name)
-    if is_path(name) or value in ("", ()):
+    if name == "quota-backend-bytes":
+        return str(value or QUOTA_BYTES_DEFAULT)
+    if name == "cors":  # Like the allowed names, the origins may include the member's own host.
+        return UNSET if value in ((), ("*",)) else SET
+    if is_path(name) or "-allowed-" in name or value in ("", ()):
         return SET if value else UNSET
     if name == "auth-token":  # The options have paths.
         return str(value).partition(",")[0]
