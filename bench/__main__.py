@@ -23,6 +23,7 @@ from bench.groups import GROUPS, QUICK, Group, Sizes
 from bench.growth import command as growth
 from bench.h2load import LoadFailed
 from bench.loads import command as loads
+from bench.loads import proxy, storm
 from bench.measures import BY_NAME
 from bench.neighbours import command as neighbours
 from bench.overload import command as overload
@@ -41,6 +42,8 @@ PEAKS_OPTIONS = ("--only", "--keys", "--server", "--json")  # the options that `
 # The other suites, which have their own options and tables.
 SUITES = {
     "loads": (loads.options, loads.run),
+    "storm": (storm.options, storm.run),
+    "proxy": (proxy.options, proxy.run),
     "overload": (overload.options, overload.run),
     "neighbours": (neighbours.options, neighbours.run),
     "failover": (failover.options, failover.run),

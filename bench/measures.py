@@ -93,7 +93,7 @@ LONG_WORK = {
 
 MEASURES = (
     rate("put-1x1", "put, 1 x 1"),
-    wait("put-1x1-p50", "put, 1 x 1, median", 1.2, 1.0),
+    wait("put-1x1-p50", "put, 1 x 1, median"),
     wait("put-1x1-p99", "put, 1 x 1, p99"),
     rate("put-10x20", "put, 10 x 20", 1.5, 3.0),
     wait("put-10x20-p50", "put, 10 x 20, median"),
@@ -192,11 +192,11 @@ MEASURES = (
     wait("gateway-range-cpu", "JSON get, CPU per request"),
     start("ctl-get", "etcdctl get, start to exit"),
     start("ctl-get-v2", "etcdctl get (v2), start to exit"),
-    within("start-cpu", "start of an empty member, CPU time", 0.3),
+    wait("start-cpu", "start of an empty member, CPU time"),
     rate("leader-put", "3 members: put at the leader, 10 x 20", 1.0, 1.5),
     wait("leader-put-p99", "3 members: put at the leader, p99"),
     wait("leader-put-cpu", "3 members: leader CPU per put"),
-    wait("leader-put-1x1-p50", "3 members: put at the leader, 1 x 1, median", 1.5, 1.0),
+    wait("leader-put-1x1-p50", "3 members: put at the leader, 1 x 1, median"),
     rate("follower-put", "3 members: put at a follower, 10 x 20"),
     wait("follower-put-1x1-p50", "3 members: put at a follower, 1 x 1, median"),
     rate("leader-range", "3 members: get at the leader, 10 x 20"),

@@ -1,6 +1,7 @@
 """The command line of `./dev bench loads`."""
 
 import argparse
+import asyncio
 import os
 from collections.abc import Callable
 from contextlib import AsyncExitStack
@@ -8,12 +9,19 @@ from pathlib import Path
 from statistics import median
 
 from bench.loads.releases import COMMITS, LAST_RELEASE
-from bench.loads.setups import LOADS, PLAIN, SETUPS, SOURCE, Figures, running_target
+from bench.loads.setups import (
+    KEYS,
+    LOADS,
+    PLAIN,
+    QUICK_KEYS,
+    SETUPS,
+    SOURCE,
+    Figures,
+    running_target,
+)
 from bench.loads.tables import Rows, heading, row, write_pages
 from testkit.go_programs import GoUnavailable, build_go_program
 from testkit.servers import ROOT, ServerFailed, compiled, real_version
-
-KEYS, QUICK_KEYS = 100_000, 2_000
 
 
 def options(arguments: list[str]) -> argparse.Namespace:
@@ -41,6 +49,12 @@ def options(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument("--plain", action="store_true", help="do not compile petcd with mypyc")
     parser.add_argument("--with-plain", action="store_true", help="add plain Python on loopback")
+    parser.add_argument(
+        "--together",
+        action="store_true",
+        help="run the builds of petcd at the same time, so that noise affects them equally; the "
+        "ratios to etcd are then meaningless",
+    )
     parser.add_argument("--readme", action="store_true", help="update the tables in the docs")
     chosen = parser.parse_args(arguments)
     for name in chosen.names:
@@ -50,6 +64,8 @@ def options(arguments: list[str]) -> argparse.Namespace:
         parser.error("--repeat must be at least 1")
     if chosen.readme and (chosen.names or chosen.setup or chosen.quick or chosen.etcd):
         parser.error("--readme needs a complete run against the default etcd")
+    if chosen.readme and chosen.together:
+        parser.error("--readme needs the servers to take turns")
     if chosen.plain:
         os.environ.pop("PETCD_COMPILED", None)
     if chosen.etcd:
@@ -78,13 +94,17 @@ async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str],
             await stack.enter_async_context(running_target(kind, delays, program, keys))
             for kind in ("petcd", "etcd", *other_builds(setup, chosen))
         ]
+        ours, etcd, *others = targets
+        turns = [[ours, *others], [etcd]] if chosen.together else [[each] for each in targets]
         default = [name for name, load in LOADS.items() if delays.round_trip_s or not load.pause_s]
         for name in chosen.names or default:
             runs: dict[object, list[Figures]] = {target: [] for target in targets}
             for number in range(rounds):
-                first = number % len(targets)
-                for target in targets[first:] + targets[:first]:
-                    runs[target].append(await target.run(LOADS[name], duration_s))
+                first = number % len(turns)
+                for turn in turns[first:] + turns[:first]:
+                    found = await asyncio.gather(*(t.run(LOADS[name], duration_s) for t in turn))
+                    for target, figures in zip(turn, found, strict=True):
+                        runs[target].append(figures)
             rows[name] = [Figures(*map(median, zip(*r, strict=True))) for r in runs.values()]
             say(row(setup, name, rows[name]))
     return rows
@@ -93,18 +113,17 @@ async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str],
 async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
     """Run the chosen setups, pass each line of the tables to `say`, and return the exit code."""
     results: dict[str, Rows] = {}
+    titles: dict[str, list[str]] = {}
     try:
         other = str(chosen.etcd) if chosen.etcd else f"etcd {real_version()}"
         for setup in [chosen.setup] if chosen.setup else SETUPS:
-            others = [other, *(f"petcd {build}" for build in other_builds(setup, chosen))]
-            say(f"\n{SETUPS[setup].title}\n\n{heading(setup, others)}")
+            titles[setup] = [other, *(f"petcd {build}" for build in other_builds(setup, chosen))]
+            say(f"\n{SETUPS[setup].title}\n\n{heading(setup, titles[setup])}")
             results[setup] = await run_setup(setup, chosen, say)
     except (GoUnavailable, ServerFailed) as error:
         say(f"failed: {error}")
         return 1
     if chosen.readme:
-        end = -len(chosen.releases) or None  # the manual has no figures of earlier releases
-        results = {s: {n: r[:end] for n, r in rows.items()} for s, rows in results.items()}
         flags = f"--repeat {chosen.repeat}" + " --with-plain" * chosen.with_plain
-        write_pages(ROOT, [other, f"petcd {PLAIN}"], results, flags)
+        write_pages(ROOT, titles, results, flags)
     return 0

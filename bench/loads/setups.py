@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import json
 import subprocess
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import NamedTuple
@@ -16,6 +16,7 @@ from testkit.ports import free_port
 from testkit.servers import ROOT, Server, ServerFailed, command_of
 
 SOURCE = Path(__file__).parent / "go_load"
+KEYS, QUICK_KEYS = 100_000, 2_000
 PLAIN = "plain"  # the kind of a petcd that is not compiled
 
 
@@ -91,13 +92,29 @@ class Figures(NamedTuple):
     cpu_s: float
 
 
+class Storm(NamedTuple):
+    """The result of a storm. `worst_s` is the worst latency of a client that stayed connected."""
+
+    served_s: float
+    leases_lost: int
+    worst_s: float
+    cpu_s: float
+
+
 class Target:
     """A running cluster, and the Go program that sends it load."""
 
-    def __init__(self, cluster: Cluster, urls: list[str], command: list[str]) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        urls: list[str],
+        command: list[str],
+        cpu_s_of: Callable[[Server], float] = lambda member: member.usage().cpu_s,
+    ) -> None:
         self._urls = urls
         self._cluster = cluster
         self._command = command
+        self._cpu_s_of = cpu_s_of
 
     async def prepare(self) -> None:
         """Write the keys, and create the users. Raises ServerFailed."""
@@ -123,6 +140,21 @@ class Target:
         cpu_s = (self._cpu_s() - before_s) / count
         return Figures(count / result["seconds"], result["median"], result["p99"], cpu_s)
 
+    async def storm(self, victim: int, clients: int) -> Storm:
+        """Kill a member, of which 0 is the leader, under its clients. Raises ServerFailed."""
+        members = self._cluster.members
+        killed = members[(self._leader() + victim) % len(members)].process
+        assert killed is not None
+        order = tuple(range(victim, victim + len(members)))
+        process = await self._start(order, f"-kill={killed.pid}", f"-connections={clients}")
+        assert process.stdout is not None
+        cpu_s = []
+        for _ in ("connected", "served"):
+            await process.stdout.readline()
+            cpu_s.append(sum(self._cpu_s_of(m) for m in members if m.process is not killed))
+        result = json.loads(await self._finish(process))
+        return Storm(result["served"], result["leases_lost"], result["worst"], cpu_s[1] - cpu_s[0])
+
     def _leader(self) -> int:
         """Return the leader's position. Unlike Status, the metrics need no login."""
         for number, member in enumerate(self._cluster.members):
@@ -133,7 +165,7 @@ class Target:
         raise ServerFailed("the cluster has lost its leader")
 
     def _cpu_s(self) -> float:
-        return sum(member.usage().cpu_s for member in self._cluster.members)
+        return sum(map(self._cpu_s_of, self._cluster.members))
 
     async def _start(self, members: tuple[int, ...], *flags: str) -> asyncio.subprocess.Process:
         leader = self._leader()

@@ -58,14 +58,15 @@ def summary(results: dict[str, Rows]) -> str:
     return "\n".join(lines)
 
 
-def write_pages(root: Path, others: list[str], results: dict[str, Rows], flags: str) -> None:
-    """Write all tables to performance.md, and the summary to the README."""
-    about = machine(others[0])
+def write_pages(
+    root: Path, others: dict[str, list[str]], results: dict[str, Rows], flags: str
+) -> None:
+    """Write all tables to performance.md, and the summary to the README. `others` is by setup."""
+    about = machine(next(iter(others.values()))[0])
     conditions = ", ".join(about[field] for field in ("processor", "build", "when"))
     parts = [f"Measured with `./dev bench loads {flags} --readme` ({conditions})."]
     for setup, rows in results.items():
-        titles = others[: max(map(len, rows.values())) - 1]
-        lines = [heading(setup, titles), *(row(setup, *each) for each in rows.items())]
+        lines = [heading(setup, others[setup]), *(row(setup, *each) for each in rows.items())]
         parts += [f"### {SETUPS[setup].title}", "\n".join(lines)]
     write_between_marks(root / "docs/reference/performance.md", "\n\n".join(parts), "loads")
     write_between_marks(root / "README.md", summary(results), "loads")

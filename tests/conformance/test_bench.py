@@ -1,6 +1,7 @@
 """The bench itself runs to its end on both servers, with little load; its figures do not matter."""
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -45,6 +46,23 @@ def test_the_go_client_completes_its_loads_with_tls_authentication_and_delays() 
     assert ended.stdout.count("/s |") == 10, ended.stdout
     put = next(line for line in ended.stdout.splitlines() if "One put" in line).split(" | ")
     assert put[4] == "3" and min(map(float, put[5].split(" / "))) >= 3, "the delays had no effect"
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("arguments", "row"),
+    [
+        ("storm --server petcd --kill leader", r"\| Leader \| petcd \| [\d.]+ s \| 0 \| "),
+        ("proxy", r"\| Events for 100 connections \| [\d.]+ µs \| [\d.]+ µs \| "),
+    ],
+    ids=["storm", "proxy"],
+)
+def test_the_other_suites_of_the_go_program_run(arguments: str, row: str) -> None:
+    etcd_release("3.7")
+    require_tool("go")
+    command = [sys.executable, "-m", "bench", *arguments.split(), "--quick"]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0 and re.search(row, ended.stdout), ended.stdout + ended.stderr
 
 
 def test_the_failover_bench_reports_the_time_until_writes_resume() -> None:

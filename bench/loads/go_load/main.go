@@ -58,16 +58,20 @@ func inParallel(count int, work func(int)) {
 	group.Wait()
 }
 
-// connect returns a client whose connection is established.
-func connect(endpoint string, logIn bool) *clientv3.Client {
-	config := clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: callTimeout, Logger: zap.NewNop()}
+func configuration(endpoint string, logIn bool, timeout time.Duration) clientv3.Config {
+	config := clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: timeout, Logger: zap.NewNop()}
 	if strings.HasPrefix(endpoint, "https://") {
 		config.TLS = &tls.Config{InsecureSkipVerify: true} // the certificates are self-signed
 	}
 	if logIn {
 		config.Username, config.Password = user, password
 	}
-	client, err := clientv3.New(config)
+	return config
+}
+
+// connect returns a client whose connection is established.
+func connect(endpoint string, logIn bool) *clientv3.Client {
+	client, err := clientv3.New(configuration(endpoint, logIn, callTimeout))
 	check(err)
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
@@ -112,6 +116,12 @@ func measure(operations []operation, duration time.Duration) result {
 	return result{count, total.failures, seconds, median.Seconds(), p99.Seconds()}
 }
 
+// announce prints a line, at which the benchmark reads the servers' CPU time.
+func announce(line string) {
+	_, err := os.Stdout.WriteString(line + "\n")
+	check(err)
+}
+
 func main() {
 	log.SetFlags(0)
 	endpoints := flag.String("endpoints", "", "client URLs, separated by commas")
@@ -122,6 +132,7 @@ func main() {
 	auth := flag.Bool("auth", false, "log in; with `prepare`, enable authentication")
 	flag.IntVar(&keyCount, "keys", 100_000, "the number of distinct keys")
 	delay := flag.Duration("relay", 0, "instead of a workload, relay ADDRESS=TARGET arguments with this delay")
+	victim := flag.Int("kill", 0, "instead of a workload, run a storm that kills this process: the first endpoint's")
 	flag.Parse()
 	if *delay > 0 {
 		relay(flag.Args(), *delay)
@@ -130,6 +141,10 @@ func main() {
 	urls := strings.Split(*endpoints, ",")
 	if *name == "prepare" {
 		prepare(connect(urls[0], false), *auth)
+		return
+	}
+	if *victim > 0 {
+		check(json.NewEncoder(os.Stdout).Encode(storm(urls, *connections, *victim)))
 		return
 	}
 	create, ok := workloads[*name]
@@ -144,8 +159,6 @@ func main() {
 		// All new sessions renew their leases at once, for which the members open connections.
 		time.Sleep(min(*duration, 1500*time.Millisecond))
 	}
-	// The benchmark reads the servers' CPU time at this line, so that logins are not counted.
-	_, err := os.Stdout.WriteString("connected\n")
-	check(err)
+	announce("connected")
 	check(json.NewEncoder(os.Stdout).Encode(measure(operations, *duration)))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -29,6 +30,7 @@ type operation func(context.Context) error
 
 var workloads = map[string]func(*clientv3.Client) operation{
 	"put": put, "get": get, "mixed": mixed, "swap": swap, "lease": lease, "lock": lock, "list": list,
+	"watch": watch,
 }
 
 func directory(number int) string {
@@ -142,5 +144,31 @@ func list(client *clientv3.Client) operation {
 			err = errors.New("incomplete list")
 		}
 		return err
+	}
+}
+
+var writer sync.Once
+
+// watch receives one event. All callers watch the same key, which one client keeps writing.
+func watch(client *clientv3.Client) operation {
+	const name = prefix + "watched"
+	changes, unread := client.Watch(context.Background(), name), 0
+	write := func() {
+		for {
+			_, err := client.Put(context.Background(), name, value)
+			check(err)
+		}
+	}
+	return func(context.Context) error {
+		writer.Do(func() { go write() })
+		for unread == 0 {
+			response, isOpen := <-changes
+			if !isOpen {
+				return errors.New("the watch has ended")
+			}
+			unread = len(response.Events)
+		}
+		unread--
+		return nil
 	}
 }
