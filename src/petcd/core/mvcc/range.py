@@ -52,7 +52,7 @@ from petcd.core.mvcc.revision import KEY_BUCKET, SUB_END, row_key
 from petcd.core.mvcc.turnover import CreatedAndDeleted
 from petcd.core.mvcc.validation import has_filters
 from petcd.core.mvcc.value_order import sort_by_value
-from petcd.core.mvcc.walk import FEW_KEYS, entries_at, walk, walk_candidates
+from petcd.core.mvcc.walk import FEW_KEYS, entries_at, next_keys, rows_at, walk, walk_candidates
 from petcd.wire.fast.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint
@@ -248,7 +248,7 @@ class _Reader:
             return (yield from self._by_walk())
         wanted = min(request.limit, count) if request.limit > 0 else count
         if wanted + self._hidden <= STEP_KEYS and (changed is not None or self._is_newest()):
-            yield from self._emit(self._page(wanted, changed))
+            yield from self._emit_first(self._page(wanted, changed), wanted)
         elif request.sort_order != SortOrder.DESCEND:
             yield from self._in_key_order(wanted)
         else:
@@ -306,8 +306,8 @@ class _Reader:
             self._append([kv])
         return self._result(False, 1)
 
-    def _page(self, wanted: int, changed: CreatedAndDeleted | None) -> list[Entry]:
-        """Return the entries of the range's first ``wanted`` keys, in the request's key order.
+    def _page(self, wanted: int, changed: CreatedAndDeleted | None) -> list[bytes]:
+        """Return the range's first ``wanted`` keys and any hidden keys, in the request's order.
 
         The keys are the current keys, minus those created since, plus those deleted since.
         """
@@ -325,8 +325,7 @@ class _Reader:
             created, deleted = changed
             keys = [*[key for key in keys if key not in created], *deleted]
             keys = sorted(keys, reverse=is_descending)[:needed]
-        entries = self._entries(keys)
-        return self._shown(entries)[:wanted] if self._hidden else entries
+        return keys
 
     def _shown(self, entries: list[Entry]) -> list[Entry]:
         hidden = self._space.hidden
@@ -337,10 +336,13 @@ class _Reader:
 
         The range must contain at least ``wanted`` keys.
         """
-        for entries in self._walk():
-            yield from self._emit(entries[: wanted - self._read])
-            if self._read == wanted:
+        start, end = self._request.key, open_end(self._request.range_end)
+        while True:
+            keys = next_keys(self._space, start, end, self._revision, self._sub_end)
+            yield from self._emit_first(keys, wanted - self._read)
+            if self._read == wanted or len(keys) < STEP_KEYS:
                 return
+            start = keys[-1] + b"\0"
             yield
 
     def _by_walk(self) -> Steps:
@@ -474,15 +476,20 @@ class _Reader:
         self._space.counts.read_bytes += len(value) * min(len(value), STEP_BYTES) // STEP_BYTES
         return value
 
-    def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
-        """Append each entry's encoded KeyValue to the result.
+    def _emit_first(self, keys: list[bytes], count: int) -> Generator[None, None, None]:
+        """Append the KeyValues of the first ``count`` of ``keys`` that the read sees."""
+        if self._hidden or self._request.keys_only:
+            return self._emit(self._shown(self._entries(keys))[:count])
+        return self._emit_rows(rows_at(self._space, keys, self._revision, self._sub_end)[:count])
 
-        Yield each time another ``STEP_BYTES`` bytes have been read from the backend.
-        """
+    def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
+        """Append each entry's encoded KeyValue to the result."""
         if self._request.keys_only:
-            yield from self._emit_keys(entries)
-            return
-        rows = [row_key(entry[2], entry[3]) for entry in entries]
+            return self._emit_keys(entries)
+        return self._emit_rows([row_key(entry[2], entry[3]) for entry in entries])
+
+    def _emit_rows(self, rows: list[bytes]) -> Generator[None, None, None]:
+        """Append the rows' KeyValues, and yield after each ``STEP_BYTES`` that are read."""
         while True:
             kvs = self._space.backend.get_many(KEY_BUCKET, rows)
             self._append(kvs)
@@ -513,11 +520,12 @@ class _Reader:
         self._read += len(kvs)
         tag = self._tag
         if tag:
-            parts: list[bytes] = []
+            parts = [tag] * (3 * len(kvs))
+            at = 1
             for kv in kvs:
-                parts.append(tag)
-                parts.append(uvarint(len(kv)))
-                parts.append(kv)
+                parts[at] = uvarint(len(kv))
+                parts[at + 1] = kv
+                at += 3
             kvs = [b"".join(parts)]
         self._kvs += kvs
         self._space.counts.read_bytes += sum([len(kv) for kv in kvs])

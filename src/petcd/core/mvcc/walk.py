@@ -18,10 +18,10 @@ from collections.abc import Iterator
 
 from petcd.base.steps import STEP_KEYS, StepBudget
 from petcd.base.untracked import untracked
-from petcd.core.mvcc.entry import Entry, unpack_entry
+from petcd.core.mvcc.entry import Entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.index import KeyIndex
 from petcd.core.mvcc.keyspace import KeySpace
-from petcd.core.mvcc.revision import SUB_END
+from petcd.core.mvcc.revision import SUB_END, row_key
 from petcd.core.mvcc.sorted_keys import Run
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 
@@ -68,6 +68,24 @@ def entries_at(
         if found is not None:
             entries.append((0, 0, found[0], found[1], key))
     return entries
+
+
+def rows_at(space: KeySpace, keys: list[bytes], revision: int, sub_end: int) -> list[bytes]:
+    """Return the row keys of the result of `entries_at`, without building the entries."""
+    index = space.index
+    current = index.live.get_all(keys)
+    rows: list[bytes] = []
+    for n in range(len(keys)):
+        packed = current[n]
+        if packed is not None:
+            main, sub = unpack_revision(packed)
+            if main < revision:
+                rows.append(row_key(main, sub))
+                continue
+        found = index.at(keys[n], revision, sub_end)
+        if found is not None:
+            rows.append(row_key(found[0], found[1]))
+    return rows
 
 
 def next_keys(

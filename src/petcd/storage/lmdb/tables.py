@@ -84,9 +84,9 @@ class Table:
         values: list[bytes] = []
         left = STEP_BYTES
         try:
-            get = txn.cursor(self.tree).get
+            get, tree = txn.get, self.tree
             for key in keys:
-                stored: bytes | None = get(key)
+                stored: bytes | None = get(key, None, tree)
                 if stored is None:
                     raise self._verifier.mismatch(self._name)
                 value = stored[:-CHECKSUM_BYTES] if is_sealed else stored
