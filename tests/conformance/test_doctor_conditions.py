@@ -90,6 +90,14 @@ def test_a_configuration_file_that_would_fail_the_next_start_is_reported(tmp_pat
         until(command(member), lambda report: not has(report, "file_unusable"))
 
 
+def test_a_database_that_the_wal_has_replaced_is_reported() -> None:
+    with running([Server("petcd")]) as (member,):
+        member.stop()
+        (member.folder / "data/member/snap/db").unlink()
+        member.spawn()
+        finding(command(member), "member_repaired", fault="missing")
+
+
 @pytest.fixture(scope="class")
 def members() -> Iterator[list[Server]]:
     with running(fresh_members(["petcd"] * 3, "--bcrypt-cost=4")) as members:

@@ -157,7 +157,8 @@ class Adviser:
                 is_idle = about[0].facts or self._is_stopped(about[0])
                 return _remount(about) if is_idle else self._revive(about[0])
             case "other_history" | "backup_other_history":
-                return _remount(copies.empty) or self._snapshots(about) or _on(about, LOG)
+                saved = self._snapshots(about)
+                return _remount(copies.empty) or saved + _on(copies.unread if saved else about, LOG)
             case "member_without_leader" | "link_broken" | "member_cannot_copy" | "slow_network":
                 peers = about[1:] or [m for m in self._survey.members if m is not about[0]]
                 urls = [url for peer in peers for url in peer.member.peerURLs]

@@ -126,8 +126,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "No other check explains this failure. Read the member's log before you stop any member.",
     ),
     "member_repaired": (
-        "Member {member} replaced its {fault} data with a copy from another member on {date} "
-        "(self-repairs: {count}).",
+        "Member {member} replaced its {fault} data by itself on {date} (self-repairs: {count}).",
         "Check the member's disk, memory and --data-dir, and that its data volume is mounted. Then "
         "delete the record of the repairs, or let this finding expire after a day.",
     ),

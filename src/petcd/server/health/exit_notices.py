@@ -18,7 +18,7 @@ from petcd.server.observability.conditions import shareable
 from petcd.server.observability.member_state import Connectivity
 from petcd.server.start.force_check import initial_peer_urls
 from petcd.server.start.repair import peer_urls_on_join_hosts
-from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.client import HttpClient, Response
 from petcd.transport.tls.contexts import ClientTls, TlsError
 
 EXIT_PATH = "/petcd/exit"
@@ -69,7 +69,7 @@ async def _send(config: ServerConfig, urls: set[str], error: str) -> None:
             posts = (client.fetch(url, "POST", EXIT_PATH, body=body) for url in targets)
             results = await asyncio.gather(*posts, return_exceptions=True)
             await client.close()
-            if not all(isinstance(each, BaseException) for each in results):
+            if any(isinstance(each, Response) and each.status != 403 for each in results):
                 return
 
 

@@ -9,6 +9,7 @@ listens on it, binding fails.
 """
 
 import contextlib
+import errno
 import os
 import socket
 import stat
@@ -121,7 +122,10 @@ def _bind_file(path: str) -> socket.socket:
 
 
 def _bind_error(where: str, error: OSError) -> ConfigError:
-    return ConfigError(f"listen {where}: bind: {(error.strerror or str(error)).lower()}")
+    text = f"listen {where}: bind: {(error.strerror or str(error)).lower()}"
+    if error.errno == errno.EADDRNOTAVAIL:
+        text += "; this host lacks that address: the URL is wrong, or the address has changed"
+    return ConfigError(text)
 
 
 def _remove_stale_socket(path: str) -> None:

@@ -4,6 +4,7 @@ Loading runs in a thread, so that the event loop can serve health checks.
 """
 
 import asyncio
+import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -60,6 +61,7 @@ class Restart(Frozen):
         """
         config, peers, state, log = self.config, self.peers, self.state, self.log
         state.initial = confirm_members(self.data_dir)
+        had_database = os.path.exists(self.data_dir.db_path)
         try:
             opened = await self._load_or_repair(with_members(config, state.initial))
         except (WalCorrupt, BackendCorrupt) as error:
@@ -68,6 +70,8 @@ class Restart(Frozen):
             if is_id_lost and await may_rejoin(config, self.data_dir, peers):
                 raise MustRejoin(str(error)) from error
             raise
+        if not had_database:  # The WAL or a peer has supplied its contents.
+            state.repaired = Fault.MISSING
         state.member = opened.member
         self.files.callback(setattr, state, "member", None)
         if not config.join.urls and is_outdated(config, opened.member.membership.members()):

@@ -53,7 +53,7 @@ export const FINDINGS = {
   member_tls_failed: ["与成员 {member} 的 TLS 握手失败({reason})。", "请检查占用该成员客户端端口的进程、该成员的证书,以及本客户端的证书和 CA。成员无需重启即可重新加载证书。"],
   peer_tls_failed: ["成员 {member} 与 {peer} 之间的 TLS 握手失败。", "请更正 --peer-cert-file、--peer-key-file 或 --peer-trusted-ca-file。成员的日志会指出被拒绝的证书。"],
   peer_url_unreachable: ["成员 {member} 能访问其他成员,但其他成员都无法访问它的成员间地址。", "请使该成员的 --listen-peer-urls 和防火墙规则与其通告的成员间地址一致。"],
-  member_repaired: ["成员 {member} 于 {date} 用其他成员的副本替换了自己的数据(原因:{fault};自我修复次数:{count})。", "请检查该成员的磁盘、内存和 --data-dir,并确认数据卷已挂载。然后删除修复记录,或等待此项在一天后过期。"],
+  member_repaired: ["成员 {member} 于 {date} 自行替换了自己的数据(原因:{fault};自我修复次数:{count})。", "请检查该成员的磁盘、内存和 --data-dir,并确认数据卷已挂载。然后删除修复记录,或等待此项在一天后过期。"],
   member_cannot_copy: ["成员 {member} 需要一份数据副本,但无法连接 {peer}。", "请检查这些成员的地址、防火墙规则和成员间证书。之后该成员会自动继续。"],
   member_starting: ["成员 {member} 有响应,但尚未向客户端提供服务({reason})。", "该成员会自动继续。如果该原因持续存在,请将其排除。"],
   member_waiting: ["成员 {member} 有响应,正在等待法定人数。", "请保留该成员及其数据。连接到多数投票成员后,它会自动继续。"],
