@@ -58,3 +58,13 @@ def unpack_revision(packed: Packed) -> tuple[int, int]:
     assert isinstance(packed, bytes), packed
     numbers = _WIDE.unpack(packed)
     return numbers[2], numbers[3]
+
+
+def revision_word(main: int, sub: int) -> int:
+    """Return a revision as one positive machine word, or 0 if the revision does not fit."""
+    return main << _SUB_BITS | sub if main <= _MAIN_MAX and sub <= _SUB_MAX else 0
+
+
+def revision_in_word(word: int) -> tuple[int, int]:
+    """Return the (main, sub) of a `revision_word`."""
+    return word >> _SUB_BITS, word & _SUB_MAX

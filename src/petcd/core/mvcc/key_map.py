@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import Any, Final, Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 from petcd.base.untracked import untracked
 
@@ -32,7 +32,6 @@ _PRIME: Final = 65521
 _HASH_MASK: Final = (1 << 28) - 1
 # A dict is rebuilt once it has lost this many keys, plus three for each key that it still has.
 _REMOVALS_MIN: Final = 32
-_GET: Final[Any] = dict.get
 
 
 def _shard_of(key: bytes) -> int:
@@ -97,16 +96,6 @@ class KeyMap(Generic[_V]):
     def get(self, key: bytes) -> _V | None:
         """Return the key's value, or None if the key is absent."""
         return self._shards[_shard_of(key)].get(key)
-
-    def get_all(self, keys: list[bytes]) -> list[_V | None]:
-        """Return the result of `get` for each key.
-
-        Each lookup is a chain of cache misses. In a loop that does nothing else, the CPU overlaps
-        the misses of several lookups.
-        """
-        shards = [self._shards[_shard_of(key)] for key in keys]
-        found: Any = map(_GET, shards, keys)  # With a type, mypyc would compile a slower loop.
-        return list(found)
 
     def pop(self, key: bytes) -> _V | None:
         """Remove the key and return its value, or return None if the key is absent."""

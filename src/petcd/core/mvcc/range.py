@@ -52,7 +52,7 @@ from petcd.core.mvcc.revision import KEY_BUCKET, SUB_END, row_key
 from petcd.core.mvcc.turnover import CreatedAndDeleted
 from petcd.core.mvcc.validation import has_filters
 from petcd.core.mvcc.value_order import sort_by_value
-from petcd.core.mvcc.walk import FEW_KEYS, entries_at, next_keys, rows_at, walk, walk_candidates
+from petcd.core.mvcc.walk import FEW_KEYS, current_rows, entries_at, next_keys, walk, walk_candidates
 from petcd.wire.fast.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint
@@ -247,9 +247,11 @@ class _Reader:
         if count < 0 or request.sort_target != SortTarget.KEY or self._filtered:
             return (yield from self._by_walk())
         wanted = min(request.limit, count) if request.limit > 0 else count
-        if wanted + self._hidden <= STEP_KEYS and (changed is not None or self._is_newest()):
-            yield from self._emit_first(self._page(wanted, changed), wanted)
-        elif request.sort_order != SortOrder.DESCEND:
+        is_ascending = request.sort_order != SortOrder.DESCEND
+        is_page = wanted + self._hidden <= STEP_KEYS and (changed is not None or self._is_newest())
+        if is_page and not (is_ascending and self._needs_only_current_rows()):
+            yield from self._emit(self._page(wanted, changed))
+        elif is_ascending:
             yield from self._in_key_order(wanted)
         else:
             return (yield from self._by_walk())
@@ -306,8 +308,8 @@ class _Reader:
             self._append([kv])
         return self._result(False, 1)
 
-    def _page(self, wanted: int, changed: CreatedAndDeleted | None) -> list[bytes]:
-        """Return the range's first ``wanted`` keys and any hidden keys, in the request's order.
+    def _page(self, wanted: int, changed: CreatedAndDeleted | None) -> list[Entry]:
+        """Return the entries of the range's first ``wanted`` keys, in the request's key order.
 
         The keys are the current keys, minus those created since, plus those deleted since.
         """
@@ -325,7 +327,8 @@ class _Reader:
             created, deleted = changed
             keys = [*[key for key in keys if key not in created], *deleted]
             keys = sorted(keys, reverse=is_descending)[:needed]
-        return keys
+        entries = self._entries(keys)
+        return self._shown(entries)[:wanted] if self._hidden else entries
 
     def _shown(self, entries: list[Entry]) -> list[Entry]:
         hidden = self._space.hidden
@@ -336,14 +339,25 @@ class _Reader:
 
         The range must contain at least ``wanted`` keys.
         """
-        start, end = self._request.key, open_end(self._request.range_end)
-        while True:
-            keys = next_keys(self._space, start, end, self._revision, self._sub_end)
-            yield from self._emit_first(keys, wanted - self._read)
-            if self._read == wanted or len(keys) < STEP_KEYS:
-                return
-            start = keys[-1] + b"\0"
-            yield
+        space, start, end = self._space, self._request.key, open_end(self._request.range_end)
+        while left := wanted - self._read:
+            if start != self._request.key:
+                yield
+            if self._needs_only_current_rows():
+                rows, last_key = current_rows(space.index, start, min(left, STEP_KEYS))
+                yield from self._emit_rows(rows)
+            else:
+                keys = next_keys(space, start, end, self._revision, self._sub_end)
+                yield from self._emit(self._shown(self._entries(keys))[:left])
+                if len(keys) < STEP_KEYS:
+                    return
+                last_key = keys[-1]
+            start = last_key + b"\0"
+
+    def _needs_only_current_rows(self) -> bool:
+        """Whether the counted range's result is the rows of its live keys, as they are stored."""
+        is_plain = not (self._hidden or self._request.keys_only or self._space.sub)
+        return is_plain and self._is_newest()
 
     def _by_walk(self) -> Steps:
         """Serve the request by scanning the range's index entries that `_walk` returns.
@@ -475,12 +489,6 @@ class _Reader:
         # The sort retains one value for each `STEP_BYTES` of values that it reads.
         self._space.counts.read_bytes += len(value) * min(len(value), STEP_BYTES) // STEP_BYTES
         return value
-
-    def _emit_first(self, keys: list[bytes], count: int) -> Generator[None, None, None]:
-        """Append the KeyValues of the first ``count`` of ``keys`` that the read sees."""
-        if self._hidden or self._request.keys_only:
-            return self._emit(self._shown(self._entries(keys))[:count])
-        return self._emit_rows(rows_at(self._space, keys, self._revision, self._sub_end)[:count])
 
     def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
         """Append each entry's encoded KeyValue to the result."""

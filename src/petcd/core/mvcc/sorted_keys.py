@@ -16,11 +16,12 @@ keys merges it with a neighbour. ``_sizes`` holds the number of keys in each run
 keys, and ``_group_sizes`` holds the total for each group of ``GROUP_RUNS`` runs.
 
 The caller must ensure that an added key is not already in the set. A caller that reads a run's
-``changed`` or ``by_age`` must write only through the methods that take a revision.
+``changed``, ``by_age`` or ``notes`` must write only through the methods that take a revision.
 """
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Generator, Iterable, Iterator
 from typing import Final
@@ -52,7 +53,7 @@ class Run:
         by_age: Empty, or all keys in the order of their creation. Only a reader fills this list.
     """
 
-    __slots__ = ("by_age", "changed", "fresh", "keys", "keys_max")
+    __slots__ = ("_notes", "_touched", "by_age", "changed", "fresh", "keys", "keys_max")
 
     def __init__(self, keys: list[bytes], keys_max: int, changed: int = 0) -> None:
         self.changed = changed
@@ -60,6 +61,35 @@ class Run:
         self.keys = untracked(keys)
         self.fresh: list[bytes] = untracked([])
         self.keys_max = keys_max
+        self._notes: array[int] | None = None
+        self._touched: list[bytes] = untracked([])  # the keys whose notes are outdated
+
+    def notes(self) -> array[int]:
+        """Return a number for each key of `in_order`, which a reader may set.
+
+        A key's number is 0 again after the key was touched. All numbers are 0 again after a key
+        was added or removed, or after many touches. A write thus never searches the block.
+        """
+        keys, notes = self.in_order(), self._notes
+        if notes is None:
+            notes = self._notes = array("q", bytes(8 * len(keys)))
+        while self._touched:
+            notes[bisect_left(keys, self._touched.pop())] = 0
+        return notes
+
+    def touch(self, key: bytes, revision: int) -> None:
+        """Record that the value of one of the block's keys has changed."""
+        self.changed = revision
+        if self._notes is not None:
+            self._touched.append(key)
+            if len(self._touched) > FEW_KEYS:
+                self.drop_notes()
+
+    def drop_notes(self) -> None:
+        """Free the notes."""
+        if self._notes is not None:
+            self._notes = None
+            self._touched.clear()
 
     def in_order(self) -> list[bytes]:
         """Sort the newly added keys into the run's key list, and return that list (not a copy)."""
@@ -201,10 +231,11 @@ class SortedKeys:
         """Record that any key may have changed up to ``revision``."""
         for run in self._runs:
             run.changed = revision
+            run.drop_notes()
 
     def touch(self, key: bytes, revision: int) -> None:
         """Record that the value of a key in the set has changed."""
-        self._runs[bisect_right(self._bounds, key)].changed = revision
+        self._runs[bisect_right(self._bounds, key)].touch(key, revision)
 
     def add(self, key: bytes, revision: int = 0) -> None:
         """Add a key that is not in the set."""
@@ -280,7 +311,9 @@ class SortedKeys:
         size = self._sizes[n] = self._sizes[n] + change
         self._group_sizes[n // GROUP_RUNS] += change
         self._size += change
-        if size > self._runs[n].keys_max:
+        run = self._runs[n]
+        run.drop_notes()
+        if size > run.keys_max:
             self._redistribute(n, n + 1)
         elif size < RUN_KEYS // 8 and self._bounds:
             n = min(n, len(self._bounds) - 1)

@@ -18,7 +18,13 @@ from collections.abc import Iterator
 
 from petcd.base.steps import STEP_KEYS, StepBudget
 from petcd.base.untracked import untracked
-from petcd.core.mvcc.entry import Entry, unpack_entry, unpack_revision
+from petcd.core.mvcc.entry import (
+    Entry,
+    revision_in_word,
+    revision_word,
+    unpack_entry,
+    unpack_revision,
+)
 from petcd.core.mvcc.index import KeyIndex
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.revision import SUB_END, row_key
@@ -70,22 +76,30 @@ def entries_at(
     return entries
 
 
-def rows_at(space: KeySpace, keys: list[bytes], revision: int, sub_end: int) -> list[bytes]:
-    """Return the row keys of the result of `entries_at`, without building the entries."""
-    index = space.index
-    current = index.live.get_all(keys)
+def current_rows(index: KeyIndex, start: bytes, count: int) -> tuple[list[bytes], bytes]:
+    """Return the row keys of the first ``count`` live keys from ``start`` on, and the last key.
+
+    These keys must exist, and no write may be in progress. A lookup in the key map costs several
+    cache misses, so each block's notes keep the revisions of the keys that were listed before.
+    """
     rows: list[bytes] = []
-    for n in range(len(keys)):
-        packed = current[n]
-        if packed is not None:
-            main, sub = unpack_revision(packed)
-            if main < revision:
-                rows.append(row_key(main, sub))
-                continue
-        found = index.at(keys[n], revision, sub_end)
-        if found is not None:
-            rows.append(row_key(found[0], found[1]))
-    return rows
+    while True:
+        run, following = index.ordered.run_at(start, b"")
+        keys, notes = run.in_order(), run.notes()
+        at = bisect_left(keys, start)
+        words: list[int] = notes[at : at + count - len(rows)].tolist()
+        for word in words:
+            if word:
+                main, sub = revision_in_word(word)
+            else:
+                main, sub = unpack_revision(index.live[keys[at]])
+                notes[at] = revision_word(main, sub)
+            rows.append(row_key(main, sub))
+            at += 1
+        if len(rows) == count:
+            return rows, keys[at - 1]
+        assert following, (len(rows), count)
+        start = following
 
 
 def next_keys(

@@ -1,9 +1,11 @@
 """Range: what is seen, in which order, how much of it, and in slices."""
 
+import random
+
 import pytest
 
 from petcd.core.mvcc import range as ranges
-from petcd.core.mvcc import value_order, walk
+from petcd.core.mvcc import entry, sorted_keys, value_order, walk
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, RangeResponse
@@ -243,3 +245,21 @@ def test_slices_stay_small(letters):
 def test_small_range_ends_at_the_first_step(letters):
     _, slices = finish(letters.range_steps(RangeRequest(key=b"\0", range_end=b"\0")))
     assert slices == 1
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_repeated_lists_follow_overwrites_creations_and_deletions(store, monkeypatch, seed):
+    monkeypatch.setattr(sorted_keys, "RUN_KEYS", 16)
+    monkeypatch.setattr(entry, "_MAIN_MAX", 511 if seed % 2 else entry._MAIN_MAX)
+    rng, model = random.Random(seed), {}
+    for _ in range(150):
+        for _ in range(rng.choice([0, 1, 3, 40])):
+            key = b"%03d" % rng.randrange(rng.choice([3, 100]))
+            if rng.random() < 0.05:
+                store.delete_range(DeleteRangeRequest(key=key))
+                model.pop(key, None)
+            else:
+                model[key] = store.put_plain(key, b"")
+        start, limit = b"%03d" % rng.choice([0, rng.randrange(100)]), rng.choice([0, 5, 50])
+        found = [(kv.key, kv.mod_revision) for kv in store.pairs(start, b"\0", limit=limit)]
+        assert found == sorted(pair for pair in model.items() if pair[0] >= start)[: limit or None]
