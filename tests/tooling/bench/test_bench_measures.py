@@ -223,7 +223,7 @@ def test_the_readme_gets_three_loads_of_the_cluster_setups(pages: Path) -> None:
     three = [Figures(rate, 0.09, 0.2, 1e-5) for rate in (3.0, 2.0, 1.0)]
     rows = dict.fromkeys(("one-put", "puts", "gets", "swaps"), three)
     results = {"production": rows, "regions": rows, "single": {"puts": three}}
-    others = dict.fromkeys(results, ["etcd 3.7.4", "petcd 0.2.0"])
+    others = {setup: ["etcd 3.7.4", "petcd 0.2.0"] for setup in results}
     loads.write_pages(pages, others, results, "--repeat 3")
     content = (pages / "README.md").read_text()
     assert "stale" not in content and "old" in content and "90 callers" not in content

@@ -52,7 +52,14 @@ from petcd.core.mvcc.revision import KEY_BUCKET, SUB_END, row_key
 from petcd.core.mvcc.turnover import CreatedAndDeleted
 from petcd.core.mvcc.validation import has_filters
 from petcd.core.mvcc.value_order import sort_by_value
-from petcd.core.mvcc.walk import FEW_KEYS, current_rows, entries_at, next_keys, walk, walk_candidates
+from petcd.core.mvcc.walk import (
+    FEW_KEYS,
+    current_rows,
+    entries_at,
+    next_keys,
+    walk,
+    walk_candidates,
+)
 from petcd.wire.fast.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint

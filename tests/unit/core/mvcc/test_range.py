@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from petcd.core.mvcc import range as ranges
 from petcd.core.mvcc import entry, sorted_keys, value_order, walk
+from petcd.core.mvcc import range as ranges
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, RangeResponse
