@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.loads.releases import COMMITS, release_command
+from petcd.server.process.self_signed import self_signed
 from testkit.clusters import Cluster, enable_tls, fresh_members
 from testkit.environment import with_slow_syncs
 from testkit.ports import free_port
@@ -141,7 +142,7 @@ class Target:
         return Figures(count / result["seconds"], result["median"], result["p99"], cpu_s)
 
     async def storm(self, victim: int, clients: int) -> Storm:
-        """Kill a member, of which 0 is the leader, under its clients. Raises ServerFailed."""
+        """Connect clients to a member, and kill that member. 0 is the leader."""
         members = self._cluster.members
         killed = members[(self._leader() + victim) % len(members)].process
         assert killed is not None
@@ -205,6 +206,8 @@ async def running_target(
     urls = [enable_tls(m) if setup.is_cluster else f"http://127.0.0.1:{m.port}" for m in members]
     for member in members:
         member.program = command
+        for port in ("client", "peer") * setup.is_cluster:  # etcd would create slower P-521 keys.
+            self_signed(str(member.folder / "data" / "fixtures" / port), ["127.0.0.1"], 1)
         if setup.sync_s:
             (member.folder / "sync_s").write_text(str(setup.sync_s))
             member.program = with_slow_syncs(member.folder / "sync_s", command)

@@ -22,7 +22,9 @@ def options(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument("--kill", choices=VICTIMS, help="the member to kill (default: both cases)")
     parser.add_argument("--server", choices=("petcd", "etcd"), help="measure only this server")
-    parser.add_argument("--repeat", type=int, metavar="N", choices=range(1, 100), help="rounds (3)")
+    parser.add_argument(
+        "--repeat", type=int, metavar="N", choices=range(1, 100), help="rounds (default: 3)"
+    )
     parser.add_argument("--quick", action="store_true", help="run one round with few clients")
     return parser.parse_args(arguments)
 
@@ -59,5 +61,6 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
             missed.append(f"no lost lease ({victim})")
         if len(kinds) > 1 and served_s["petcd"] > SHARE_MAX * served_s["etcd"]:
             missed.append(f"half of etcd's time ({victim})")
-    say("petcd missed: " + "; ".join(missed) if missed else "petcd met every target")
+    if missed or not chosen.server:
+        say("petcd missed: " + "; ".join(missed) if missed else "petcd met every target")
     return int(bool(missed))

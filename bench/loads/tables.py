@@ -61,7 +61,10 @@ def summary(results: dict[str, Rows]) -> str:
 def write_pages(
     root: Path, others: dict[str, list[str]], results: dict[str, Rows], flags: str
 ) -> None:
-    """Write all tables to performance.md, and the summary to the README. `others` is by setup."""
+    """Write all tables to performance.md, and the summary to the README.
+
+    `others` has the names of the compared servers for each setup.
+    """
     about = machine(next(iter(others.values()))[0])
     conditions = ", ".join(about[field] for field in ("processor", "build", "when"))
     parts = [f"Measured with `./dev bench loads {flags} --readme` ({conditions})."]

@@ -132,7 +132,7 @@ func main() {
 	auth := flag.Bool("auth", false, "log in; with `prepare`, enable authentication")
 	flag.IntVar(&keyCount, "keys", 100_000, "the number of distinct keys")
 	delay := flag.Duration("relay", 0, "instead of a workload, relay ADDRESS=TARGET arguments with this delay")
-	victim := flag.Int("kill", 0, "instead of a workload, run a storm that kills this process: the first endpoint's")
+	victim := flag.Int("kill", 0, "instead of a workload, run a storm; the process ID of the first endpoint's member")
 	flag.Parse()
 	if *delay > 0 {
 		relay(flag.Args(), *delay)

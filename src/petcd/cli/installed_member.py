@@ -39,7 +39,7 @@ def check_data_volumes(member: InstalledMember) -> None:
 
 
 def check_backup_volume(directory: str) -> None:
-    """Raise CommandError if `directory` is in a bare mount point, with at best outdated files."""
+    """Raise CommandError if `directory` belongs on a volume that is not mounted."""
     _reject_missing(missing_backup_volume(directory))
 
 

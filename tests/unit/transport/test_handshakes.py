@@ -1,6 +1,6 @@
 """Many concurrent handshakes, on a loop and a clock that the test controls."""
 
-from petcd.transport.tls.handshakes import HANDSHAKES_MAX, TIMEOUT_S, Handshakes
+from petcd.transport.tls.handshakes import HANDSHAKES_MAX, TIMEOUT_S, WAITING_MAX, Handshakes
 
 
 class World:
@@ -24,6 +24,12 @@ class Client:
         self.ended = why
         self.world.handshakes.end(self)
 
+    def begin_step(self):
+        return lambda: True
+
+    def end_step(self, outcome) -> None:
+        self.time_out("complete")
+
     def abort(self) -> None:
         self.time_out("aborted")
 
@@ -38,3 +44,12 @@ def test_slow_handshakes_time_out_and_the_oldest_is_evicted_at_the_limit() -> No
     assert not any(client.ended for client in others)
     world.handshakes.end_slow(1.1 + TIMEOUT_S)
     assert all("too long" in client.ended for client in others) and not len(world.handshakes)
+
+
+def test_a_burst_that_outruns_the_thread_slows_the_accepts_and_evicts_nobody() -> None:
+    world, clients = World(), []
+    for _ in range(3 * HANDSHAKES_MAX):
+        clients.append(Client(world))
+        world.handshakes.request_step(clients[-1])
+    assert {client.ended for client in clients} == {"", "complete"}
+    assert WAITING_MAX <= len(world.handshakes) < HANDSHAKES_MAX

@@ -8,7 +8,7 @@ POST would make members of different releases diverge.
 
 The name is chosen after a linearizable read, so the new key sorts after the key of every POST that
 has completed. Applying the entry checks the user's permission for that name. A concurrent POST may
-take the name and delete it again, so that the new key sorts before an older key. In a lock, both
+still take a higher name first, so that the new key sorts before an older key. In a lock, both
 clients would then come first. Such a key is deleted before the response, and the POST is retried.
 """
 
@@ -94,16 +94,16 @@ class InOrderPosts:
     def _settle(self, post: _Post, outcome: Outcome) -> None:
         if self._proposed.get(post.prefix) == post.number:
             del self._proposed[post.prefix]
-        number, post.number, post.attempts = post.number, 0, post.attempts + 1
+        post.number, post.attempts = 0, post.attempts + 1
         if post.attempts >= _ATTEMPTS_MAX:
             post.finish(outcome)
         elif isinstance(outcome, NodeExists):
             self._host.read(self._propose_named, post)
-        elif number and isinstance(outcome, Event) and self._precedes_older(post, outcome.node):
+        elif isinstance(outcome, Event) and self._precedes_older(post, outcome.node):
             delete = Request(
                 ID=self._host.next_request_id(),
                 Method="DELETE",
-                Path=f"{post.request.Path}/{number:020d}",
+                Path=f"{post.request.Path}/{outcome.node.path[len(post.prefix) :].decode()}",
                 PrevIndex=outcome.node.created,
                 Time=post.request.Time,
             )
@@ -118,7 +118,7 @@ class InOrderPosts:
             post.finish(created if isinstance(deleted, V2Rejected | AuthError) else deleted)
 
     def _precedes_older(self, post: _Post, node: Node) -> bool:
-        """Whether an older in-order file follows a new file. Only concurrent POSTs follow it."""
+        """Whether a new file sorts before an older in-order file of its directory."""
         member, end = self._host.member, post.prefix + b"%020d" % _NUMBER_END
         keys = member.store.keys_from(node.path + b"\0", end, STEP_KEYS)
         files = (member.applier.v2.file(k) for k in keys if _NAME.fullmatch(k, len(post.prefix)))

@@ -67,8 +67,8 @@ class Run:
     def notes(self) -> array[int]:
         """Return a number for each key of `in_order`, which a reader may set.
 
-        A key's number is 0 again after the key was touched. All numbers are 0 again after a key
-        was added or removed, or after many touches. A write thus never searches the block.
+        Touching a key resets its number to 0. Adding or removing a key, or many touches, reset all
+        numbers, so that a write never searches the block.
         """
         keys, notes = self.in_order(), self._notes
         if notes is None:

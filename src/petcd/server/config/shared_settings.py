@@ -38,7 +38,7 @@ def _comparable(settings: Settings, name: str) -> str:
     if name == "quota-backend-bytes":
         return str(value or QUOTA_BYTES_DEFAULT)
     if name == "cors":  # Like the allowed names, the origins may include the member's own host.
-        return UNSET if value in ((), ("*",)) else SET
+        return UNSET if not value or "*" in value else SET
     if is_path(name) or "-allowed-" in name or value in ("", ()):
         return SET if value else UNSET
     if name == "auth-token":  # The options have paths.

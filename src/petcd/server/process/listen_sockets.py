@@ -124,7 +124,7 @@ def _bind_file(path: str) -> socket.socket:
 def _bind_error(where: str, error: OSError) -> ConfigError:
     text = f"listen {where}: bind: {(error.strerror or str(error)).lower()}"
     if error.errno == errno.EADDRNOTAVAIL:
-        text += "; this host lacks that address: the URL is wrong, or the address has changed"
+        text += "; correct the URL if it is wrong, or if this host's address has changed"
     return ConfigError(text)
 
 

@@ -70,7 +70,7 @@ class Restart(Frozen):
             if is_id_lost and await may_rejoin(config, self.data_dir, peers):
                 raise MustRejoin(str(error)) from error
             raise
-        if not had_database:  # The WAL or a peer has supplied its contents.
+        if not had_database:  # The member has rebuilt the database from the WAL or a peer.
             state.repaired = Fault.MISSING
         state.member = opened.member
         self.files.callback(setattr, state, "member", None)

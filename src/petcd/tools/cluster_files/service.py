@@ -149,7 +149,8 @@ def _check_cluster(plan: Plan, *, restarts: bool) -> bool:
     if restarts and serving:  # A member that is too slow to respond may still be a needed voter.
         listed = next(iter(serving.values()))
         voters = [member for member in listed if not member.is_learner]
-        others = [member for member in voters if own not in member.client_urls]
+        urls_here = {own, *config.initial_advertise_peer_urls}
+        others = [m for m in voters if urls_here.isdisjoint((*m.client_urls, *m.peer_urls))]
         urls = [url for member in others for url in member.client_urls[:1]]
         serving |= _serving([url for url in urls if url not in serving], plan.source)
         down = [m.name or m.peer_urls[0] for m in others if not set(m.client_urls) & set(serving)]

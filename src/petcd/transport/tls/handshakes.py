@@ -4,7 +4,7 @@ A handshake takes a millisecond or two of CPU time, mostly in OpenSSL and withou
 event loop, the handshakes after a failover would delay the established clients. Each listener has
 its own thread, so peers never wait for the handshakes of clients.
 
-Invariant: from `begin_step` until `end_step`, only the thread uses a connection's TLS session.
+Invariant: from `begin_step` until `end_step`, only the step uses a connection's TLS session.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 TIMEOUT_S = 10.0
 """The server closes a connection whose TLS handshake takes longer than this many seconds. etcd's
@@ -22,9 +22,24 @@ lack of such a timeout was reported as the vulnerability GHSA-6vch-q96h-7gc3."""
 HANDSHAKES_MAX = 1000
 """The most handshakes in progress at one time."""
 STEPS_MAX = 8
-"""The most steps that the thread has at one time. They keep the thread busy during a long iteration
-of the event loop, and limit the loop's own work for handshakes in one iteration."""
+"""The most steps that are queued or running on the thread. They keep the thread busy during a long
+iteration of the event loop, and limit the loop's own work for handshakes in one iteration."""
+WAITING_MAX = HANDSHAKES_MAX // 2
+"""While more connections wait for the thread, each accept also runs `_STEPS_PER_HANDSHAKE` steps on
+the event loop. A larger burst then waits in the kernel's backlog, instead of evicting handshakes
+that only wait for this server."""
+_STEPS_PER_HANDSHAKE = 2
 _TOO_SLOW = "the TLS handshake took too long"
+
+_Result = TypeVar("_Result")
+_Step = Callable[[], bool | Exception]
+
+
+def _outcome_of(function: Callable[[], _Result]) -> _Result | Exception:
+    try:
+        return function()
+    except Exception as error:
+        return error
 
 
 class Handshaking(Protocol):
@@ -50,7 +65,7 @@ class Handshakes:
         self._loop = loop
         self._started_at: dict[Handshaking, float] = {}  # start times, oldest first
         self._waiting: dict[Handshaking, None] = {}  # in the order of their input
-        self._steps: SimpleQueue[tuple[Handshaking, Callable[[], bool]] | None] = SimpleQueue()
+        self._steps: SimpleQueue[tuple[Handshaking, _Step] | None] = SimpleQueue()
         self._step_count = 0
         self._thread: threading.Thread | None = None
 
@@ -76,6 +91,9 @@ class Handshakes:
         """Track a new connection's handshake. If `HANDSHAKES_MAX` handshakes are already in
         progress, first drop the oldest. The oldest is probably stalled, because a normal handshake
         takes milliseconds."""
+        for _ in range(min(_STEPS_PER_HANDSHAKE, len(self._waiting) - WAITING_MAX)):
+            waiting, step = self._take_waiting()
+            waiting.end_step(_outcome_of(step))
         if len(self._started_at) >= HANDSHAKES_MAX:
             next(iter(self._started_at)).time_out(_TOO_SLOW)
         self._started_at[connection] = self._loop.time()
@@ -90,22 +108,19 @@ class Handshakes:
         self._waiting[connection] = None
         self._begin_steps()
 
+    def _take_waiting(self) -> tuple[Handshaking, _Step]:
+        del self._waiting[connection := next(iter(self._waiting))]
+        step = _outcome_of(connection.begin_step)
+        return connection, (lambda: step) if isinstance(step, Exception) else step
+
     def _begin_steps(self) -> None:
         while self._waiting and self._step_count < STEPS_MAX:
-            del self._waiting[connection := next(iter(self._waiting))]
-            try:
-                self._steps.put((connection, connection.begin_step()))
-                self._step_count += 1
-            except Exception as error:
-                connection.end_step(error)
+            self._step_count += 1
+            self._steps.put(self._take_waiting())
 
     def _run(self) -> None:
         for connection, step in iter(self._steps.get, None):
-            outcome: bool | Exception
-            try:
-                outcome = step()
-            except Exception as error:
-                outcome = error
+            outcome = _outcome_of(step)
             with suppress(RuntimeError):  # The application has closed its event loop.
                 self._loop.call_soon_threadsafe(self._end_step, connection, outcome)
             del connection, step, outcome  # An idle thread must not keep a closed connection.

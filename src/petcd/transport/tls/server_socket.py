@@ -128,9 +128,9 @@ class TlsSocket(asyncio.Protocol):
         self._listener.handshakes.end(self)
         self._above.connection_lost(exc)
 
-    def _report_loss(self, why: str) -> None:
+    def _report_loss(self, why: str | None) -> None:
         has_sent_data = self._session is not None or self._queued
-        if has_sent_data and not self._ready and not self._closing:
+        if why and has_sent_data and not self._ready and not self._closing:
             self._listener.rejected(self._peer, why)
         self._closing = True
 
@@ -182,7 +182,8 @@ class TlsSocket(asyncio.Protocol):
         assert self._socket is not None
         self._is_in_step, session = False, self._session
         if self._is_lost or self._socket.is_closing():
-            self._report_loss(str(outcome) if isinstance(outcome, HandshakeFailed) else _LEFT)
+            why = str(outcome) if isinstance(outcome, HandshakeFailed) else _LEFT
+            self._report_loss(self._tls.rejection(session) if session and outcome is True else why)
             return
         if isinstance(outcome, Exception) and not isinstance(outcome, HandshakeFailed):
             self.abort()
