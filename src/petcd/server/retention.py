@@ -27,6 +27,7 @@ from math import inf
 from random import Random
 from typing import Final, NamedTuple
 
+from petcd.api.tasks import Promise, Tasks
 from petcd.core.cluster.kinds import HISTORY_LEVEL, level_of
 from petcd.core.member.apply import COMPACTION
 from petcd.core.member.meta import AGES, META
@@ -37,7 +38,6 @@ from petcd.server.durability.quota_forecast import QuotaForecast
 from petcd.server.durability.revision_ages import RevisionAges, Sample
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.network import PeerCalls, call_peer
-from petcd.server.process.tasks import Promise, Tasks
 from petcd.server.runtime import Runtime
 from petcd.storage.backend import Backend
 from petcd.wire.codec import DecodeError

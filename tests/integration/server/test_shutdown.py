@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import pytest
 from running_member import FREE_PORT
 
+from petcd.api.tasks import Tasks
 from petcd.server.config.settings import default_config
 from petcd.server.durability.wal_thread import WalThread
 from petcd.server.engine import Engine
@@ -15,7 +16,6 @@ from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.observability.log import Logger
 from petcd.server.process.listen_sockets import Sockets
 from petcd.server.process.loop_and_clocks import EndingLoop
-from petcd.server.process.tasks import Tasks
 from petcd.server.server import Server
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.storage.wal.log import Wal

@@ -20,13 +20,13 @@ which loses no acknowledged write.
 from collections.abc import Iterable
 from enum import Enum
 
+from petcd.api.tasks import Promise, Tasks
 from petcd.core.cluster.quorum_check import quorum, voters_of
 from petcd.core.member import Member
 from petcd.server.autopilot.cluster_view import ClusterView
 from petcd.server.cycle.linear_reads import LinearReads
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.network import PeerCalls, call_peer
-from petcd.server.process.tasks import Promise, Tasks
 
 STOPPING_PATH = "/petcd/stopping"
 # These times are in election timeouts.

@@ -18,16 +18,32 @@ its backend worker has stopped, and before it closes its files.
 import asyncio
 from collections.abc import Callable, Coroutine, Generator
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
-from petcd.api.service_host import ContextT, Done
 from petcd.base.tracebacks import without_frames
 from petcd.core.cluster import ChangeRejected
 from petcd.core.member.errors import RequestError
-from petcd.server.process.loop_and_clocks import Loop
 
+ContextT = TypeVar("ContextT")
 ResultT = TypeVar("ResultT")
 Operation = Coroutine[Any, Any, ResultT]
+
+
+class Timer(Protocol):
+    """A scheduled callback."""
+
+    def cancel(self) -> None:
+        """Cancel the callback."""
+
+
+class Clock(Protocol):
+    """The event loop's time and timers."""
+
+    def time(self) -> float:
+        """Return monotonic time in seconds."""
+
+    def call_later(self, delay_s: float, callback: Callable[[], object], /) -> Timer:
+        """Schedule `callback` to run after `delay_s` seconds."""
 
 
 class Promise(Generic[ResultT]):
@@ -64,7 +80,7 @@ class Promise(Generic[ResultT]):
 class Tasks:
     """The running coroutines of one member. All methods run on the loop thread."""
 
-    def __init__(self, loop: Loop, die: Callable[[BaseException], None]) -> None:
+    def __init__(self, loop: Clock, die: Callable[[BaseException], None]) -> None:
         self._loop = loop
         self._die = die
         self._suspended: dict[Operation[Any], Promise[Any]] = {}
@@ -75,7 +91,10 @@ class Tasks:
         self._advance(operation, None, None)
 
     def serve(
-        self, operation: Operation[ResultT], finish: Done[ContextT, ResultT], context: ContextT
+        self,
+        operation: Operation[ResultT],
+        finish: Callable[[ContextT, ResultT | Exception], None],
+        context: ContextT,
     ) -> None:
         """Run a requested operation, and call `finish(context, outcome)` when it ends.
 

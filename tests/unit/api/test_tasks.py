@@ -6,9 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from petcd.api.tasks import Promise, Tasks
 from petcd.core.member.errors import NoLeader
 from petcd.server.process.long_steps import LongSteps
-from petcd.server.process.tasks import Promise, Tasks
 
 
 class Timer:
