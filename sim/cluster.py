@@ -21,7 +21,7 @@ import bcrypt
 
 from petcd.api.interceptors import intercepted
 from petcd.api.interceptors.leader_gate import Gate
-from petcd.api.service_host import ContextT, Done
+from petcd.api.tasks import Promise
 from petcd.api.v2.endpoints import V2Endpoints
 from petcd.api.v3.auth import AuthService
 from petcd.api.v3.cluster import ClusterService
@@ -107,12 +107,14 @@ class SeededHashing(PasswordHashing):
         self._process = process
         self._random = random
 
-    def hash(self, password: str, finish: Done[ContextT, bytes], context: ContextT) -> None:
-        """Hash a password, and call `finish` after CHECK_S."""
+    def hash(self, password: str) -> Promise[bytes]:
+        """Hash a password, and resolve the promise after CHECK_S."""
         letters = "".join(self._random.choices(ascii_letters, k=21))
         salt = f"$2b${BCRYPT_COST:02}${letters}."
         found = bcrypt.hashpw(password.encode(), salt.encode())
-        self._process.call_later(CHECK_S, finish, context, found)
+        hashed = Promise[bytes]()
+        self._process.call_later(CHECK_S, hashed.resolve, found)
+        return hashed
 
 
 def open_wal(
@@ -370,7 +372,7 @@ class Run:
         """A clean stop, as by SIGTERM. It runs as an event of the process."""
         if self.engine is not None and not self._is_stopping:
             self._is_stopping = True
-            self.engine.management.member_changes.leave(self.stop_serving)
+            self.engine.leave(self.stop_serving)
 
     def stop_serving(self) -> None:
         """Stop without a leadership transfer. This runs as an event of the process."""

@@ -20,7 +20,7 @@ from petcd.core.cluster import (
     PeerUrlExists,
     TooManyLearners,
 )
-from petcd.core.lease import LeaseExists, LeaseNotFound, TtlTooLarge
+from petcd.core.lease import LeaseError, LeaseExists, LeaseNotFound, TtlTooLarge
 from petcd.core.member import errors as member
 from petcd.core.mvcc import errors as mvcc
 from petcd.storage.errors import BackendCorrupt
@@ -42,6 +42,24 @@ UNAVAILABLE: Final = 14
 DATA_LOSS: Final = 15
 UNAUTHENTICATED: Final = 16
 
+# Begins the message of a write that would exceed a prefix limit. Only the message tells this status
+# from others with the same code, and `petcd console` receives it from members of any release.
+PREFIX_LIMIT: Final = "petcd: prefix "
+
+
+class CallError(member.RequestError):
+    """A call failed with a gRPC status code and message."""
+
+    def __init__(self, code: int, text: str) -> None:
+        super().__init__(text)
+        self.code = code
+        self.text = text
+
+
+_EXPECTED = (
+    *(member.RequestError, ChangeRejected, auth.AuthError, mvcc.MvccError, LeaseError),
+    *(DecodeError, Overloaded),
+)
 _LEASE_NOT_FOUND = (NOT_FOUND, "etcdserver: requested lease not found")
 _NOT_ENOUGH_STARTED = "etcdserver: re-configuration failed due to not enough started members"
 
@@ -171,11 +189,18 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
 _UNPARSABLE = "grpc: error unmarshalling request: {}"
 
 
+def is_expected(error: Exception) -> bool:
+    """Whether `error` is a reason to fail a request, rather than a programming error."""
+    return isinstance(error, _EXPECTED) or type(error) in _STATUS
+
+
 def status_of(error: Exception) -> tuple[int, str]:
     """Return the gRPC code and message for an exception. As in etcd, the default is Unknown."""
     status = _STATUS.get(type(error))
     if status is not None:
         return status
+    if isinstance(error, CallError):
+        return error.code, error.text
     if isinstance(error, DecodeError):
         return INTERNAL, _UNPARSABLE.format(error)
     if isinstance(error, (ChangeRejected, member.MemberTooOld)):

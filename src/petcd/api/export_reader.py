@@ -64,7 +64,7 @@ class ExportReader:
             # The callbacks refer to the reader's owner, and would form a reference cycle.
             del self._queued_bytes, self._send, self._finish, self._fail
 
-    def _read(self, context: None, outcome: object) -> None:
+    def _read(self, context: None, outcome: bytes | Exception) -> None:
         export = self._export
         if export is None:
             return
@@ -72,7 +72,6 @@ class ExportReader:
             self._fail(outcome)
             self.close()
             return
-        assert isinstance(outcome, bytes), outcome
         self._left_bytes -= len(outcome)
         send, finish = self._send, self._finish  # `send` may close this reader.
         send(outcome, self._left_bytes)

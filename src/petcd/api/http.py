@@ -390,9 +390,9 @@ class HttpEndpoints:
         else:
             self._host.read(self._health_read, respond)
 
-    def _health_read(self, respond: Responder, rejection: object) -> None:
-        failed = isinstance(rejection, Exception)
-        self._respond_health(respond, f"RANGE ERROR:{_text_of(rejection)}" if failed else None)
+    def _health_read(self, respond: Responder, rejection: Exception | None) -> None:
+        reason = None if rejection is None else f"RANGE ERROR:{status_of(rejection)[1]}"
+        self._respond_health(respond, reason)
 
     def _respond_health(self, respond: Responder, reason: str | None) -> None:
         healthy = reason is None
@@ -454,7 +454,7 @@ class HttpEndpoints:
         elif name == "linearizable_read":
             self._host.read(
                 lambda _, rejection: verdict(
-                    _text_of(rejection) if rejection is not None else None
+                    None if rejection is None else status_of(rejection)[1]
                 ),
                 None,
             )
@@ -585,7 +585,3 @@ def _host_of(request: HttpRequest) -> str:
 def send_text(respond: Responder, status: int, text: str, *more: tuple[bytes, bytes]) -> None:
     """Send a plain-text response with the header `nosniff`, as Go's http.Error does."""
     respond.send(status, [_TEXT, _NOSNIFF, *more], text.encode())
-
-
-def _text_of(rejection: object) -> str:
-    return status_of(rejection)[1] if isinstance(rejection, Exception) else ""

@@ -35,7 +35,7 @@ class PermissionChanges:
             self._is_checking = True
             self._host.scheduler.run(self._steps(), self._checked, None, name="permission check")
 
-    def _checked(self, context: None, outcome: object) -> None:
-        assert not isinstance(outcome, Exception), outcome
+    def _checked(self, context: None, error: Exception | None) -> None:
+        assert error is None, error
         self._is_checking = False
         self.refresh()

@@ -2,14 +2,21 @@
 
 A coroutine awaits a `Promise`, which a callback resolves:
 
-    read = Promise[None]()
-    reads.read(Promise.resolve, read)
-    await read
+    hashed = Promise[int]()
+    scheduler.run(steps, Promise.resolve, hashed, name="hash")
+    await hashed
 
 Unlike an asyncio task, the coroutine starts inside `Tasks.start` and resumes inside
 `Promise.resolve`. No other event runs in between, so what the callback reported is still true after
 the `await`. Anything that was checked before the `await` may have changed: never await between a
 safety check and the step that it permits.
+
+An unexpected exception in one of the member's operations stops the member, because the operation
+may have left the state half changed. An exception in a request handler (`Tasks.handle`) fails only
+the request. A handler therefore runs each operation of the member with `Tasks.spawn`.
+
+Every awaited promise must be resolved, even if the client has gone. `Tasks` keeps a suspended
+coroutine until then.
 
 `Tasks.close` runs the `finally` and `with` blocks of suspended coroutines. A member calls it after
 its backend worker has stopped, and before it closes its files.
@@ -20,6 +27,7 @@ from collections.abc import Callable, Coroutine, Generator
 from functools import partial
 from typing import Any, Generic, Protocol, TypeVar
 
+from petcd.api.errors import INTERNAL, CallError, is_expected
 from petcd.base.tracebacks import without_frames
 from petcd.core.cluster import ChangeRejected
 from petcd.core.member.errors import RequestError
@@ -88,7 +96,7 @@ class Tasks:
 
     def start(self, operation: Operation[object]) -> None:
         """Run a background operation. Any exception that it raises is fatal."""
-        self._advance(operation, None, None)
+        self._advance(operation, None, False, None)
 
     def serve(
         self,
@@ -101,7 +109,27 @@ class Tasks:
         The outcome is the result, a RequestError, a ChangeRejected, or the error that the last
         `await` raised. Any other exception is a programming error, and fatal.
         """
-        self._advance(operation, partial(finish, context), None)
+        self._advance(operation, partial(finish, context), False, None)
+
+    def spawn(self, operation: Operation[ResultT]) -> Promise[ResultT]:
+        """Start `operation` as `serve` does, and return a promise of its outcome."""
+        outcome: Promise[ResultT] = Promise()
+        self.serve(operation, Promise.resolve, outcome)
+        return outcome
+
+    def handle(
+        self,
+        handler: Operation[ResultT],
+        finish: Callable[[ContextT, ResultT | Exception], None],
+        context: ContextT,
+    ) -> None:
+        """Run the handler of a client's request, and call `finish(context, outcome)` when it ends.
+
+        No exception is fatal. The outcome is the result, an expected error, or the error that the
+        last `await` raised. Any other exception is a programming error: the event loop logs it, and
+        the outcome is a CallError with the code INTERNAL.
+        """
+        self._advance(handler, partial(finish, context), True, None)
 
     def now_s(self) -> float:
         """Return the loop's monotonic time, in which `sleep` and `wait` are measured."""
@@ -137,6 +165,7 @@ class Tasks:
         self,
         operation: Operation[Any],
         end: Callable[[Any], None] | None,
+        is_handler: bool,
         awaited: Promise[Any] | None,
     ) -> None:
         """Resume `operation` until it awaits an unresolved promise, or `end` gets its outcome."""
@@ -146,7 +175,7 @@ class Tasks:
             if awaited is not None:
                 if not awaited.is_resolved:
                     assert awaited._wake is None, "two coroutines await one promise"
-                    awaited._wake = partial(self._advance, operation, end, awaited)
+                    awaited._wake = partial(self._advance, operation, end, is_handler, awaited)
                     awaited.waiter = getattr(operation, "__qualname__", "")
                     self._suspended[operation] = awaited
                     return
@@ -161,16 +190,24 @@ class Tasks:
                 outcome = stop.value
             except Exception as error:
                 is_outcome = error is value or isinstance(error, (RequestError, ChangeRejected))
-                if end is None or not is_outcome:
+                if end is not None and (is_outcome or (is_handler and is_expected(error))):
+                    outcome = without_frames(error)
+                elif is_handler:
+                    self._loop.call_later(0, partial(_raise, error))
+                    outcome = CallError(INTERNAL, "internal error")
+                else:
                     self._die(error)
                     return
-                outcome = without_frames(error)
             finally:
                 value = None  # an error's traceback refers to this frame
             if end is not None:
                 end(outcome)
             return
         operation.close()
+
+
+def _raise(error: Exception) -> None:
+    raise error
 
 
 async def callback_arguments(start: Callable[[Callable[..., None]], object]) -> tuple[Any, ...]:

@@ -38,6 +38,7 @@ from petcd.api.v3.lock_queue import Queues
 from petcd.api.v3.login import LoginService
 from petcd.api.v3.maintenance import MaintenanceService
 from petcd.api.v3.observation import Observations
+from petcd.api.v3.unary import serve_unary
 from petcd.api.v3.watch import WatchService
 from petcd.server.audit import AuditLog
 from petcd.server.audit.calls import audited
@@ -122,7 +123,8 @@ class ClientServices:
         self.audit_http = audit_http(audit)
         self._gateway = gateway = self._json_gateway() if config.enable_grpc_gateway else None
         pages = OriginPolicy(origins=config.pages.origins, hosts=config.pages.hosts)
-        self.json = None if gateway is None else PlainMode(gateway, self.router, pages).handle
+        plain = None if gateway is None else PlainMode(gateway, self.router, pages, engine.tasks)
+        self.json = None if plain is None else plain.handle
         self.console = self._console(doctor) if gateway is not None and config.console else None
 
     def close(self, reason: str) -> None:
@@ -174,16 +176,17 @@ class ClientServices:
         start_sampling(samples, self._engine, self._network.counters, self.router, self._loop)
         router, lookups = Router(), Lookups(host)
         router.serve(rpcs.USAGE, Usage=self._storage.handler)
-        router.serve(
+        router.serve(rpcs.CONSOLE, Top=self.top.handler, Doctor=doctor.handle)
+        serve_unary(
+            router,
+            host.tasks,
             rpcs.CONSOLE,
             Children=lookups.children,
             Search=lookups.search,
             Members=OtherMembers(host, self._ask_status).show,
             MoveLeader=partial(move_leader, host),
             Samples=samples.show,
-            Top=self.top.handler,
             AuditLog=AuditPage(host, None if self._audit is None else self._audit.read).show,
-            Doctor=doctor.handle,
         )
         return ConsoleRoutes(
             intercepted(router, self._interceptors),

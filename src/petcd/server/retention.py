@@ -240,7 +240,8 @@ class Retention:
         self._settled_bytes = min(self._settled_bytes, self._backend.size_in_use())
         if revision > self._compact_revision and not self._is_settling:
             self._is_settling = True
-            self._runtime.maintenance.when_compacted(revision, partial(self._settle, revision))
+            compacted = self._runtime.maintenance.wait_compacted(revision)
+            self._tasks.serve(compacted, lambda *_: self._settle(revision), None)
 
     def _settle(self, revision: int) -> None:
         newest = max(self._member.store.revision, revision)

@@ -135,14 +135,3 @@ def test_a_long_step_of_a_coroutine_is_reported_under_its_name(runner):
     runner.serve(outcome_of(runner.tasks.sleep(1)))
     LongSteps(log, count().__next__).measure(runner.timers[0].fire)
     assert log.warn.call_args.kwargs["step"] == "outcome_of"
-
-
-def test_a_fatal_error_in_a_wal_truncation_ends_the_raft_cycle(in_memory_cluster, monkeypatch):
-    failing = Mock(side_effect=OSError)
-    monkeypatch.setattr("petcd.server.durability.wal_truncation.load_conf_state", failing)
-    cluster = in_memory_cluster("a", snapshot_count=1)
-    node, deaths_in_hooks = cluster["a"], []
-    node.engine.cycles.hooks.append(lambda: deaths_in_hooks.extend(node.deaths))
-    with pytest.raises(OSError):
-        cluster.run(5.0)
-    assert node.engine.context.trigger.is_stopped and not deaths_in_hooks

@@ -1,11 +1,14 @@
 """Several members in one process: elections, replication, forwarding, reads, without sockets."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from petcd.core.member.errors import TimedOut, TimedOutByLeaderFailure
 from petcd.core.raft.types import MessageType
 from petcd.server.cycle.proposal_queue import BATCH_BYTES_MAX
 from petcd.server.timers import ALARM_PAUSE_S
+from tests.support.operations import change
 
 
 @pytest.fixture
@@ -89,7 +92,7 @@ def test_the_nospace_alarm_of_a_removed_member_is_cleared(trio):
     trio.run(1.0)
     leader = trio[trio.leader()]
     assert leader.member.alarms.nospace
-    leader.engine.management.member_changes.remove(trio[gone].id, lambda context, what: None, None)
+    change(leader.engine, "remove", trio[gone].id)
     trio.run(ALARM_PAUSE_S + 2.0)
     assert leader.member.membership.is_removed(trio[gone].id)
     assert not leader.member.alarms.nospace
@@ -235,7 +238,7 @@ def test_no_write_is_lost_during_a_leadership_transfer(trio):
     answers, left, expecting = [], [], []
     for number in range(60):
         if number == 20:
-            trio[first].engine.management.member_changes.leave(lambda: left.append(True))
+            trio[first].engine.leave(lambda: left.append(True))
         answers += [trio.put(name, b"%s%d" % (name.encode(), number), b"v") for name in "abc"]
         trio.run(0.0005)
         leaderless = [name for name in "abc" if not trio[name].member.leader_id]
@@ -260,3 +263,14 @@ def test_a_member_that_was_ready_knows_its_timeline_after_a_power_failure(in_mem
     cluster.crash(name)
     cluster.start(name)
     assert cluster[name].member.timeline_id == timeline_id != 0
+
+
+def test_a_fatal_error_in_a_wal_truncation_ends_the_raft_cycle(in_memory_cluster, monkeypatch):
+    failing = Mock(side_effect=OSError)
+    monkeypatch.setattr("petcd.server.durability.wal_truncation.load_conf_state", failing)
+    cluster = in_memory_cluster("a", snapshot_count=1)
+    node, deaths_in_hooks = cluster["a"], []
+    node.engine.cycles.hooks.append(lambda: deaths_in_hooks.extend(node.deaths))
+    with pytest.raises(OSError):
+        cluster.run(5.0)
+    assert node.engine.context.trigger.is_stopped and not deaths_in_hooks

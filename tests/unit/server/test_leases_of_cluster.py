@@ -6,6 +6,7 @@ from petcd.core.lease import LeaseNotFound
 from petcd.core.member.errors import NoLeader
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
+from tests.support.operations import change
 
 LEASE_GRANT = 8
 LEASE_REVOKE = 9
@@ -209,9 +210,7 @@ def test_requests_that_time_out_waiting_for_a_leader_fail_with_no_leader(trio):
     trio.stop(trio.followers()[1])
     assert isinstance(ask(trio, left, "renew", 7), NoLeader)
     assert isinstance(ask(trio, left, "time_to_live", 7, False), NoLeader)
-    promotion = []
-    changes = trio[left].engine.management.member_changes
-    changes.promote(7, lambda context, what: promotion.append(what), None)
+    promotion = change(trio[left].engine, "promote", 7)
     trio.run_until(lambda: promotion, 10.0)
     assert isinstance(promotion[0], NoLeader)
 

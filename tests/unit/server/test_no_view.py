@@ -9,6 +9,7 @@ import lmdb
 import pytest
 
 from tests.support.lagging import lose_one
+from tests.support.operations import start
 
 
 class Full:
@@ -33,7 +34,10 @@ def test_a_copy_that_cannot_open_a_view_fails_with_the_error(
     operations = cluster["a"].engine.storage.maintenance
     operations._backend = Full(operations._backend)
     outcomes: list[object] = []
-    getattr(operations, call)(lambda context, outcome: outcomes.append(outcome), None)
+    if call == "export":
+        operations.export(list.append, outcomes)
+    else:
+        start(cluster["a"].engine, operations.hash_all(), outcomes)
     cluster.run(1.0)
     assert [type(outcome) for outcome in outcomes] == [lmdb.ReadersFullError]
     assert operations._downloads_making == 0

@@ -6,6 +6,8 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
+from tests.support.operations import start
+
 
 def test_a_file_is_read_and_closed_while_another_is_being_created(
     in_memory_cluster: Callable[..., Any],
@@ -35,7 +37,10 @@ def test_a_password_is_hashed_while_the_backend_keeps_its_workers_busy(
     cluster.run_until(cluster.leader)
     engine = cluster["a"].engine
     engine.context.environment.backend_worker.submit = lambda *call: Future()  # a disk that hangs
-    made: list[Any] = []
-    engine.runtime.hash_password("p", lambda context, outcome: made.append(outcome), None)
+
+    async def hash_password() -> bytes:
+        return await engine.runtime.hash_password("p")
+
+    made = start(engine, hash_password())
     cluster.run(1.0)
     assert [outcome[:4] for outcome in made] == [b"$2b$"]

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from petcd.api.errors import status_of
+from petcd.api.errors import CallError
 from petcd.api.service_host import Host
+from petcd.api.tasks import Promise
 from petcd.api.v3.header import header_message
 from petcd.transport.grpc_status import UNAVAILABLE
 from petcd.transport.http2.call import CancellableCall
-from petcd.wire.codec import DecodeError
 from petcd.wire.console import AuditLogRequest, AuditLogResponse
 
 ReadBack = Callable[[AuditLogRequest, Callable[[AuditLogResponse | OSError], None]], None]
@@ -33,23 +33,17 @@ class AuditPage:
         self._host = host
         self._read = read
 
-    def show(self, call: CancellableCall, body: bytes) -> None:
+    async def show(self, call: CancellableCall, request: AuditLogRequest) -> AuditLogResponse:
         """Respond with one page of audit records."""
-        try:
-            wanted = AuditLogRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-
-        def response(found: AuditLogResponse | OSError) -> None:
-            if isinstance(found, OSError):
-                why = found.strerror or found
-                call.fail(UNAVAILABLE, f"cannot read the audit log: {why}")
-                return
-            found.header = header_message(self._host, self._host.member.store.revision)
-            call.reply(found.encode())
-
+        page = Promise[AuditLogResponse]()
         if self._read is None:
-            response(AuditLogResponse(place="off"))
+            page.resolve(AuditLogResponse(place="off"))
         else:
-            self._read(wanted, response)
+            self._read(request, page.resolve)
+        try:
+            response = await page
+        except OSError as error:
+            why = error.strerror or error
+            raise CallError(UNAVAILABLE, f"cannot read the audit log: {why}") from None
+        response.header = header_message(self._host, self._host.member.store.revision)
+        return response

@@ -8,30 +8,33 @@ so this module implements them with standard v3 calls, mostly sequences of Range
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from petcd.api.console.usage import remote_usage
 from petcd.api.console.walks import Read, Walk, children, search
+from petcd.api.errors import CallError
 from petcd.api.json_gateway.routes import PREFIX
-from petcd.api.v3.inner_calls import CallError, InnerCall, Resume, Waits, handler_of, inner_call
+from petcd.api.tasks import Promise, Tasks
+from petcd.api.v3.inner_calls import InnerCall, error_status, inner_call
+from petcd.api.v3.unary import (
+    serve_unary,
+)
 from petcd.client.methods import DEFRAGMENT, MOVE_LEADER, RANGE, STATUS
 from petcd.proxy.grpc.forwarding import GrpcForwarding
 from petcd.transport.grpc_status import CANCELLED, OK, UNAVAILABLE
 from petcd.transport.hpack import Field
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire import rpcs
-from petcd.wire.codec import DecodeError
+from petcd.wire.codec import DecodeError, Message
 from petcd.wire.console import (
+    AuditLogRequest,
     AuditLogResponse,
-    ChildrenRequest,
     DefragmentMemberRequest,
     MembersRequest,
     MembersResponse,
-    SearchRequest,
 )
 from petcd.wire.kv import RangeResponse
 from petcd.wire.maintenance import (
@@ -42,14 +45,18 @@ from petcd.wire.maintenance import (
     StatusRequest,
     StatusResponse,
 )
-from petcd.wire.usage import TOP, UsageRequest
+from petcd.wire.usage import TOP
 
 STATUS_TIMEOUT_S: Final = 4.0
 """How long a member has to accept a connection and return its status. This is slightly longer than
 the console's dial timeout (`standalone.DIAL_TIMEOUT_S`)."""
 
 
-def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]) -> Router:
+Statuses = list[tuple[GrpcForwarding, StatusResponse]]
+QueryStatuses = Callable[[Any], Awaitable[Statuses]]
+
+
+def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding], tasks: Tasks) -> Router:
     """Return a router for the methods of the JSON gateway and of the console.
 
     `forwarding` sends calls to any available member, and serves key listings and searches. `each`
@@ -61,38 +68,44 @@ def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]) -> Rou
             pass_on = _pass_on if rpc.kind == UNARY else _pass_stream_on
             router.add(Method(rpc.path, rpc.kind, partial(pass_on, forwarding, rpc.path)))
     read = partial(forward, RANGE)
-    router.serve(rpcs.USAGE, Usage=handler_of(UsageRequest, partial(remote_usage, forward)))
-    router.serve(
+    statuses = partial(_query_statuses, each, tasks)
+    router.serve(rpcs.CONSOLE, Top=partial(forward, TOP))
+    serve_unary(
+        router, tasks, rpcs.USAGE, status=error_status, Usage=partial(remote_usage, forward)
+    )
+    serve_unary(
+        router,
+        tasks,
         rpcs.CONSOLE,
-        Children=handler_of(ChildrenRequest, partial(_read_all, read, children)),
-        Search=handler_of(SearchRequest, partial(_read_all, read, search)),
-        Top=partial(forward, TOP),
+        status=error_status,
+        Children=partial(_read_all, read, children),
+        Search=partial(_read_all, read, search),
         AuditLog=_has_no_audit_log,
-        Members=handler_of(MembersRequest, partial(_show_members, each)),
-        MoveLeader=handler_of(MoveLeaderRequest, partial(_move_leader, each)),
-        Defragment=handler_of(DefragmentMemberRequest, partial(_defragment, each)),
+        Members=partial(_show_members, statuses),
+        MoveLeader=partial(_move_leader, statuses),
+        Defragment=partial(_defragment, statuses),
     )
     return router
 
 
-def _has_no_audit_log(call: Any, _: bytes) -> None:
+async def _has_no_audit_log(call: Any, _: AuditLogRequest) -> AuditLogResponse:
     """Report that the audit log is unavailable here.
 
     The audit log can be viewed only in the console that a member serves itself, not through `petcd
     console`.
     """
-    call.reply(AuditLogResponse(place="elsewhere").encode())
+    return AuditLogResponse(place="elsewhere")
 
 
-def _read_all(
+async def _read_all(
     read: Callable[..., None], begin: Callable[[Any], Walk[Any]], call: Any, request: Any
-) -> Waits:
+) -> Message:
     walk = begin(request)
     wanted, header = next(walk), None
     while True:
         if call.has_ended:
             raise CallError(CANCELLED, "the client disconnected")
-        body = yield inner_call(call, read, wanted)
+        body = await inner_call(call, read, wanted)
         found = RangeResponse.decode(body)
         # Return the header of the first Range response. Later responses may have higher revisions,
         # and a watch that started from one of those could miss changes to the keys that were read
@@ -102,20 +115,22 @@ def _read_all(
             wanted = walk.send(Read(found.kvs, found.count))
         except StopIteration as end:
             end.value.header = header
-            return end.value
+            return cast(Message, end.value)
 
 
-def _show_members(each: Sequence[GrpcForwarding], call: Any, _: MembersRequest) -> Waits:
-    found = yield partial(_query_statuses, each, call)
+async def _show_members(statuses: QueryStatuses, call: Any, _: MembersRequest) -> MembersResponse:
+    found = await statuses(call)
     return MembersResponse(takes_work=True, statuses=[status for _, status in found])
 
 
-def _move_leader(each: Sequence[GrpcForwarding], call: Any, wanted: MoveLeaderRequest) -> Waits:
-    found = yield partial(_query_statuses, each, call)
+async def _move_leader(
+    statuses: QueryStatuses, call: Any, wanted: MoveLeaderRequest
+) -> MoveLeaderResponse:
+    found = await statuses(call)
     # A partitioned member may still believe that it leads, so prefer the highest term.
     for forwarder, status in sorted(found, key=lambda pair: -pair[1].raftTerm):
         if status.header is not None and status.header.member_id == status.leader:
-            yield inner_call(call, partial(_pass_on, forwarder, MOVE_LEADER), wanted)
+            await inner_call(call, partial(_pass_on, forwarder, MOVE_LEADER), wanted)
             return MoveLeaderResponse()
     raise CallError(
         UNAVAILABLE,
@@ -124,49 +139,46 @@ def _move_leader(each: Sequence[GrpcForwarding], call: Any, wanted: MoveLeaderRe
     )
 
 
-def _defragment(
-    each: Sequence[GrpcForwarding], call: Any, wanted: DefragmentMemberRequest
-) -> Waits:
-    for forwarder, status in (yield partial(_query_statuses, each, call)):
+async def _defragment(
+    statuses: QueryStatuses, call: Any, wanted: DefragmentMemberRequest
+) -> DefragmentResponse:
+    for forwarder, status in await statuses(call):
         if status.header is not None and status.header.member_id == wanted.ID:
-            yield inner_call(call, partial(_pass_on, forwarder, DEFRAGMENT), DefragmentRequest())
+            await inner_call(call, partial(_pass_on, forwarder, DEFRAGMENT), DefragmentRequest())
             return DefragmentResponse()
     raise CallError(UNAVAILABLE, "the member does not respond or is not listed in --endpoints")
 
 
-def _query_statuses(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None:
-    """Request every member's status, and pass a list of (forwarder, status) pairs to `resume`.
+async def _query_statuses(each: Sequence[GrpcForwarding], tasks: Tasks, call: Any) -> Statuses:
+    """Request every member's status, and return (forwarder, status) pairs.
 
     The list omits members that are down, do not respond in time, or deny the request.
     """
-    found: list[tuple[GrpcForwarding, StatusResponse]] = []
+    found: Statuses = []
     left: dict[GrpcForwarding, Any] = dict.fromkeys(each)
+    all_received: Promise[None] = Promise()
 
-    def received(forwarder: GrpcForwarding, outcome: object) -> None:
+    def received(forwarder: GrpcForwarding, response: bytes | CallError) -> None:
         if forwarder not in left:
             return
         del left[forwarder]
-        if isinstance(outcome, bytes):
+        if isinstance(response, bytes):
             with suppress(DecodeError):
-                found.append((forwarder, StatusResponse.decode(outcome)))
+                found.append((forwarder, StatusResponse.decode(response)))
         if not left:
-            timer.cancel()
-            resume(found)
+            all_received.resolve()
 
-    def give_up() -> None:
-        late = list(left.values())
-        left.clear()
-        for one in late:
-            if one is not None:
-                one.on_cancel()
-        resume(found)
-
-    timer = asyncio.get_running_loop().call_later(STATUS_TIMEOUT_S, give_up)
     for forwarder in each:
         inner = InnerCall(call, partial(received, forwarder))
         one = _pass_on(forwarder, STATUS, inner, StatusRequest().encode())
         if forwarder in left:
             left[forwarder] = one
+    await tasks.wait(all_received, STATUS_TIMEOUT_S)
+    late = list(left.values())
+    left.clear()
+    for one in late:
+        one.on_cancel()
+    return found
 
 
 class _UnaryAsStream:

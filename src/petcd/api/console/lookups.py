@@ -7,19 +7,19 @@ so the console also works on a member that has lost quorum.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from math import inf
-from typing import Any, Final
+from typing import Final
 
 from petcd.api.console.walks import SCANNED_KEYS_MAX, Read, Search, children
-from petcd.api.errors import status_of
+from petcd.api.errors import CallError
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
+from petcd.api.v3.unary import authorize, run_steps
 from petcd.base.steps import STEP_BYTES, STEP_KEYS, STEP_ROWS, StepBudget
 from petcd.core.auth import Identity
 from petcd.transport.grpc_status import CANCELLED
 from petcd.transport.http2.call import CancellableCall
-from petcd.wire.codec import DecodeError
 from petcd.wire.console import ChildrenRequest, ChildrenResponse, SearchRequest, SearchResponse
 from petcd.wire.fast.hot import kv_value
 from petcd.wire.kv import KeyValue
@@ -46,64 +46,42 @@ class Lookups:
         self._host = host
         self._store = host.member.store
 
-    def children(self, call: CancellableCall, body: bytes) -> None:
+    async def children(self, call: CancellableCall, request: ChildrenRequest) -> Response:
         """Handle Children, which lists one level of the key tree."""
-        self._begin(call, ChildrenRequest, body, self.list_children)
+        return await self._look_up(call, request, self.list_children(request))
 
-    def search(self, call: CancellableCall, body: bytes) -> None:
+    async def search(self, call: CancellableCall, request: SearchRequest) -> Response:
         """Handle Search, which finds keys whose name or value contains a text."""
-        self._begin(call, SearchRequest, body, self.search_range)
+        return await self._look_up(call, request, self.search_range(request))
 
-    def _begin(
-        self,
-        call: CancellableCall,
-        kind: type[Any],
-        body: bytes,
-        steps: Callable[[Any], Generator[None, None, Response]],
-    ) -> None:
+    async def _look_up(
+        self, call: CancellableCall, request: Request, work: Generator[None, None, Response | None]
+    ) -> Response:
+        await authorize(self._host, call, lambda who: self._check(who, request))
+        call.on_cancel = work.close
+        # Put the store's current revision, taken before the lookup starts, in the response header.
+        # The lookup may miss changes that are made while it runs. The console's web page receives
+        # those changes by starting a watch at the revision in the header.
+        revision = self._store.revision
         try:
-            request = kind.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-
-        def proceed() -> None:
-            work = steps(request)
-            call.on_cancel = work.close
-            # Put the store's current revision, taken before the lookup starts, in the response
-            # header. The lookup may miss changes that are made while it runs. The console's web
-            # page receives those changes by starting a watch at the revision in the header.
-            context = (call, request, self._store.revision)
-            self._host.scheduler.run(work, self._respond, context, name="console", caller=call)
-
-        if self._host.callers.are_checked:
-            self._host.callers.admit(
-                call,
-                lambda who: self._check(who, request),
-                proceed,
-                lambda rejection: call.fail(*status_of(rejection)),
-            )
-        else:
-            proceed()
+            response = await run_steps(self._host, work, name="console", caller=call)
+        except Exception:
+            self._check_again(call, request)
+            raise
+        if response is None:  # `work` was closed
+            raise CallError(CANCELLED, "the client disconnected")
+        self._check_again(call, request)
+        response.header = header_message(self._host, revision)
+        return response
 
     def _check(self, who: Identity, request: Request) -> None:
         key = request.key or FROM_KEY
         self._host.member.applier.access.check_range(who, key, request.range_end)
 
-    def _respond(self, asked: tuple[CancellableCall, Request, int], outcome: object) -> None:
-        call, request, revision = asked
-        if outcome is None:
-            call.fail(CANCELLED, "the client disconnected")
-            return
-        callers = self._host.callers
-        if callers.are_checked:  # check again: permission may have been revoked meanwhile
-            outcome = callers.denial(call, self._check, request) or outcome
-        if isinstance(outcome, ChildrenResponse | SearchResponse):
-            outcome.header = header_message(self._host, revision)
-            call.reply(outcome.encode())
-        else:
-            assert isinstance(outcome, Exception), outcome
-            call.fail(*status_of(outcome))
+    def _check_again(self, call: CancellableCall, request: Request) -> None:
+        """Raise AuthError if the user's permission was revoked during the lookup."""
+        if self._host.callers.are_checked:
+            self._check(self._host.callers.who(call), request)
 
     def list_children(self, request: ChildrenRequest) -> Generator[None, None, ChildrenResponse]:
         """Return one page of the children of a prefix in the key tree. Each child costs one index

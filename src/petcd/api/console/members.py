@@ -8,14 +8,15 @@ etcd does not support this query.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 
-from petcd.api.errors import status_of
 from petcd.api.service_host import Host
+from petcd.api.tasks import Promise
 from petcd.api.v3.header import header_message
 from petcd.api.v3.maintenance import status_message
 from petcd.transport.http2.call import CancellableCall
 from petcd.wire.codec import DecodeError
-from petcd.wire.console import MembersResponse
+from petcd.wire.console import MembersRequest, MembersResponse
 from petcd.wire.maintenance import MoveLeaderRequest, MoveLeaderResponse, StatusResponse
 
 AskStatus = Callable[[int, Callable[[int, bytes], None]], None]
@@ -30,47 +31,34 @@ class OtherMembers:
         self._host = host
         self._ask = ask
 
-    def show(self, call: CancellableCall, _: bytes) -> None:
+    async def show(self, call: CancellableCall, _: MembersRequest) -> MembersResponse:
         """Query the other members, and respond with all statuses once every query has completed or
         timed out."""
         host = self._host
         response = MembersResponse(statuses=[status_message(host)])
         response.header = header_message(host, host.member.store.revision)
         asked = [one.id for one in host.member.membership.members() if one.id != host.member.id]
-        left = len(asked)
+        left, all_received = len(asked), Promise[None]()
 
         def received(status: int, body: bytes) -> None:
             nonlocal left
             left -= 1
             if status == 200:
-                try:
+                with suppress(DecodeError):
                     response.statuses.append(StatusResponse.decode(body))
-                except DecodeError:
-                    pass
-            finish()
-
-        def finish() -> None:
             if not left:
-                call.reply(response.encode())
+                all_received.resolve()
 
         for member_id in asked:
             self._ask(member_id, received)
-        if not asked:
-            finish()
+        if asked:
+            await all_received
+        return response
 
 
-def move_leader(host: Host, call: CancellableCall, body: bytes) -> None:
-    """Transfer leadership, and respond once the requested member is the leader."""
-    try:
-        to = MoveLeaderRequest.decode(body).targetID
-    except DecodeError as error:
-        call.fail(*status_of(error))
-        return
-    host.member_changes.request_leader(to, _respond_move, call)
-
-
-def _respond_move(call: CancellableCall, outcome: object) -> None:
-    if isinstance(outcome, Exception):
-        call.fail(*status_of(outcome))
-    else:
-        call.reply(MoveLeaderResponse().encode())
+async def move_leader(
+    host: Host, call: CancellableCall, request: MoveLeaderRequest
+) -> MoveLeaderResponse:
+    """Transfer leadership, even on a follower, and respond once the requested member leads."""
+    await host.tasks.spawn(host.succession.move_leader(request.targetID, may_forward=True))
+    return MoveLeaderResponse()

@@ -10,11 +10,9 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.transport.http2.call import CancellableCall
-from petcd.wire.codec import DecodeError
 from petcd.wire.console import Sample, SamplesRequest, SamplesResponse
 
 INTERVAL_S: Final = 5
@@ -42,16 +40,8 @@ class Samples:
         """Store a sample, and drop the oldest sample if an hour of samples is stored."""
         self._kept.append((sample.time_ms, SamplesResponse(samples=[sample]).encode()))
 
-    def show(self, call: CancellableCall, body: bytes) -> None:
+    async def show(self, call: CancellableCall, request: SamplesRequest) -> list[bytes]:
         """Respond with the samples after the requested time."""
-        try:
-            after_ms = SamplesRequest.decode(body).after_ms
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-        call.reply(self._response(after_ms))
-
-    def _response(self, after_ms: int) -> bytes:
         host = self._host
         response = SamplesResponse(
             header=header_message(host, host.member.store.revision),
@@ -60,5 +50,5 @@ class Samples:
             election_ms=self._election_ms,
             quota_bytes=host.quota_bytes,
         )
-        newer = [sample for time_ms, sample in self._kept if time_ms > after_ms]
-        return b"".join([response.encode(), *newer])
+        newer = [sample for time_ms, sample in self._kept if time_ms > request.after_ms]
+        return [b"".join([response.encode(), *newer])]

@@ -15,7 +15,7 @@ import hmac
 import secrets
 from collections.abc import Sequence
 from ipaddress import ip_address
-from typing import Final
+from typing import Final, NoReturn
 from urllib.parse import urlsplit
 
 from petcd.api.console.files import PROTECTION
@@ -29,6 +29,7 @@ from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.api.json_gateway.plain_mode import PlainMode
 from petcd.api.json_gateway.responses import JSON, error_body, send_status
+from petcd.api.tasks import Tasks
 from petcd.client.endpoint import Endpoint
 from petcd.client.tls import ClientTls
 from petcd.proxy.grpc.forwarding import GrpcForwarding
@@ -91,12 +92,13 @@ class Standalone:
         loop = asyncio.get_running_loop()
         self._connections = MemberConnections(DialSettings(self._dial_timeout_s), self._tls)
         each = [self._forwarding_to([url]) for url in self._urls]
-        router = forwarded(self._forwarding_to(self._urls), each)
+        tasks = Tasks(loop, _raise)  # It runs only handlers, whose errors are never fatal.
+        router = forwarded(self._forwarding_to(self._urls), each, tasks)
         router.serve(rpcs.CONSOLE, Doctor=remote_doctor(self._endpoints, self._tls).handle)
         router = intercepted(router, [reading_only if self._is_read_only else None])
         self._gateway = JsonGateway(router, loop, MESSAGE_BYTES_MAX)
         pages = self._pages = OriginPolicy(hosts=(self._host,))
-        self._plain = PlainMode(self._gateway, router, pages)
+        self._plain = PlainMode(self._gateway, router, pages, tasks)
         self._routes = ConsoleRoutes(
             router, loop, MESSAGE_BYTES_MAX, pages, is_read_only=self._is_read_only
         )
@@ -148,3 +150,7 @@ class Standalone:
             return host in ("localhost", self._host.lower()) or bool(ip_address(host))
         except ValueError:
             return False
+
+
+def _raise(error: BaseException) -> NoReturn:
+    raise error

@@ -10,8 +10,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from petcd.api.errors import CallError
 from petcd.api.usage.range_walk import RangeWalk
-from petcd.api.v3.inner_calls import CallError, Waits, inner_call
+from petcd.api.v3.inner_calls import inner_call
 from petcd.client import methods
 from petcd.transport.grpc_status import CANCELLED, UNIMPLEMENTED
 from petcd.wire.kv import RangeResponse
@@ -25,10 +26,10 @@ PAGES_MAX: Final = 14
 Forward = Callable[[bytes, Any, bytes], Any]
 
 
-def remote_usage(forward: Forward, call: Any, request: UsageRequest) -> Waits:
+async def remote_usage(forward: Forward, call: Any, request: UsageRequest) -> UsageResponse:
     """Handle the Usage method."""
     try:
-        return UsageResponse.decode((yield inner_call(call, partial(forward, USAGE), request)))
+        return UsageResponse.decode(await inner_call(call, partial(forward, USAGE), request))
     except CallError as error:
         if error.code != UNIMPLEMENTED:
             raise
@@ -37,10 +38,10 @@ def remote_usage(forward: Forward, call: Any, request: UsageRequest) -> Waits:
         if call.has_ended:
             raise CallError(CANCELLED, "the client disconnected")
         if walk.wanted is not None:
-            page = yield inner_call(call, partial(forward, methods.RANGE), walk.wanted)
+            page = await inner_call(call, partial(forward, methods.RANGE), walk.wanted)
             walk.received(RangeResponse.decode(page))
     try:
-        status = yield inner_call(call, partial(forward, methods.STATUS), StatusRequest())
+        status = await inner_call(call, partial(forward, methods.STATUS), StatusRequest())
     except CallError:  # some etcd versions require the root role
         status = b""
     return walk.response(StatusResponse.decode(status))

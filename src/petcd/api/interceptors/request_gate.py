@@ -54,7 +54,7 @@ class _MethodGate:
         else:
             run_for(call, _canonical_steps(self._kind, body), self._decoded, call, name="decode")
 
-    def _decoded(self, call: Any, outcome: object) -> None:
+    def _decoded(self, call: Any, outcome: bytes | Exception) -> None:
         if isinstance(outcome, Exception):
             call.fail(*status_of(outcome))
         else:
@@ -120,10 +120,10 @@ class _StreamGate:
             if budget.spend(_MESSAGE_ITEMS + len(body) // 2) and self._waiting:
                 yield
 
-    def _delivered(self, _: None, outcome: object) -> None:
+    def _delivered(self, _: None, error: Exception | None) -> None:
         call = self._call
-        if isinstance(outcome, Exception):
-            call.end(*status_of(outcome))
+        if error is not None:
+            call.end(*status_of(error))
         elif self._is_half_closed:
             self._on_half_close()
         elif self._has_paused:

@@ -9,28 +9,29 @@ many requests should get a token once and reuse it.
 from __future__ import annotations
 
 from binascii import a2b_base64
-from collections.abc import Generator
 from typing import Final
 
-from petcd.api.json_gateway.method_calls import MethodError, Wait
+from petcd.api.errors import CallError
+from petcd.api.json_gateway.method_calls import CallMethod
 from petcd.transport.http import HttpRequest
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 
 AUTHENTICATE: Final = b"/etcdserverpb.Auth/Authenticate"
 _FIELD: Final = b"authorization"
 _BASIC: Final = b"basic "
+# etcd's error string, which also arrives from the remote members of `petcd console`.
 _AUTH_DISABLED: Final = "etcdserver: authentication is not enabled"
 
 
-def log_in(request: HttpRequest) -> Generator[Wait, bytes, None]:
-    """Replace Basic credentials in the request with a token. Raises `MethodError` on failure."""
+async def log_in(call: CallMethod, request: HttpRequest) -> None:
+    """Replace Basic credentials in the request with a token. Raises `CallError` on failure."""
     given = request.header(_FIELD) or b""
     if given[: len(_BASIC)].lower() != _BASIC:
         return
     headers = [field for field in request.headers if field[0] != _FIELD]
     try:
-        response = yield AUTHENTICATE, _credentials(given[len(_BASIC) :])
-    except MethodError as error:
+        response = await call(AUTHENTICATE, _credentials(given[len(_BASIC) :]))
+    except CallError as error:
         if error.text != _AUTH_DISABLED:
             raise
     else:

@@ -245,7 +245,7 @@ class JsonCall(UnaryGatewayCall):
             return
         self._call_handler(message, message_bytes_max)
 
-    def _decoded(self, message_bytes_max: int, outcome: object) -> None:
+    def _decoded(self, message_bytes_max: int, outcome: tuple[bytes, int] | Exception) -> None:
         if isinstance(outcome, tuple):
             self._call_handler(outcome[0], message_bytes_max)
         else:

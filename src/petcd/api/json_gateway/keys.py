@@ -13,9 +13,10 @@ response is one line of text that says what to do.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
 from typing import Final
 
+from petcd.api.errors import CallError
 from petcd.api.json_gateway.basic_auth import log_in
 from petcd.api.json_gateway.calls import JsonSteps
 from petcd.api.json_gateway.key_errors import (
@@ -27,11 +28,9 @@ from petcd.api.json_gateway.key_errors import (
 )
 from petcd.api.json_gateway.key_requests import KeyRequest, KeyRequestError
 from petcd.api.json_gateway.method_calls import (
+    CallMethod,
     HttpResponse,
-    MethodError,
     Portions,
-    Wait,
-    Waits,
     Watch,
 )
 from petcd.api.json_gateway.plain_text import write_plain
@@ -79,16 +78,21 @@ _BYTES: Final[Header] = (b"content-type", b"application/octet-stream")
 _VARY: Final[Header] = (b"vary", b"accept")
 
 
-def serve_key(request: KeyRequest) -> Waits:
-    """Serve a /v3/keys request. This generator yields each gRPC call that the request needs, and
-    returns the HTTP response or the watch to open."""
-    steps = {"PUT": _put, "DELETE": _delete}.get(request.method, _get)
+async def serve_key(call: CallMethod, request: KeyRequest) -> HttpResponse | Watch:
+    """Serve a /v3/keys request with the gRPC methods that `call` reaches.
+
+    Returns the HTTP response, or the watch to open.
+    """
     try:
-        yield from log_in(request.headers)
-        return (yield from steps(request))
+        await log_in(call, request.headers)
+        if request.method == "PUT":
+            return await _put(call, request)
+        if request.method == "DELETE":
+            return await _delete(call, request)
+        return await _get(call, request)
     except KeyRequestError as error:
         return error_response(error.status, str(error))
-    except MethodError as error:
+    except CallError as error:
         return error_response(
             *describe_error(error.code, error.text, request.method in ("PUT", "DELETE"))
         )
@@ -101,15 +105,15 @@ def _etag(revision: int) -> Header:
 # -- reading ---------------------------------------------------------------------------------------
 
 
-def _get(request: KeyRequest) -> Waits:
+async def _get(call: CallMethod, request: KeyRequest) -> HttpResponse | Watch:
     if request.is_on("watch"):
-        return (yield from _watch(request))
+        return await _watch(call, request)
     request.reject_parameters("requires ?watch", "prev_kv")
     if request.is_on("prefix"):
-        return (yield from _list(request))
+        return await _list(call, request)
     request.reject_parameters("requires ?prefix", "limit", "after", "keys_only")
     key = _one_key(request)
-    response = yield RANGE, RangeRequest(key=key, revision=request.number("rev"))
+    response = await call(RANGE, RangeRequest(key=key, revision=request.number("rev")))
     pairs = read_range(response)[1]
     if not pairs:
         raise KeyRequestError(
@@ -155,7 +159,7 @@ def _type_of(value: bytes) -> Header:
     return TEXT
 
 
-def _list(request: KeyRequest) -> Waits:
+async def _list(call: CallMethod, request: KeyRequest) -> HttpResponse:
     prefix, after = request.key, request.text("after")
     wanted = RangeRequest(
         key=max(prefix, after + b"\0") if after else prefix or b"\0",
@@ -164,20 +168,20 @@ def _list(request: KeyRequest) -> Waits:
         limit=request.number("limit"),
         keys_only=request.is_on("keys_only"),
     )
-    response = yield RANGE, wanted
+    response = await call(RANGE, wanted)
     if isinstance(response, StreamedBody):
         return HttpResponse(200, [JSON, *SAFE], Portions(response, _streamed_page(response)))
     return HttpResponse(200, [JSON, *SAFE], page(response))
 
 
-def _watch(request: KeyRequest) -> Waits:
+async def _watch(call: CallMethod, request: KeyRequest) -> Watch:
     request.reject_parameters("cannot be used with ?watch", "limit", "after", "keys_only")
     prefix = request.is_on("prefix")
     key = request.key or b"\0" if prefix else _one_key(request)
     end = prefix_end(request.key) if prefix else b""
     last, start = request.last_event(), request.number("rev")
     if last:
-        response = yield RANGE, RangeRequest(key=key, range_end=end, count_only=True)
+        response = await call(RANGE, RangeRequest(key=key, range_end=end, count_only=True))
         start = last + 1 if last <= read_range(response)[0] else 0
     wanted = WatchCreateRequest(
         key=key,
@@ -259,9 +263,9 @@ def _condition(request: KeyRequest, key: bytes) -> Compare | None:
     return None if seen is None else Compare(key=key, target=CompareTarget.MOD, mod_revision=seen)
 
 
-def _run_if(
-    condition: Compare, operation: RequestOp
-) -> Generator[Wait, bytes, tuple[int, Message]]:
+async def _run_if(
+    call: CallMethod, condition: Compare, operation: RequestOp
+) -> tuple[int, Message]:
     """Run `operation` in a transaction if `condition` holds; otherwise fail with status 412.
 
     Return the store revision after the transaction and the operation's response.
@@ -270,7 +274,7 @@ def _run_if(
     txn = TxnRequest(
         compare=[condition], success=[operation], failure=[RequestOp(request_range=now)]
     )
-    response = TxnResponse.decode((yield TXN, txn))
+    response = TxnResponse.decode(await call(TXN, txn))
     assert response.header is not None
     done = response.responses[0]
     if response.succeeded:
@@ -288,25 +292,25 @@ def _run_if(
     )
 
 
-def _put(request: KeyRequest) -> Waits:
+async def _put(call: CallMethod, request: KeyRequest) -> HttpResponse:
     key = _one_key(request)
     condition = _condition(request, key)
     lease, ttl_s = request.number("lease"), request.number("ttl")
     if lease and ttl_s:
         raise KeyRequestError("?ttl creates a new lease: use ?ttl or ?lease, not both")
     if ttl_s:
-        lease = LeaseGrantResponse.decode((yield GRANT, LeaseGrantRequest(TTL=ttl_s))).ID
+        lease = LeaseGrantResponse.decode(await call(GRANT, LeaseGrantRequest(TTL=ttl_s))).ID
     put = PutRequest(key=key, value=request.value, lease=lease)
     try:
         if condition is None:
-            revision, _ = read_put((yield PUT, put))
+            revision, _ = read_put(await call(PUT, put))
         else:
-            revision, _ = yield from _run_if(condition, RequestOp(request_put=put))
-    except (MethodError, KeyRequestError) as error:
-        is_indeterminate = isinstance(error, MethodError) and error.code in INDETERMINATE
+            revision, _ = await _run_if(call, condition, RequestOp(request_put=put))
+    except (CallError, KeyRequestError) as error:
+        is_indeterminate = isinstance(error, CallError) and error.code in INDETERMINATE
         # Keep the lease if the put may have been applied: revoking it would delete the key.
         if ttl_s and not is_indeterminate:
-            yield from _revoke_unused(lease)
+            await _revoke_unused(call, lease)
         raise
     lease_field = b',"lease":"%d"' % lease if lease else b""
     return HttpResponse(
@@ -314,16 +318,16 @@ def _put(request: KeyRequest) -> Waits:
     )
 
 
-def _revoke_unused(lease: int) -> Generator[Wait, bytes, None]:
+async def _revoke_unused(call: CallMethod, lease: int) -> None:
     """Revoke the lease that was granted for a put that then failed. Errors are ignored because the
     lease expires anyway."""
     try:
-        yield REVOKE, LeaseRevokeRequest(ID=lease)
-    except MethodError:
+        await call(REVOKE, LeaseRevokeRequest(ID=lease))
+    except CallError:
         pass
 
 
-def _delete(request: KeyRequest) -> Waits:
+async def _delete(call: CallMethod, request: KeyRequest) -> HttpResponse:
     prefix = request.is_on("prefix")
     if prefix and not request.key and not request.names_key:
         raise KeyRequestError("this would delete every key: to confirm, use /v3/keys?key=&prefix")
@@ -334,10 +338,10 @@ def _delete(request: KeyRequest) -> Waits:
         raise KeyRequestError("If-Match and If-None-Match cannot be used with ?prefix")
     if condition is not None:
         operation = RequestOp(request_delete_range=wanted)
-        revision, done = yield from _run_if(condition, operation)
+        revision, done = await _run_if(call, condition, operation)
         assert isinstance(done, DeleteRangeResponse)
     else:
-        done = DeleteRangeResponse.decode((yield DELETE, wanted))
+        done = DeleteRangeResponse.decode(await call(DELETE, wanted))
         revision = 0 if done.header is None else done.header.revision
     if not (done.deleted or prefix):
         raise KeyRequestError(f"key {_shown(key)} not found", 404)

@@ -1,11 +1,11 @@
 """Serves an HTTP request by calling a sequence of gRPC methods.
 
-    request -> generator -- method, message --> handler
+    request -> coroutine -- method, message --> handler
                          <-- response or error --
-               generator -> HTTP response or watch
+               coroutine -> HTTP response or watch
 
-Each request is handled by a generator that yields gRPC calls and never accesses a member's state
-directly. The generator therefore works with any router of gRPC methods: a member's own router, or a
+Each request is handled by a coroutine that awaits gRPC calls and never accesses a member's state
+directly. The coroutine therefore works with any router of gRPC methods: a member's own router, or a
 router that forwards calls to a cluster. The gRPC methods receive the HTTP request's credentials, so
 permissions, limits, the audit log and metrics apply as they do to a gRPC client.
 """
@@ -13,11 +13,13 @@ permissions, limits, the audit log and metrics apply as they do to a gRPC client
 from __future__ import annotations
 
 from asyncio import AbstractEventLoop
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
+from petcd.api.errors import CallError
 from petcd.api.json_gateway.calls import JsonSteps, UnaryGatewayCall
-from petcd.base.tracebacks import without_frames
+from petcd.api.tasks import Promise
+from petcd.base.scheduler import CallerGone
 from petcd.transport.grpc_status import OK, UNIMPLEMENTED
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.router import Method, Router
@@ -53,42 +55,23 @@ class Watch(NamedTuple):
     has_missed: bool = False
 
 
-class MethodError(Exception):
-    """A gRPC method failed. Carries the status code and message."""
-
-    def __init__(self, code: int, text: str) -> None:
-        super().__init__(text)
-        self.code = code
-        self.text = text
-
-
-Wait = tuple[bytes, Message]
-"""A gRPC call to make: the method's path and the request message."""
-Waits = Generator[Wait, Any, HttpResponse | Watch]
-"""A generator that serves one HTTP request. It yields gRPC calls and receives their encoded
-responses. A large response to a read of several keys arrives as a `StreamedBody` instead. A
-failed call raises `MethodError` inside the generator."""
+CallMethod = Callable[[bytes, Message], Promise[Any]]
+"""Calls the gRPC method at a path with a request message, as `MethodCalls.call` does."""
 
 
 class _MethodCall(UnaryGatewayCall):
-    """A unary call that passes its result to a callback.
+    """A unary call whose outcome resolves the promise `response`.
 
     Implements the interface of `petcd.transport.http2.call.UnaryCall`.
     """
 
-    __slots__ = ("_done", "_respond", "is_listing")
+    __slots__ = ("_respond", "is_listing", "response")
 
     def __init__(
-        self,
-        request: HttpRequest,
-        method: Method,
-        loop: AbstractEventLoop,
-        *,
-        respond: HttpResponder,
-        done: Callable[[bytes | StreamedBody | MethodError], None],
+        self, request: HttpRequest, method: Method, loop: AbstractEventLoop, respond: HttpResponder
     ) -> None:
         super().__init__(request, method, loop, respond)
-        self._done = done
+        self.response: Promise[Any] = Promise()
         self._respond = respond
         self.is_listing = False
 
@@ -98,87 +81,68 @@ class _MethodCall(UnaryGatewayCall):
         return self.cancelled
 
     def reply(self, body: bytes) -> None:
-        """Pass the encoded response message to the callback."""
+        """Resolve the promise with the encoded response message."""
         if not self.cancelled:
             self.count_sent(1, len(body))
             self.conclude(OK)
-            self._done(body)
+            self._resolve(body)
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """Pass a large encoded response message to the callback."""
+        """Resolve the promise with a large encoded response message."""
         if not self.is_listing:
             self.reply(b"".join(parts))
         elif not self.cancelled:
             self.count_sent(1, sum(map(len, parts)))
             self.conclude(OK)
             self.streamed = StreamedBody(self._respond, parts)
-            self._done(self.streamed)
+            self._resolve(self.streamed)
 
     def fail(self, code: int, message: str) -> None:
-        """Pass an error with this gRPC status code and message to the callback."""
+        """Fail the promise with this gRPC status code and message."""
         if not self.cancelled:
             self.conclude(code)
-            self._done(MethodError(code, message))
+            self._resolve(CallError(code, message))
 
     def finish(self, code: int = OK, message: str = "") -> None:
         """Complete the call with a status and no response message."""
         self.fail(code, message)
 
+    def cancel(self) -> None:
+        """Notify the handler that the client disconnected, and end the waiting coroutine."""
+        super().cancel()
+        self.response.resolve(CallerGone())
 
-class CallSequence:
-    """Runs the generator that serves one HTTP request, and makes each gRPC call that it yields.
+    def _resolve(self, outcome: bytes | StreamedBody | CallError) -> None:
+        self._respond.on_close = None
+        self.response.resolve(outcome)
 
-    The calls are made one at a time. No further calls are made after the HTTP client disconnects.
-    """
 
-    __slots__ = ("_done", "_loop", "_request", "_respond", "_router", "_waits")
+class MethodCalls:
+    """Makes the gRPC calls of one HTTP request, one at a time."""
+
+    __slots__ = ("_loop", "_request", "_respond", "_router")
 
     def __init__(
-        self,
-        *,
-        request: HttpRequest,
-        respond: HttpResponder,
-        router: Router,
-        loop: AbstractEventLoop,
-        waits: Waits,
-        done: Callable[[HttpResponse | Watch], None],
+        self, request: HttpRequest, respond: HttpResponder, router: Router, loop: AbstractEventLoop
     ) -> None:
-        """Store the request's generator, `waits`. When the generator returns, `done` is called with
-        its return value."""
         self._request = request
         self._respond = respond
         self._router = router
         self._loop = loop
-        self._waits = waits
-        self._done = done
 
-    def resume(self, outcome: bytes | StreamedBody | MethodError | None = None) -> None:
-        """Resume the generator with the result of the previous call, and make the next call."""
-        self._respond.on_close = None
-        try:
-            if isinstance(outcome, MethodError):
-                path, message = self._waits.throw(outcome)
-            elif outcome is None:
-                path, message = next(self._waits)
-            else:
-                path, message = self._waits.send(outcome)
-        except StopIteration as end:
-            self._done(end.value)
-        else:
-            self._call(path, message)
-        if isinstance(outcome, MethodError):
-            without_frames(outcome)
+    def call(self, path: bytes, message: Message) -> Promise[Any]:
+        """Call the method at `path`, and promise its encoded response.
 
-    def _call(self, path: bytes, message: Message) -> None:
+        A large response to a read of several keys is a `StreamedBody` instead. A failed call raises
+        CallError. If the HTTP client disconnects, the error is CallerGone.
+        """
         method = self._router.find(path)
         if method is None:
-            self.resume(MethodError(UNIMPLEMENTED, f"method {path.decode()} is not available"))
-            return
-        call = _MethodCall(
-            self._request, method, self._loop, respond=self._respond, done=self.resume
-        )
+            raise CallError(UNIMPLEMENTED, f"method {path.decode()} is not available")
+        call = _MethodCall(self._request, method, self._loop, self._respond)
         call.is_listing = isinstance(message, RangeRequest) and bool(message.range_end)
         self._respond.on_close = call.cancel
         body = message.encode()
         call.count_received(body)
         method.handler(call, body)
+        return call.response

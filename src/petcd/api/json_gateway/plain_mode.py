@@ -13,10 +13,10 @@ explicitly allowed origins (`origin_policy`).
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
 from typing import Final
 from urllib.parse import parse_qs
 
+from petcd.api.errors import status_of
 from petcd.api.json_gateway.calls import send_steps
 from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.event_streams import EventStream, send_retry
@@ -29,11 +29,13 @@ from petcd.api.json_gateway.key_requests import (
     KeyRequestError,
 )
 from petcd.api.json_gateway.keys import serve_key
-from petcd.api.json_gateway.method_calls import CallSequence, HttpResponse, Portions, Watch
+from petcd.api.json_gateway.method_calls import HttpResponse, MethodCalls, Portions, Watch
 from petcd.api.json_gateway.open_api import PATH as OPEN_API
 from petcd.api.json_gateway.open_api import describe_api
 from petcd.api.json_gateway.origin_policy import OriginError, OriginPolicy
 from petcd.api.json_gateway.responses import JSON, Responder
+from petcd.api.tasks import Tasks
+from petcd.base.scheduler import CallerGone
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.router import Router
 
@@ -51,7 +53,10 @@ class PlainMode:
     `router` must be the router that `gateway` uses.
     """
 
-    def __init__(self, gateway: JsonGateway, router: Router, origin_policy: OriginPolicy) -> None:
+    def __init__(
+        self, gateway: JsonGateway, router: Router, origin_policy: OriginPolicy, tasks: Tasks
+    ) -> None:
+        self._tasks = tasks
         self._gateway = gateway
         self._router = router
         self._origin_policy = origin_policy
@@ -95,23 +100,20 @@ class PlainMode:
             allow = [_ALLOW] if error.status == 405 else []
             _send_error(respond, error.status, str(error), [*more, *allow])
             return
-        CallSequence(
-            request=request,
-            respond=respond,
-            router=self._router,
-            loop=self._gateway.loop,
-            waits=serve_key(key_request),
-            done=partial(self._send_result, request, respond, more),
-        ).resume()
+        calls = MethodCalls(request, respond, self._router, self._gateway.loop)
+        serving = serve_key(calls.call, key_request)
+        self._tasks.handle(serving, self._send_result, (request, respond, more))
 
     def _send_result(
         self,
-        request: HttpRequest,
-        respond: HttpResponder,
-        more: list[Header],
-        response: HttpResponse | Watch,
+        context: tuple[HttpRequest, HttpResponder, list[Header]],
+        response: HttpResponse | Watch | Exception,
     ) -> None:
-        if isinstance(response, Watch):
+        request, respond, more = context
+        if isinstance(response, Exception):
+            if not isinstance(response, CallerGone):
+                _send_error(respond, 500, status_of(response)[1], more)
+        elif isinstance(response, Watch):
             self._watch(request, respond, more, response)
         elif isinstance(response.body, Portions):
             source, portions = response.body

@@ -219,11 +219,11 @@ class JsonStream(StreamCall):
             if budget.spend(items):
                 yield
 
-    def _fed(self, _: None, outcome: object) -> None:
+    def _fed(self, _: None, error: Exception | None) -> None:
         self._is_feeding = False
-        if isinstance(outcome, Exception) and not isinstance(outcome, CallerGone):
+        if error is not None and not isinstance(error, CallerGone):
             self.end(INTERNAL, "internal error")
-            raise outcome
+            raise error
         if self.takes_more:
             self._lines.resume_reading()
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
+from petcd.api.errors import PREFIX_LIMIT
 from petcd.api.large_responses import Clock
 from petcd.api.service_host import Applied, Host, Propose
 from petcd.api.tenants.admission import Admission
@@ -161,7 +162,7 @@ class TenantLimits:
 
     def _exceeded(self, limit: str, prefix: bytes) -> LimitExceeded:
         name, most = prefix.decode("utf-8", "replace"), self._storage[limit][prefix]
-        text = f'petcd: prefix "{name}" would exceed its limit of {most} {limit}'
+        text = f'{PREFIX_LIMIT}"{name}" would exceed its limit of {most} {limit}'
         return LimitExceeded(f"{text}; delete keys or raise the limit", tenant=name, limit=limit)
 
     def reject(self, rejection: LimitExceeded, send: Callable[[Exception], None]) -> None:

@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import Any, Final, Generic, TypeVar
 
-from petcd.api.errors import status_of
+from petcd.api.errors import CallError
 from petcd.api.service_host import Host
+from petcd.api.v3.unary import authorize, run_steps
 from petcd.core.auth import Identity
 from petcd.transport.grpc_status import INVALID_ARGUMENT, RESOURCE_EXHAUSTED
 from petcd.transport.http2.call import UnaryCall
-from petcd.wire.codec import DecodeError, Message
+from petcd.wire.codec import Message
 
 REQUEST_BYTES_MAX: Final = 2048
 # Each call in progress holds up to a few megabytes.
@@ -43,48 +44,38 @@ class Handler(Generic[RequestT]):
         self._steps = steps
         self._running = 0
 
-    def __call__(self, call: UnaryCall, body: bytes) -> None:
-        """Handle a call."""
+    async def serve(self, call: UnaryCall, body: bytes) -> Message:
+        """Handle a call. The work starts again if the caller may have lost a permission."""
         if len(body) > REQUEST_BYTES_MAX:
-            call.fail(INVALID_ARGUMENT, _TOO_LARGE)
-        elif self._host.callers.are_checked:
-            self._host.callers.admit(
-                call,
-                self._check,
-                lambda: self._start(call, body),
-                lambda rejection: call.fail(*status_of(rejection)),
-            )
-        else:
-            self._start(call, body)
+            raise CallError(INVALID_ARGUMENT, _TOO_LARGE)
+        while True:
+            await authorize(self._host, call, self._check)
+            auth_state = self._auth_state()
+            try:
+                response = await self._compute(call, self._kind.decode(body))
+            except Exception:
+                if self._is_final(call, auth_state):
+                    raise
+            else:
+                if self._is_final(call, auth_state):
+                    return response
 
     def _check(self, who: Identity) -> None:
         self._users.permissions(*who)
 
-    def _start(self, call: UnaryCall, body: bytes) -> None:
-        try:
-            request = self._kind.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
+    async def _compute(self, call: UnaryCall, request: RequestT) -> Message:
         if self._running >= CALLS_MAX:
-            call.fail(RESOURCE_EXHAUSTED, _TOO_MANY)
-            return
+            raise CallError(RESOURCE_EXHAUSTED, _TOO_MANY)
         who: Identity | None = call.identity if self._users.enabled else None
         steps = self._steps(request, None if who is None or self._users.is_root(who.user) else who)
         self._running += 1
-        context = (call, body, self._auth_state())
-        self._host.scheduler.run(steps, self._respond, context, name="usage", caller=call)
+        try:
+            return await run_steps(self._host, steps, name="usage", caller=call)
+        finally:
+            self._running -= 1
 
     def _auth_state(self) -> int:
         return self._users.revision if self._users.enabled else 0
 
-    def _respond(self, context: tuple[UnaryCall, bytes, int], outcome: object) -> None:
-        call, body, auth_state = context
-        self._running -= 1
-        if auth_state != self._auth_state() and not getattr(call, "cancelled", False):
-            self(call, body)  # the caller may have lost a permission meanwhile
-        elif isinstance(outcome, Message):
-            call.reply(outcome.encode())
-        else:
-            assert isinstance(outcome, Exception), outcome
-            call.fail(*status_of(outcome))
+    def _is_final(self, call: UnaryCall, auth_state: int) -> bool:
+        return auth_state == self._auth_state() or getattr(call, "cancelled", False)

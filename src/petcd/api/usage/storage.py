@@ -19,6 +19,7 @@ from petcd.api.usage.requests import Handler
 from petcd.api.usage.row_scan import RowScan
 from petcd.api.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, bounded
 from petcd.api.v3.header import header_message
+from petcd.api.v3.unary import unary_handler
 from petcd.base.buckets import Buckets
 from petcd.core.auth import Identity
 from petcd.wire.usage import UsageRequest, UsageResponse
@@ -50,7 +51,9 @@ class StorageUsage:
         self._host = host
         self._store = host.member.store
         self._backend = backend
-        self.handler = Handler(host, UsageRequest, self._steps)
+        self.handler = unary_handler(
+            host.tasks, bytes, Handler(host, UsageRequest, self._steps).serve
+        )
         self._slow: dict[Question, _Measurement] = {}  # oldest first
         self._background = host.scheduler.job("usage", self._continue)
         self._revisions: deque[tuple[float, int]] = deque(maxlen=RATE_WINDOW_S)

@@ -18,6 +18,7 @@ from petcd.api.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, bounded
 from petcd.api.usage.traffic import merge_steps, slow_requests, traffic_steps
 from petcd.api.usage.watchers import lagging_steps
 from petcd.api.v3.header import header_message
+from petcd.api.v3.unary import unary_handler
 from petcd.base.scheduler import Wakeup
 from petcd.core.auth import Identity
 from petcd.core.mvcc.watch.hub import WatchHub
@@ -53,7 +54,9 @@ class Top:
         self._hub = hub
         self._streams = streams
         self._ask = ask
-        self.handler = Handler(host, TopRequest, self._steps)
+        self.handler = unary_handler(
+            host.tasks, bytes, Handler(host, TopRequest, self._steps).serve
+        )
 
     def serve_peer(self, body: bytes, respond: Respond) -> None:
         """Respond to another member with this member's report."""
@@ -65,7 +68,7 @@ class Top:
             respond(400, b"error unmarshalling request\n")
             return
 
-        def done(_: None, outcome: object) -> None:
+        def done(_: None, outcome: TopResponse | Exception) -> None:
             if isinstance(outcome, TopResponse):
                 respond(200, outcome.encode())
             else:

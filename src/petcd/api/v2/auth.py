@@ -8,11 +8,11 @@ Every request waits for a linearizable read before its caller is checked.
 """
 
 from collections.abc import Callable, Sequence
-from functools import partial
 
 from petcd.api.service_host import Host
 from petcd.api.v2 import auth_roles, auth_users
-from petcd.api.v2.auth_exchange import Exchange, Failure
+from petcd.api.v2.auth_exchange import Exchange, Reply
+from petcd.api.v2.errors import Failure
 from petcd.api.v2.responses import send_message
 from petcd.core.auth import Identity
 from petcd.core.auth.store import GUEST, NAME_BYTES_MAX, ROOT
@@ -22,6 +22,8 @@ from petcd.wire import auth as a
 from petcd.wire.walking import text_bytes
 
 PREFIX = "/v2/auth"
+_USERS = {"GET": auth_users.get, "PUT": auth_users.put, "DELETE": auth_users.delete}
+_ROLES = {"GET": auth_roles.get, "PUT": auth_roles.put, "DELETE": auth_roles.delete}
 
 
 class AuthHandler:
@@ -48,67 +50,59 @@ class AuthHandler:
             return
 
         def admitted(who: Identity) -> None:
-            self._respond(Exchange(self._host, request, respond, more, who=who), what, names)
+            exchange = Exchange(self._host, request, respond, more, who=who)
+            self._host.tasks.handle(self._serve(exchange, what, names), Exchange.send, exchange)
 
-        def read(context: None, failure: object) -> None:
-            if isinstance(failure, Exception):
-                Exchange(self._host, request, respond, more).fail(failure)
-            else:
+        def read(context: None, failure: Exception | None) -> None:
+            if failure is None:
                 admit(admitted)
+            else:
+                Exchange(self._host, request, respond, more).send(failure)
 
         self._host.read(read, None)
 
-    def _respond(self, exchange: Exchange, what: str, names: Sequence[str]) -> None:
-        try:
-            if what == "enable":
-                self._switch(exchange)
-                return
-            kind = auth_users if what == "users" else auth_roles
-            if not names:
-                kind.list_all(exchange)
-                return
-            (name,) = names
-            if len(text_bytes(name)) > NAME_BYTES_MAX:
-                raise Failure(400, f"auth: Name must not exceed {NAME_BYTES_MAX} bytes")
-            {"GET": kind.get, "PUT": kind.put, "DELETE": kind.delete}[exchange.method](
-                exchange, name
-            )
-        except Failure as failure:
-            exchange.fail(failure)
+    async def _serve(self, exchange: Exchange, what: str, names: Sequence[str]) -> Reply:
+        if what == "enable":
+            return await self._switch(exchange)
+        if not names:
+            list_all = auth_users.list_all if what == "users" else auth_roles.list_all
+            return await list_all(exchange)
+        (name,) = names
+        if len(text_bytes(name)) > NAME_BYTES_MAX:
+            raise Failure(400, f"auth: Name must not exceed {NAME_BYTES_MAX} bytes")
+        handlers = _USERS if what == "users" else _ROLES
+        return await handlers[exchange.method](exchange, name)
 
     # -- enable and disable -------------------------------------------------------------------
 
-    def _switch(self, exchange: Exchange) -> None:
+    async def _switch(self, exchange: Exchange) -> Reply:
         enabled = exchange.users.enabled
         if exchange.method == "GET":
-            exchange.reply(200, b'{"enabled":%b}' % (b"true" if enabled else b"false"))
-        elif exchange.method == "PUT":
+            return Reply(200, b'{"enabled":%b}' % (b"true" if enabled else b"false"))
+        if exchange.method == "PUT":
             if enabled:
                 raise Failure(409, "auth: already enabled")
             if exchange.users.user(ROOT) is None:
                 raise Failure(409, "auth: No root user available, please create one")
-            self._host.old_members.find(partial(self._enable, exchange), None)
+            await self._enable(exchange)
         elif enabled:
-            off = log_fields.AUTH_DISABLE, a.AuthDisableRequest()
-            exchange.carry_out([off], lambda: exchange.reply(200))
+            await exchange.carry_out([(log_fields.AUTH_DISABLE, a.AuthDisableRequest())])
         else:
             raise Failure(409, "auth: already disabled")
+        return Reply(200)
 
-    @staticmethod
-    def _enable(exchange: Exchange, context: None, old_member: object) -> None:
+    async def _enable(self, exchange: Exchange) -> None:
         """Enable authentication, unless a member's version is too old to support it.
-
-        `old_member` is the result of the version check: an exception if a member is too old, in
-        which case the request fails.
 
         To match v2 semantics, this method first grants the root role to the root user, and creates
         a guest role with full access if there is no guest role. Clients without credentials have
         the guest role's permissions, so they keep full access until an administrator changes that
         role.
         """
-        if isinstance(old_member, Exception):
-            exchange.fail(Failure(409, str(old_member)))
-            return
+        try:
+            await self._host.tasks.spawn(self._host.old_members.require_none())
+        except Exception as error:
+            raise Failure(409, str(error)) from None
         users, changes = exchange.users, []
         root = users.user(ROOT)
         if root is not None and ROOT not in root.roles:
@@ -116,4 +110,4 @@ class AuthHandler:
         if users.role(GUEST) is None:
             changes += auth_roles.guest_with_full_access()
         changes.append((log_fields.AUTH_ENABLE, a.AuthEnableRequest()))
-        exchange.carry_out(changes, lambda: exchange.reply(200))
+        await exchange.carry_out(changes)

@@ -7,10 +7,12 @@ A request is therefore not atomic: if one entry is rejected, the earlier entries
 
 import json
 from collections.abc import Callable, Generator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
+from petcd.api.tasks import Promise
+from petcd.api.v2.errors import Failure
 from petcd.api.v2.patterns import READ, WRITE, Change, Patterns, RoleAccess
 from petcd.api.v2.responses import (
     DOCUMENT_TOO_LARGE,
@@ -32,12 +34,11 @@ from petcd.wire.walking import text_bytes
 _BLANKS = " \t\r\n"
 
 
-class Failure(Exception):
-    """An error to return to the client, with its HTTP status."""
+class Reply(NamedTuple):
+    """A successful response."""
 
-    def __init__(self, status: int, text: str) -> None:
-        super().__init__(text)
-        self.status = status
+    status: int
+    body: bytes = b""
 
 
 class Exchange:
@@ -78,48 +79,32 @@ class Exchange:
 
     # -- response - ---------------------------------------------------------------------------
 
-    def reply(self, status: int, body: bytes = b"") -> None:
-        """Send a successful response. A newline is appended to a non-empty body."""
-        self._respond.send(status, [JSON, *self._headers], body and body + b"\n")
+    async def reply_in_steps(self, build: Callable[[], Generator[None, None, bytes]]) -> Reply:
+        """Return status 200 and the body that the generator `build()` returns."""
+        body, steps = Promise[bytes](), at_one_revision(self.users, build)
+        run_for(self._respond, steps, Promise.resolve, body, name="v2 auth")
+        return Reply(200, await body)
 
-    def reply_in_steps(self, build: Callable[[], Generator[None, None, bytes]]) -> None:
-        """Respond with status 200 and the body that the generator `build()` returns."""
-
-        def done(context: None, outcome: object) -> None:
-            if isinstance(outcome, bytes):
-                self.reply(200, outcome)
-            else:
-                assert isinstance(outcome, Exception), outcome
-                self.fail(outcome)
-
-        run_for(self._respond, at_one_revision(self.users, build), done, None, name="v2 auth")
-
-    def fail(self, error: Exception) -> None:
-        """Send an error response. Some of the request's changes may already be applied."""
-        if isinstance(error, Failure):
-            send_message(self._respond, error.status, str(error), self._headers)
+    def send(self, reply: Reply | Exception) -> None:
+        """Send the response. After an error, some of the request's changes may be applied."""
+        if isinstance(reply, Reply):
+            body = reply.body and reply.body + b"\n"
+            self._respond.send(reply.status, [JSON, *self._headers], body)
+        elif isinstance(reply, Failure):
+            send_message(self._respond, reply.status, str(reply), self._headers)
         else:
-            status = 409 if isinstance(error, AuthError) else 500
-            send_message(self._respond, status, status_of(error)[1], self._headers)
+            status = 409 if isinstance(reply, AuthError) else 500
+            send_message(self._respond, status, status_of(reply)[1], self._headers)
 
     # -- changes ------- ----------------------------------------------------------------------
 
-    def carry_out(self, changes: Sequence[Change], done: Callable[[], None]) -> None:
-        """Propose the changes one at a time, and call `done` after the last is applied."""
-        left = list(changes)
-
-        def proceed(context: None, outcome: object) -> None:
-            if isinstance(outcome, Exception):
-                self.fail(outcome)
-            elif left:
-                field, message = left.pop(0)
-                request_id = self.host.next_request_id()
-                data = internal_request(request_id, field, message.encode(), *self._who)
-                self.host.propose(request_id, data, proceed, None)
-            else:
-                done()
-
-        proceed(None, None)
+    async def carry_out(self, changes: Sequence[Change]) -> None:
+        """Propose the changes one at a time, and return once the last is applied."""
+        for field, message in changes:
+            request_id, applied = self.host.next_request_id(), Promise[Any]()
+            data = internal_request(request_id, field, message.encode(), *self._who)
+            self.host.propose(request_id, data, Promise.resolve, applied)
+            await applied
 
 
 def members_of(value: object) -> dict[str, Any]:

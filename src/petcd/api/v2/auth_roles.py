@@ -8,13 +8,14 @@ from collections.abc import Callable, Generator
 
 from petcd.api.v2.auth_exchange import (
     Exchange,
-    Failure,
+    Reply,
     patterns_of,
     role_access_json,
     role_json,
     role_lists_json,
     text_of,
 )
+from petcd.api.v2.errors import Failure
 from petcd.api.v2.patterns import (
     READ,
     WRITE,
@@ -68,7 +69,7 @@ def shown_steps(users: AuthStore, name: str, budget: StepBudget) -> Generator[No
     return role_lists_json(name, *lists)
 
 
-def list_all(exchange: Exchange) -> None:
+async def list_all(exchange: Exchange) -> Reply:
     """GET /v2/auth/roles"""
 
     def build() -> Generator[None, None, bytes]:
@@ -84,10 +85,10 @@ def list_all(exchange: Exchange) -> None:
             roles += role and b"," + role
         return b'{"roles":[%b]}' % bytes(roles[1:])
 
-    exchange.reply_in_steps(build)
+    return await exchange.reply_in_steps(build)
 
 
-def get(exchange: Exchange, name: str) -> None:
+async def get(exchange: Exchange, name: str) -> Reply:
     """GET /v2/auth/roles/NAME"""
 
     def build() -> Generator[None, None, bytes]:
@@ -96,19 +97,20 @@ def get(exchange: Exchange, name: str) -> None:
             raise missing(name)
         return found
 
-    exchange.reply_in_steps(build)
+    return await exchange.reply_in_steps(build)
 
 
-def delete(exchange: Exchange, name: str) -> None:
+async def delete(exchange: Exchange, name: str) -> Reply:
     """DELETE /v2/auth/roles/NAME. The role is also revoked from all users."""
     _check_not_root(name)
     if exchange.users.role(name) is None:
         raise Failure(404, f"auth: Role {name} doesn't exist.")
     request = a.AuthRoleDeleteRequest(role=name)
-    exchange.carry_out([(log_fields.ROLE_DELETE, request)], lambda: exchange.reply(200))
+    await exchange.carry_out([(log_fields.ROLE_DELETE, request)])
+    return Reply(200)
 
 
-def put(exchange: Exchange, name: str) -> None:
+async def put(exchange: Exchange, name: str) -> Reply:
     """PUT /v2/auth/roles/NAME. Creates a role, or updates it if `grant` or `revoke` is given."""
     document = exchange.document()
     try:
@@ -120,14 +122,13 @@ def put(exchange: Exchange, name: str) -> None:
     if named != name:
         raise Failure(400, "Role JSON name does not match the name in the URL")
     if not (_has_patterns(grant) or _has_patterns(revoke)):
-        _create(exchange, name, given)
-    elif _has_patterns(given):
+        return await _create(exchange, name, given)
+    if _has_patterns(given):
         raise Failure(400, "Role JSON contains both permissions and grant/revoke")
-    else:
-        _update(exchange, name, grant, revoke)
+    return await _update(exchange, name, grant, revoke)
 
 
-def _create(exchange: Exchange, name: str, given: Patterns) -> None:
+async def _create(exchange: Exchange, name: str, given: Patterns) -> Reply:
     _check_not_root(name)
     if exchange.users.role(name) is not None:
         raise Failure(409, f"auth: Role {name} already exists.")
@@ -136,10 +137,11 @@ def _create(exchange: Exchange, name: str, given: Patterns) -> None:
         *changes(name, [], _checked(lambda: _NO_ACCESS.granted(given))),
     ]
     body = role_json(name, given[READ], given[WRITE])
-    exchange.carry_out(made, lambda: exchange.reply(201, body))
+    await exchange.carry_out(made)
+    return Reply(201, body)
 
 
-def _update(exchange: Exchange, name: str, grant: Patterns, revoke: Patterns) -> None:
+async def _update(exchange: Exchange, name: str, grant: Patterns, revoke: Patterns) -> Reply:
     _check_not_root(name)
     role = exchange.users.role(name)
     if role is None:
@@ -150,7 +152,8 @@ def _update(exchange: Exchange, name: str, grant: Patterns, revoke: Patterns) ->
         raise Failure(400, "auth: Role not updated. Use grant/revoke to update the role.")
     body = role_access_json(name, after)
     made = changes(name, role.keyPermission, after)
-    exchange.carry_out(made, lambda: exchange.reply(200, body))
+    await exchange.carry_out(made)
+    return Reply(200, body)
 
 
 def guest_with_full_access() -> list[Change]:

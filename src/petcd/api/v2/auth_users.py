@@ -1,11 +1,12 @@
 """/v2/auth/users: the v2 interface to the v3 users."""
 
 import base64
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Generator, Iterable, Sequence
 from typing import NamedTuple
 
 from petcd.api.v2 import auth_roles
-from petcd.api.v2.auth_exchange import Exchange, Failure, text_of, texts_json, texts_of
+from petcd.api.v2.auth_exchange import Exchange, Reply, text_of, texts_json, texts_of
+from petcd.api.v2.errors import Failure
 from petcd.api.v2.patterns import Change
 from petcd.base.go_text.json_strings import quote_json
 from petcd.base.steps import StepBudget
@@ -30,7 +31,7 @@ class Wanted(NamedTuple):
     revoke: list[str]
 
 
-def list_all(exchange: Exchange) -> None:
+async def list_all(exchange: Exchange) -> Reply:
     """GET /v2/auth/users"""
 
     def build() -> Generator[None, None, bytes]:
@@ -40,10 +41,10 @@ def list_all(exchange: Exchange) -> None:
             shown += user and b"," + user
         return b'{"users":%b}' % (b"[%b]" % bytes(shown[1:]) if shown else b"null")
 
-    exchange.reply_in_steps(build)
+    return await exchange.reply_in_steps(build)
 
 
-def get(exchange: Exchange, name: str) -> None:
+async def get(exchange: Exchange, name: str) -> Reply:
     """GET /v2/auth/users/NAME"""
 
     def build() -> Generator[None, None, bytes]:
@@ -52,7 +53,7 @@ def get(exchange: Exchange, name: str) -> None:
             raise _missing(name)
         return found
 
-    exchange.reply_in_steps(build)
+    return await exchange.reply_in_steps(build)
 
 
 def _shown_steps(users: AuthStore, name: str, budget: StepBudget) -> Generator[None, None, bytes]:
@@ -70,17 +71,18 @@ def _shown_steps(users: AuthStore, name: str, budget: StepBudget) -> Generator[N
     return b'{"user":%b%b}' % (quote_json(text_bytes(name)), shown)
 
 
-def delete(exchange: Exchange, name: str) -> None:
+async def delete(exchange: Exchange, name: str) -> Reply:
     """DELETE /v2/auth/users/NAME"""
     if name == ROOT and exchange.users.enabled:
         raise Failure(403, "auth: Cannot delete root user while auth is enabled.")
     if exchange.users.user(name) is None:
         raise Failure(404, f"auth: User {name} does not exist")
     request = a.AuthUserDeleteRequest(name=name)
-    exchange.carry_out([(log_fields.USER_DELETE, request)], lambda: exchange.reply(200))
+    await exchange.carry_out([(log_fields.USER_DELETE, request)])
+    return Reply(200)
 
 
-def put(exchange: Exchange, name: str) -> None:
+async def put(exchange: Exchange, name: str) -> Reply:
     """PUT /v2/auth/users/NAME. Creates a user, or changes a user's password or roles."""
     wanted = _read(exchange)
     if wanted.name != name:
@@ -89,9 +91,8 @@ def put(exchange: Exchange, name: str) -> None:
     if changes and wanted.roles:
         raise Failure(400, "User JSON contains both roles and grant/revoke")
     if wanted.roles or not (changes or exchange.users.user(name)):
-        _create(exchange, wanted)
-    else:
-        _update(exchange, wanted)
+        return await _create(exchange, wanted)
+    return await _update(exchange, wanted)
 
 
 def _read(exchange: Exchange) -> Wanted:
@@ -108,7 +109,7 @@ def _read(exchange: Exchange) -> Wanted:
         raise Failure(400, "Invalid JSON in request body.") from None
 
 
-def _create(exchange: Exchange, wanted: Wanted) -> None:
+async def _create(exchange: Exchange, wanted: Wanted) -> Reply:
     name, roles = wanted.name, wanted.roles
     if not wanted.password:
         raise Failure(400, f"auth: Cannot create user {name} with an empty password")
@@ -117,17 +118,12 @@ def _create(exchange: Exchange, wanted: Wanted) -> None:
     if name == ROOT and ROOT not in (roles or ()):
         roles = [*(roles or ()), ROOT]
     _check_roles(exchange.users, roles or ())
-    status = 200 if wanted.roles else 201
-
-    def add(hashed: str) -> None:
-        user = a.AuthUserAddRequest(name=name, hashedPassword=hashed)
-        made = [(log_fields.USER_ADD, user), *_grants(name, roles or ())]
-        exchange.carry_out(made, lambda: exchange.reply(status, _user_json(name, roles)))
-
-    _with_hash(exchange, wanted.password, add)
+    user = a.AuthUserAddRequest(name=name, hashedPassword=await _hash(exchange, wanted.password))
+    await exchange.carry_out([(log_fields.USER_ADD, user), *_grants(name, roles or ())])
+    return Reply(200 if wanted.roles else 201, _user_json(name, roles))
 
 
-def _update(exchange: Exchange, wanted: Wanted) -> None:
+async def _update(exchange: Exchange, wanted: Wanted) -> Reply:
     name, password = wanted.name, wanted.password
     user = _user(exchange, name)
     roles = _roles_after(set(user.roles), wanted)
@@ -144,17 +140,12 @@ def _update(exchange: Exchange, wanted: Wanted) -> None:
         *_grants(name, sorted(set(roles) - set(user.roles))),
         *_revocations(name, sorted(set(user.roles) - set(roles))),
     ]
-
-    def change(hashed: str = "") -> None:
-        if hashed:
-            request = a.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
-            made.insert(0, (log_fields.USER_CHANGE_PASSWORD, request))
-        exchange.carry_out(made, lambda: exchange.reply(200, _user_json(name, roles)))
-
     if password:
-        _with_hash(exchange, password, change)
-    else:
-        change()
+        hashed = await _hash(exchange, password)
+        request = a.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
+        made.insert(0, (log_fields.USER_CHANGE_PASSWORD, request))
+    await exchange.carry_out(made)
+    return Reply(200, _user_json(name, roles))
 
 
 def _roles_after(roles: set[str], wanted: Wanted) -> list[str]:
@@ -205,16 +196,9 @@ def _user_json(name: str, roles: Sequence[str] | None) -> bytes:
     return b'{"user":%b,"roles":%b}' % (quote_json(text_bytes(name)), texts_json(roles))
 
 
-def _with_hash(exchange: Exchange, password: str, proceed: Callable[[str], None]) -> None:
-    """Hash a password and pass the hash to `proceed`. Only the hash enters the Raft log."""
-
-    def hashed(context: None, outcome: object) -> None:
-        if isinstance(outcome, bytes):
-            proceed(base64.b64encode(outcome).decode())
-        elif isinstance(outcome, PasswordTooLong):
-            exchange.fail(Failure(400, str(outcome)))
-        else:
-            assert isinstance(outcome, Exception), outcome
-            exchange.fail(outcome)
-
-    exchange.host.hash_password(password, hashed, None)
+async def _hash(exchange: Exchange, password: str) -> str:
+    """Return the hash of a password. Only the hash enters the Raft log."""
+    try:
+        return base64.b64encode(await exchange.host.hash_password(password)).decode()
+    except PasswordTooLong as error:
+        raise Failure(400, str(error)) from None

@@ -17,7 +17,6 @@ the request immediately.
 
 import binascii
 from collections.abc import Callable, Sequence
-from typing import Any
 
 from petcd.api.errors import status_of
 from petcd.api.proxied import BY_PROXIES
@@ -187,9 +186,9 @@ class _AccessCheck:
             return
         self._has_caught_up = True
         self._rejection = without_frames(rejection)
-        host.read(_recheck, self)
+        host.read(_AccessCheck.recheck, self)
 
-    def recheck(self, failure: object) -> None:
+    def recheck(self, failure: Exception | None) -> None:
         """Continue with a denied request after the linearizable read has finished.
 
         If the read succeeded and users or roles have changed since the denial, repeat the access
@@ -208,10 +207,6 @@ def _is_relayed(request: HttpRequest) -> bool:
         return True
     origin = request.header(b"origin")
     return origin is not None and origin.partition(b"://")[2] != request.header(b"host")
-
-
-def _recheck(access_check: Any, failure: object) -> None:
-    access_check.recheck(failure)
 
 
 def basic_credentials(given: bytes) -> tuple[str, str] | None:

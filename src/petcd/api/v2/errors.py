@@ -12,7 +12,7 @@ from petcd.base.errors import Overloaded
 from petcd.base.go_text.json_strings import quote_json
 from petcd.base.go_text.quoting import shorten
 from petcd.core.auth import AuthError
-from petcd.core.member.errors import V2NotWritable
+from petcd.core.member.errors import RequestError, V2NotWritable
 from petcd.core.member.v2 import errors as v2
 
 KEY_NOT_FOUND: Final = 100
@@ -69,6 +69,14 @@ _NUMBERS: dict[type[Exception], int] = {
     v2.DirectoryNotEmpty: DIRECTORY_NOT_EMPTY,
     v2.HistoryCleared: EVENT_INDEX_CLEARED,
 }
+
+
+class Failure(RequestError):
+    """An error of /v2/auth or /v2/members, with its HTTP status."""
+
+    def __init__(self, status: int, text: str) -> None:
+        super().__init__(text)
+        self.status = status
 
 
 class KeysError(Exception):

@@ -369,7 +369,9 @@ class KeysHandler:
             return
         self._propose_now(request_id, body, context)
 
-    def _propose_if_allowed(self, write: tuple[int, bytes, Context], rejection: object) -> None:
+    def _propose_if_allowed(
+        self, write: tuple[int, bytes, Context], rejection: Exception | None
+    ) -> None:
         """After a linearizable read, propose a v2 write, or fail it if v2 writes are not allowed.
 
         v2 writes are rejected while the cluster may contain etcd members. To show that it is not an
@@ -449,7 +451,7 @@ class KeysHandler:
             assert isinstance(parts, list), parts
             self._responses.send_parts(respond, status, event.index, more, parts)
 
-    def _fail_write(self, respond: HttpResponder, outcome: object, more: Sequence[Header]) -> None:
+    def _fail_write(self, respond: HttpResponder, outcome: Outcome, more: Sequence[Header]) -> None:
         if isinstance(outcome, NoSpace):
             self._host.raise_nospace()
         if isinstance(outcome, Exception):
@@ -480,7 +482,7 @@ class KeysHandler:
     def _begin_watch(self, reading: Reading) -> None:
         self._watching.watch(reading.parsed, reading.respond, reading.more, reading.who)
 
-    def _read(self, reading: Any, rejection: object) -> None:
+    def _read(self, reading: Any, rejection: Exception | None) -> None:
         if isinstance(rejection, Exception):
             self._fail(reading.respond, rejection, reading.more)
         elif self._users.enabled:
@@ -500,9 +502,9 @@ class KeysHandler:
         shown.set()
         self._show(reading, listing, True)
 
-    def _turn_ended(self, reading: Reading, outcome: object) -> None:
-        if isinstance(outcome, Exception):
-            self._fail(reading.respond, outcome, reading.more)
+    def _turn_ended(self, reading: Reading, error: Exception | None) -> None:
+        if error is not None:
+            self._fail(reading.respond, error, reading.more)
 
     def _show(self, reading: Any, listing: Listing | None = None, has_turn: bool = False) -> None:
         """Respond with the node at the requested path.

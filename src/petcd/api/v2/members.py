@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.api.service_host import Host
+from petcd.api.v2.errors import Failure
 from petcd.api.v2.form import media_type_of
 from petcd.api.v2.responses import (
     DOCUMENT_TOO_LARGE,
@@ -58,9 +59,9 @@ class MembersHandler:
         if method == "GET":
             self._get(name, respond, headers)
         elif method == "POST":
-            self._add(request, respond, headers)
+            self._host.tasks.handle(self._add(request), _send_changed, (respond, headers))
         elif name:
-            self._change(name, request, respond, headers)
+            self._host.tasks.handle(self._change(name, request), _send_changed, (respond, headers))
         else:
             send_not_allowed(respond, "", headers)
 
@@ -78,69 +79,56 @@ class MembersHandler:
         else:
             send_message(respond, 404, "Not found", headers)
 
-    def _add(self, request: HttpRequest, respond: HttpResponder, headers: list[Header]) -> None:
-        urls = self._peer_urls(request, respond, headers)
-        if urls is None:
-            return
+    async def _add(self, request: HttpRequest) -> MemberInfo:
+        host = self._host
+        added, _ = await host.tasks.spawn(host.conf_changes.add(_peer_urls(request), False))
+        return added
 
-        def added(context: None, outcome: object) -> None:
-            if isinstance(outcome, (MemberExists, PeerUrlExists)):
-                kind = "peerURL" if isinstance(outcome, PeerUrlExists) else "ID"
-                send_message(respond, 409, f"membership: {kind} exists", headers)
-            elif isinstance(outcome, tuple):
-                respond.send(201, [JSON, *headers], member_json(outcome[0]) + b"\n")
-            else:
-                send_message(respond, 500, "Internal Server Error", headers)
-
-        self._host.member_changes.add(urls, False, added, None)
-
-    def _change(
-        self, name: str, request: HttpRequest, respond: HttpResponder, headers: list[Header]
-    ) -> None:
-        member_id = _member_id(name)
+    async def _change(self, name: str, request: HttpRequest) -> None:
+        host, member_id = self._host, _member_id(name)
         if member_id is None:
-            send_message(respond, 404, f"No such member: {name}", headers)
-            return
-
-        def changed(context: None, outcome: object) -> None:
-            shown = format_id(member_id)
-            if isinstance(outcome, PeerUrlExists):
-                send_message(respond, 409, "membership: peerURL exists", headers)
-            elif isinstance(outcome, MemberNotFound):
-                send_message(respond, 404, f"No such member: {shown}", headers)
-            elif isinstance(outcome, list):
-                respond.send(204, headers, b"")
-            else:
-                send_message(respond, 500, "Internal Server Error", headers)
-
-        changes = self._host.member_changes
+            raise Failure(404, f"No such member: {name}")
         if request.method == "PUT":
-            urls = self._peer_urls(request, respond, headers)
-            if urls is not None:
-                changes.update(member_id, urls, changed, None)
+            change = host.conf_changes.update(member_id, _peer_urls(request))
         elif self._membership.is_removed(member_id):
-            gone = f"Member permanently removed: {format_id(member_id)}"
-            send_message(respond, 410, gone, headers)
+            raise Failure(410, f"Member permanently removed: {format_id(member_id)}")
         else:
-            changes.remove(member_id, changed, None)
-
-    def _peer_urls(
-        self, request: HttpRequest, respond: HttpResponder, headers: list[Header]
-    ) -> list[str] | None:
-        """Return the peer URLs in the request body, or send an error response and return None."""
-        kind = request.header(b"content-type") or b""
-        if media_type_of(kind) != b"application/json":
-            text = f"Bad Content-Type {kind.decode('latin-1')}, accept application/json"
-            send_message(respond, 415, text, headers)
-            return None
-        if is_document_too_large(request.body):
-            send_message(respond, 413, DOCUMENT_TOO_LARGE, headers)
-            return None
+            change = host.conf_changes.remove(member_id)
         try:
-            return peer_urls_of(request.body)
-        except BadPeerUrls as error:
-            send_message(respond, 400, str(error), headers)
-            return None
+            await host.tasks.spawn(change)
+        except MemberNotFound:
+            raise Failure(404, f"No such member: {format_id(member_id)}") from None
+
+
+def _send_changed(
+    context: tuple[HttpResponder, list[Header]], outcome: MemberInfo | Exception | None
+) -> None:
+    """Respond to a membership change. The outcome of an addition is the new member."""
+    respond, headers = context
+    if outcome is None:
+        respond.send(204, headers, b"")
+    elif isinstance(outcome, MemberInfo):
+        respond.send(201, [JSON, *headers], member_json(outcome) + b"\n")
+    elif isinstance(outcome, Failure):
+        send_message(respond, outcome.status, str(outcome), headers)
+    elif isinstance(outcome, (MemberExists, PeerUrlExists)):
+        kind = "peerURL" if isinstance(outcome, PeerUrlExists) else "ID"
+        send_message(respond, 409, f"membership: {kind} exists", headers)
+    else:
+        send_message(respond, 500, "Internal Server Error", headers)
+
+
+def _peer_urls(request: HttpRequest) -> list[str]:
+    """Return the peer URLs in the request body. Raises Failure."""
+    kind = request.header(b"content-type") or b""
+    if media_type_of(kind) != b"application/json":
+        raise Failure(415, f"Bad Content-Type {kind.decode('latin-1')}, accept application/json")
+    if is_document_too_large(request.body):
+        raise Failure(413, DOCUMENT_TOO_LARGE)
+    try:
+        return peer_urls_of(request.body)
+    except BadPeerUrls as error:
+        raise Failure(400, str(error)) from None
 
 
 def peer_urls_of(body: bytes) -> list[str]:

@@ -8,12 +8,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, cast
 
-from petcd.api.errors import status_of
-from petcd.api.service_host import Host
+from petcd.api.service_host import Host, read_barrier
 from petcd.api.v3.header import header_message
-from petcd.api.v3.long_responses import Building, reply_in_steps
-from petcd.api.v3.proposing import propose_body
-from petcd.core.auth import AuthError, Identity
+from petcd.api.v3.unary import Building, Handler, Response, encode_in_steps, propose, serve_unary
+from petcd.core.auth import Identity
 from petcd.core.auth.errors import InvalidManagement, RoleNotFound, UserNotFound
 from petcd.core.auth.listings import at_one_revision, names_steps, role_steps, user_steps
 from petcd.core.auth.password_hashes import hash_from_client
@@ -23,7 +21,7 @@ from petcd.transport.http2.call import Call
 from petcd.transport.router import Router
 from petcd.wire import auth as a
 from petcd.wire import rpcs
-from petcd.wire.codec import DecodeError, Message
+from petcd.wire.codec import Message
 from petcd.wire.walking import text_bytes
 
 # The field of the Raft entry, for each request that is proposed unchanged.
@@ -48,30 +46,32 @@ class AuthService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        router.serve(
+        serve_unary(
+            router,
+            self._host.tasks,
             rpcs.AUTH,
             AuthEnable=self.enable,
-            AuthStatus=self._reader(
-                a.AuthStatusRequest, self._status, self._is_root, public_since=(3, 7)
-            ),
-            UserGet=self._reader(a.AuthUserGetRequest, self._user, self._is_user),
-            UserList=self._reader(a.AuthUserListRequest, self._all_users, self._is_root),
-            RoleGet=self._reader(a.AuthRoleGetRequest, self._role, self._has_role),
-            RoleList=self._reader(a.AuthRoleListRequest, self._all_roles, self._is_root),
+            AuthStatus=self._reader(self._status, self._is_root, public_since=(3, 7)),
+            UserGet=self._reader(self._user, self._is_user),
+            UserList=self._reader(self._all_users, self._is_root),
+            RoleGet=self._reader(self._role, self._has_role),
+            RoleList=self._reader(self._all_roles, self._is_root),
             UserAdd=self.add_user,
             UserChangePassword=self.change_password,
-            **{name: partial(self._change, name, field) for name, field in _CHANGES.items()},
         )
+        changes: dict[str, Any] = {
+            name: partial(self._change, name, field) for name, field in _CHANGES.items()
+        }
+        serve_unary(router, self._host.tasks, rpcs.AUTH, **changes)
 
     # -- reading ------------------------------------------------------------------------------
 
     def _reader(
         self,
-        kind: type[Message],
         build: Callable[[Any], Building],
         check: Callable[[Identity, Any], None],
         public_since: tuple[int, int] | None = None,
-    ) -> Callable[[Call, bytes], None]:
+    ) -> Handler[Message]:
         """Return a handler that responds after a linearizable read barrier.
 
         `check(user, request)` raises if the user lacks permission. `check` is skipped if the member
@@ -87,21 +87,10 @@ class AuthService:
             response.header = header_message(self._host, self._host.member.store.revision)
             return cast(Message, response)
 
-        def serve(context: tuple[Call, Message], rejection: object) -> None:
-            call, request = context
-            if isinstance(rejection, Exception):
-                call.fail(*status_of(rejection))
-            else:
-                building = at_one_revision(self._users, partial(checked, call, request))
-                reply_in_steps(call, building, kind.__name__)
-
-        def handle(call: Call, body: bytes) -> None:
-            try:
-                request = kind.decode(body)
-            except DecodeError as error:
-                call.fail(*status_of(error))
-            else:
-                self._host.read(serve, (call, request))
+        async def handle(call: Call, request: Message) -> Response:
+            await read_barrier(self._host)
+            building = at_one_revision(self._users, partial(checked, call, request))
+            return await encode_in_steps(call, building, type(request).__name__)
 
         return handle
 
@@ -144,80 +133,44 @@ class AuthService:
 
     # -- changing -----------------------------------------------------------------------------
 
-    def enable(self, call: Call, body: bytes) -> None:
+    async def enable(self, call: Call, request: a.AuthEnableRequest) -> Message:
         """Handle AuthEnable.
 
         The call fails if any member runs a version that is too old to check permissions when it
         applies Raft entries.
         """
+        await self._host.tasks.spawn(self._host.old_members.require_none())
+        return await self._change("AuthEnable", log_fields.AUTH_ENABLE, call, request)
 
-        def checked(context: None, rejection: object) -> None:
-            if isinstance(rejection, Exception):
-                call.fail(*status_of(rejection))
-            else:
-                self._change("AuthEnable", log_fields.AUTH_ENABLE, call, body)
-
-        self._host.old_members.find(checked, None)
-
-    def _change(self, name: str, field: int, call: Call, body: bytes) -> None:
-        rpc = rpcs.AUTH[name]
-        try:
-            request = rpc.request.decode(body)
-            _check_names(request)
-        except (DecodeError, AuthError) as error:
-            call.fail(*status_of(error))
-        else:
-            self._propose(call, field, request, rpc.response)
-
-    def add_user(self, call: Call, body: bytes) -> None:
+    async def add_user(self, call: Call, request: a.AuthUserAddRequest) -> Message:
         """Handle UserAdd. The Raft entry contains only the hash of the password."""
-        self._with_password(
-            call, body, log_fields.USER_ADD, a.AuthUserAddRequest, a.AuthUserAddResponse
-        )
+        await self._replace_password(request)
+        return await self._change("UserAdd", log_fields.USER_ADD, call, request)
 
-    def change_password(self, call: Call, body: bytes) -> None:
+    async def change_password(
+        self, call: Call, request: a.AuthUserChangePasswordRequest
+    ) -> Message:
         """Handle UserChangePassword. The Raft entry contains only the hash of the password."""
-        field, kind = log_fields.USER_CHANGE_PASSWORD, a.AuthUserChangePasswordRequest
-        self._with_password(call, body, field, kind, a.AuthUserChangePasswordResponse)
+        await self._replace_password(request)
+        field = log_fields.USER_CHANGE_PASSWORD
+        return await self._change("UserChangePassword", field, call, request)
 
-    def _with_password(
-        self,
-        call: Call,
-        body: bytes,
-        field: int,
-        kind: type[a.AuthUserAddRequest] | type[a.AuthUserChangePasswordRequest],
-        response: type[Message],
+    async def _replace_password(
+        self, request: a.AuthUserAddRequest | a.AuthUserChangePasswordRequest
     ) -> None:
-        try:
-            request = kind.decode(body)
-            _check_names(request)
-            ready_hash = _ready_hash(request)
-        except (DecodeError, AuthError) as error:
-            call.fail(*status_of(error))
-            return
+        """Replace the password in `request` with its hash."""
+        _check_names(request)  # before the costly hash
+        hashed = _ready_hash(request)
+        if hashed is None:
+            hashed = await self._host.hash_password(request.password)
+        request.password, request.hashedPassword = "", base64.b64encode(hashed).decode()
 
-        def hashed(context: None, outcome: object) -> None:
-            if isinstance(outcome, bytes):
-                request.hashedPassword = base64.b64encode(outcome).decode()
-                self._propose(call, field, request, response)
-            else:
-                assert isinstance(outcome, Exception), outcome
-                call.fail(*status_of(outcome))
-
-        password, request.password, request.hashedPassword = request.password, "", ""
-        if ready_hash is not None:
-            hashed(None, ready_hash)
-        else:
-            self._host.hash_password(password, hashed, None)
-
-    def _propose(self, call: Call, field: int, request: Message, response: type[Message]) -> None:
-        def finish(call: Call, outcome: object) -> None:
-            if isinstance(outcome, Exception):
-                call.fail(*status_of(outcome))
-            else:
-                _respond(self._host, call, response())
-
-        propose_body(self._host, call, field, request.encode(), finish, call)
+    async def _change(self, name: str, field: int, call: Call, request: Message) -> Message:
+        """Propose the request of the method `name` as the field `field` of a Raft entry."""
+        host = self._host
+        _check_names(request)
+        await propose(host, call, field, request.encode())
+        return rpcs.AUTH[name].response(header=header_message(host, host.member.store.revision))
 
 
 def _ready_hash(request: a.AuthUserAddRequest | a.AuthUserChangePasswordRequest) -> bytes | None:
@@ -236,11 +189,6 @@ def _ready_hash(request: a.AuthUserAddRequest | a.AuthUserChangePasswordRequest)
         if not request.hashedPassword:
             return None
     return None if request.password else hash_from_client(request.hashedPassword)
-
-
-def _respond(host: Host, call: Call, response: Any) -> None:
-    response.header = header_message(host, host.member.store.revision)
-    call.reply(response.encode())
 
 
 def _check_names(request: Any) -> None:

@@ -17,6 +17,7 @@ from petcd.api.service_host import Host
 from petcd.base.tracebacks import without_frames
 from petcd.core.auth import AuthError, Identity
 from petcd.core.auth.errors import OldRevision, UserNameEmpty
+from petcd.core.member.apply import Outcome
 from petcd.transport.http2.call import UnaryCall
 
 # Returns the user of a call, or None if the call has no credentials. Raises InvalidToken.
@@ -58,7 +59,7 @@ class Callers:
             return without_frames(rejection)
         return None
 
-    def should_retry(self, call: UnaryCall, outcome: object) -> bool:
+    def should_retry(self, call: UnaryCall, outcome: Outcome) -> bool:
         """Return whether a write that failed on apply should be proposed again.
 
         This is the case if the write failed only because authentication was enabled, or users or
@@ -89,7 +90,7 @@ class Callers:
         else:
             reject(rejection)
 
-    def _admit_again(self, context: Any, failure: object) -> None:
+    def _admit_again(self, context: Any, failure: Exception | None) -> None:
         call, check, proceed, reject, rejection = context
         # The linearizable read succeeded, so repeat the permission check, unless authentication was
         # disabled while the read was pending.

@@ -1,10 +1,14 @@
 """etcdserverpb.Cluster: lists members and changes the membership."""
 
-from petcd.api.errors import INVALID_ARGUMENT, status_of
+from petcd.api.errors import INVALID_ARGUMENT, CallError
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
-from petcd.api.service_host import Host
+from petcd.api.service_host import Host, read_barrier
 from petcd.api.v3.credentials import token_of
 from petcd.api.v3.header import header_message
+from petcd.api.v3.unary import (
+    serve_unary,
+    unary_handler,
+)
 from petcd.core.cluster import MemberInfo
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Router
@@ -21,12 +25,9 @@ from petcd.wire.cluster import (
     MemberUpdateRequest,
     MemberUpdateResponse,
 )
-from petcd.wire.codec import DecodeError
+from petcd.wire.header import ResponseHeader
 from petcd.wire.joining import JoinRequest
 
-_ResponseType = type[
-    MemberListResponse | MemberPromoteResponse | MemberRemoveResponse | MemberUpdateResponse
-]
 _BAD_URLS = "etcdserver: given member URLs are invalid"
 
 
@@ -49,111 +50,80 @@ class ClusterService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
+        tasks = self._host.tasks
+        serve_unary(router, tasks, rpcs.CLUSTER, MemberList=self.member_list)
+        # A JoinRequest is a MemberAddRequest with more fields.
         router.serve(
+            rpcs.CLUSTER, MemberAdd=unary_handler(tasks, JoinRequest.decode, self.member_add)
+        )
+        serve_unary(
+            router,
+            tasks,
             rpcs.CLUSTER,
-            MemberList=self.member_list,
-            MemberAdd=self.member_add,
             MemberRemove=self.member_remove,
             MemberUpdate=self.member_update,
             MemberPromote=self.member_promote,
         )
 
-    def member_list(self, call: Call, body: bytes) -> None:
+    async def member_list(self, call: Call, request: MemberListRequest) -> MemberListResponse:
         """Handle MemberList. The read is linearizable only if the request sets `linearizable`."""
-        try:
-            request = MemberListRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
         if request.linearizable:
-            self._host.read(self._respond_list, call)
-        else:
-            self._respond_list(call, None)
+            await read_barrier(self._host)
+        members = self._host.member.membership.members()
+        return MemberListResponse(header=self._header(), members=_messages(members))
 
-    def _respond_list(self, call: Call, rejection: object) -> None:
-        outcome = self._host.member.membership.members() if rejection is None else rejection
-        self._respond((call, MemberListResponse), outcome)
-
-    def member_add(self, call: Call, body: bytes) -> None:
+    async def member_add(self, call: Call, request: JoinRequest) -> MemberAddResponse:
         """Handle MemberAdd.
 
         The response contains the new member, which has not started yet, and the full member list.
         """
-        try:
-            request = JoinRequest.decode(body)
-            urls = read_peer_urls(request.peerURLs)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-        except BadPeerUrls:
-            call.fail(INVALID_ARGUMENT, _BAD_URLS)
+        host = self._host
+        request.peerURLs = _checked_urls(request.peerURLs)
+        if request.name:
+            adding = host.joins.join(request)
         else:
-            if request.name:
-                request.peerURLs = urls
-                self._host.joins.join(request, self._respond_add, call)
-            else:
-                self._host.member_changes.add(urls, request.isLearner, self._respond_add, call)
-
-    def _respond_add(self, call: Call, outcome: object) -> None:
-        if isinstance(outcome, Exception):
-            call.fail(*status_of(outcome))
-            return
-        assert isinstance(outcome, tuple), outcome
-        added, members = outcome
-        response = MemberAddResponse(
-            header=header_message(self._host, 0),
-            member=member_message(added),
-            members=[member_message(member) for member in members],
+            adding = host.conf_changes.add(request.peerURLs, request.isLearner)
+        added, members = await host.tasks.spawn(adding)
+        return MemberAddResponse(
+            header=self._header(), member=member_message(added), members=_messages(members)
         )
-        call.reply(response.encode())
 
-    def member_remove(self, call: Call, body: bytes) -> None:
+    async def member_remove(self, call: Call, request: MemberRemoveRequest) -> MemberRemoveResponse:
         """Handle MemberRemove. A removed member ID can never rejoin."""
-        try:
-            request = MemberRemoveRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-        context = (call, MemberRemoveResponse)
-        self._host.member_changes.remove(request.ID, self._respond, context)
+        host = self._host
+        members = await host.tasks.spawn(host.conf_changes.remove(request.ID))
+        return MemberRemoveResponse(header=self._header(), members=_messages(members))
 
-    def member_update(self, call: Call, body: bytes) -> None:
+    async def member_update(self, call: Call, request: MemberUpdateRequest) -> MemberUpdateResponse:
         """Handle MemberUpdate, which changes a member's peer URLs.
 
         petcd validates the URLs before it proposes the change. etcd does not, and the other members
         of an etcd cluster then exit when they apply a change with invalid URLs.
         """
-        try:
-            request = MemberUpdateRequest.decode(body)
-            read_peer_urls(request.peerURLs)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-        except BadPeerUrls:
-            call.fail(INVALID_ARGUMENT, _BAD_URLS)
-        else:
-            context = (call, MemberUpdateResponse)
-            self._host.member_changes.update(request.ID, request.peerURLs, self._respond, context)
+        host = self._host
+        _checked_urls(request.peerURLs)
+        members = await host.tasks.spawn(host.conf_changes.update(request.ID, request.peerURLs))
+        return MemberUpdateResponse(header=self._header(), members=_messages(members))
 
-    def member_promote(self, call: Call, body: bytes) -> None:
+    async def member_promote(
+        self, call: Call, request: MemberPromoteRequest
+    ) -> MemberPromoteResponse:
         """Handle MemberPromote, which turns a learner that has caught up into a voter."""
-        try:
-            request = MemberPromoteRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-        context = (call, MemberPromoteResponse)
-        self._host.member_changes.promote(request.ID, self._respond, context, token_of(call) or b"")
+        host = self._host
+        members = await host.tasks.spawn(host.promotions.promote(request.ID, token_of(call) or b""))
+        return MemberPromoteResponse(header=self._header(), members=_messages(members))
 
-    def _respond(self, context: tuple[Call, _ResponseType], outcome: object) -> None:
-        """Send a response of the given type with the member list, or fail the call.
-
-        This serves every Cluster method except MemberAdd, because their responses all have just the
-        fields `header` and `members`.
-        """
-        call, kind = context
-        if isinstance(outcome, Exception):
-            call.fail(*status_of(outcome))
-            return
-        assert isinstance(outcome, list), outcome
+    def _header(self) -> ResponseHeader:
         # As in etcd, response headers of the Cluster service have revision 0.
-        members = [member_message(member) for member in outcome]
-        call.reply(kind(header=header_message(self._host, 0), members=members).encode())
+        return header_message(self._host, 0)
+
+
+def _messages(members: list[MemberInfo]) -> list[Member]:
+    return [member_message(member) for member in members]
+
+
+def _checked_urls(urls: list[str]) -> list[str]:
+    try:
+        return read_peer_urls(urls)
+    except BadPeerUrls:
+        raise CallError(INVALID_ARGUMENT, _BAD_URLS) from None

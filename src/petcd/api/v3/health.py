@@ -1,7 +1,8 @@
 """grpc.health.v1.Health: the standard health check used by load balancers and gRPC clients."""
 
-from petcd.api.errors import NOT_FOUND, status_of
+from petcd.api.errors import NOT_FOUND, CallError, status_of
 from petcd.api.service_host import Host
+from petcd.api.v3.unary import serve_unary
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Router
 from petcd.wire import rpcs
@@ -21,19 +22,14 @@ class HealthService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        router.serve(rpcs.HEALTH, Check=self.check, Watch=self.watch)
+        serve_unary(router, self._host.tasks, rpcs.HEALTH, Check=self.check)
+        router.serve(rpcs.HEALTH, Watch=self.watch)
 
-    def check(self, call: Call, body: bytes) -> None:
+    async def check(self, call: Call, request: HealthCheckRequest) -> HealthCheckResponse:
         """Handle Check. Returns SERVING for the name "", and NOT_FOUND for any other service."""
-        try:
-            request = HealthCheckRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
         if request.service:
-            call.fail(NOT_FOUND, "unknown service")
-        else:
-            call.reply(HealthCheckResponse(status=ServingStatus.SERVING).encode())
+            raise CallError(NOT_FOUND, "unknown service")
+        return HealthCheckResponse(status=ServingStatus.SERVING)
 
     def watch(self, call: Call) -> None:
         """Handle the health service's Watch method.

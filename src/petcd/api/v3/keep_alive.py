@@ -29,7 +29,7 @@ class _Renewal:
     def __init__(self, lease_id: int, header: ResponseHeader) -> None:
         self.lease_id = lease_id
         self.header = header
-        self.outcome: object = None
+        self.outcome: int | Exception | None = None
 
 
 class Renewals:
@@ -88,7 +88,7 @@ class Renewals:
         if not self._pending:
             self._finish()
 
-    def _renewed(self, renewal: _Renewal, outcome: object) -> None:
+    def _renewed(self, renewal: _Renewal, outcome: int | Exception) -> None:
         renewal.outcome = outcome
         pending = self._pending
         while pending and pending[0].outcome is not None:

@@ -1,6 +1,6 @@
-"""etcdserverpb.KV: Range, Put, DeleteRange, Txn and Compact.
+"""etcdserverpb.KV: Range, Put, DeleteRange and Txn.
 
-RangeStream is in the `range_stream` module.
+RangeStream is in the `range_stream` module, and Compact in the `compaction` module.
 
 Three kinds of request have a fast path. The encoded body of a Put is validated and then proposed
 unchanged. A read of one key at the current revision, with no option except `serializable`, is
@@ -16,17 +16,18 @@ from typing import Any, Final
 from petcd.api.errors import DATA_LOSS, status_of
 from petcd.api.large_responses import SMALL_BYTES
 from petcd.api.service_host import Applied, Host
-from petcd.api.v3.header import header_message
+from petcd.api.v3.compaction import compact
 from petcd.api.v3.large_txn import LargeTxn, Write, needs_revision_check
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.range_stream import RangeStreamSender
+from petcd.api.v3.unary import unary_handler
 from petcd.base.errors import Overloaded
 from petcd.base.scheduler import Steps
 from petcd.core.auth import Identity
-from petcd.core.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN, Outcome
+from petcd.core.member.apply import DELETE_RANGE, PUT, TXN, Outcome
 from petcd.core.member.errors import NoSpace, RequestTooLarge, ResponseLost
 from petcd.core.member.quota import PUT_OVERHEAD_BYTES, puts_cost, txn_cost
-from petcd.core.mvcc.errors import Compacted, MvccError, StoreReplaced
+from petcd.core.mvcc.errors import MvccError, StoreReplaced
 from petcd.core.mvcc.keyspace import Pin
 from petcd.core.mvcc.range import RangeResult
 from petcd.core.mvcc.store import DeleteOutcome, PutOutcome
@@ -57,8 +58,6 @@ from petcd.wire.fast.hot import (
 from petcd.wire.fast.hot_responses import HeaderFields, key_response
 from petcd.wire.fast.hot_txn import Puts, parse_puts
 from petcd.wire.kv import (
-    CompactionRequest,
-    CompactionResponse,
     DeleteRangeRequest,
     RangeRequest,
     TxnRequest,
@@ -108,7 +107,7 @@ class KvService:
             Put=self.put,
             DeleteRange=self.delete_range,
             Txn=self.txn,
-            Compact=self.compact,
+            Compact=unary_handler(self._host.tasks, bytes, partial(compact, self._host)),
             RangeStream=self.range_stream,
         )
 
@@ -150,7 +149,7 @@ class KvService:
         else:
             self._host.read(self._serve_key, (call, key), call)
 
-    def _serve_key(self, context: tuple[UnaryCall, bytes], rejection: object) -> None:
+    def _serve_key(self, context: tuple[UnaryCall, bytes], rejection: Exception | None) -> None:
         call, key = context
         if rejection is None:
             self._respond_key(call, key)
@@ -186,7 +185,9 @@ class KvService:
         else:
             self._host.read(self._serve_range, (call, request), call)
 
-    def _serve_range(self, context: tuple[UnaryCall, RangeRequest], rejection: object) -> None:
+    def _serve_range(
+        self, context: tuple[UnaryCall, RangeRequest], rejection: Exception | None
+    ) -> None:
         call, request = context
         if isinstance(rejection, Exception):
             call.fail(*status_of(rejection))
@@ -200,7 +201,7 @@ class KvService:
         self._large.read(call, start, self._respond_range, pending, name="range")
 
     def _respond_range(
-        self, pending: tuple[UnaryCall, RangeRequest, float], outcome: object
+        self, pending: tuple[UnaryCall, RangeRequest, float], outcome: RangeResult | Exception
     ) -> None:
         call, request, started_s = pending
         outcome = self._read_denial(call, request) or outcome
@@ -220,7 +221,7 @@ class KvService:
         wrapper of the audit log, which compiled code would reject as a `Call`."""
         RangeStreamSender(self._host, call)
 
-    def _read_denial(self, call: UnaryCall, request: RangeRequest | TxnRequest) -> object:
+    def _read_denial(self, call: UnaryCall, request: RangeRequest | TxnRequest) -> Exception | None:
         """Recheck read permission, which may have been revoked during a long read.
 
         Returns the error if the user no longer has permission, and None otherwise.
@@ -301,7 +302,7 @@ class KvService:
         self._host.raise_nospace()
         call.fail(*status_of(NoSpace()))
 
-    def _fail_write(self, call: UnaryCall, outcome: object) -> None:
+    def _fail_write(self, call: UnaryCall, outcome: Outcome) -> None:
         if isinstance(outcome, NoSpace):
             self._host.raise_nospace()
         _fail(call, outcome)
@@ -378,7 +379,7 @@ class KvService:
         steps = LargeTxn(self._host, call, body).steps()
         self._host.scheduler.run(steps, self._txn_prepared, call, name="Txn", caller=call)
 
-    def _txn_prepared(self, call: UnaryCall, outcome: object) -> None:
+    def _txn_prepared(self, call: UnaryCall, outcome: Write | TxnRequest | Exception) -> None:
         if isinstance(outcome, Write):
             body = outcome.body
             propose_body(self._host, call, TXN, body, self._respond_txn, (call, body))
@@ -401,7 +402,9 @@ class KvService:
         ):
             propose_body(self._host, call, TXN, body, self._respond_txn, (call, body))
 
-    def _serve_txn(self, context: tuple[UnaryCall, TxnRequest], rejection: object) -> None:
+    def _serve_txn(
+        self, context: tuple[UnaryCall, TxnRequest], rejection: Exception | None
+    ) -> None:
         call, request = context
         if isinstance(rejection, Exception):
             call.fail(*status_of(rejection))
@@ -413,7 +416,9 @@ class KvService:
         start = partial(self._store.txn_read_steps, request)
         self._large.read(call, start, self._respond_reading, context, name="txn")
 
-    def _respond_reading(self, context: tuple[UnaryCall, TxnRequest], outcome: object) -> None:
+    def _respond_reading(
+        self, context: tuple[UnaryCall, TxnRequest], outcome: TxnReading | Exception
+    ) -> None:
         call, request = context
         self._respond_parts(call, self._read_denial(call, request) or outcome)
 
@@ -431,7 +436,9 @@ class KvService:
             is_applied=True,
         )
 
-    def _respond_applied(self, context: tuple[UnaryCall, Pin], outcome: object) -> None:
+    def _respond_applied(
+        self, context: tuple[UnaryCall, Pin], outcome: TxnReading | Exception
+    ) -> None:
         """Respond to an applied write whose response had to be read from the store afterwards.
 
         If a snapshot replaced the store during that read, the call fails with ResponseLost. The
@@ -444,7 +451,7 @@ class KvService:
             return
         self._respond_parts(call, ResponseLost() if isinstance(outcome, StoreReplaced) else outcome)
 
-    def _respond_parts(self, call: UnaryCall, outcome: object) -> None:
+    def _respond_parts(self, call: UnaryCall, outcome: TxnReading | Exception) -> None:
         if not isinstance(outcome, TxnReading):
             _fail(call, outcome)
             return
@@ -469,41 +476,6 @@ class KvService:
         else:
             self._fail_write(call, outcome)
 
-    # -- compact ------------------------------------------------------------------------------
-
-    def compact(self, call: UnaryCall, body: bytes) -> None:
-        """Handle Compact.
-
-        If the request sets `physical`, respond only after the compacted revisions are deleted on
-        disk.
-        """
-        try:
-            request = CompactionRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-        propose_body(self._host, call, COMPACTION, body, self._respond_compact, (call, request))
-
-    def _respond_compact(
-        self, context: tuple[UnaryCall, CompactionRequest], outcome: Outcome
-    ) -> None:
-        call, request = context
-        respond = partial(self._reply_compact, call, outcome)
-        # With `physical` set, respond only after the compaction has finished in the backend. As in
-        # etcd, this wait also applies if the response is the error that the revision is already
-        # compacted.
-        if request.physical and isinstance(outcome, (int, Compacted)):
-            self._host.maintenance.when_compacted(self._store.compact_revision, respond)
-        else:
-            respond()
-
-    def _reply_compact(self, call: UnaryCall, outcome: Outcome) -> None:
-        if isinstance(outcome, Exception):
-            call.fail(*status_of(outcome))
-            return
-        header = header_message(self._host, self._store.revision)
-        call.reply(CompactionResponse(header=header).encode())
-
 
 def _reply_parts(call: UnaryCall, parts: list[bytes]) -> None:
     if sum(map(len, parts)) > SMALL_BYTES:
@@ -512,6 +484,6 @@ def _reply_parts(call: UnaryCall, parts: list[bytes]) -> None:
         call.reply(b"".join(parts))
 
 
-def _fail(call: UnaryCall, outcome: object) -> None:
+def _fail(call: UnaryCall, outcome: Outcome) -> None:
     assert isinstance(outcome, Exception), outcome
     call.fail(*status_of(outcome))

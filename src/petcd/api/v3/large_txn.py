@@ -117,9 +117,9 @@ class LargeTxn:
     def _check_revisions(self, request: TxnRequest) -> Generator[object, None, None]:
         """Raise unless the revisions of both branches are available after a linearizable read."""
         wakeup = Wakeup()
-        rejections: list[object] = []
+        rejections: list[Exception | None] = []
 
-        def caught_up(context: None, rejection: object) -> None:
+        def caught_up(context: None, rejection: Exception | None) -> None:
             rejections.append(rejection)
             wakeup.set()
 

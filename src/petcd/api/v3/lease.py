@@ -1,18 +1,22 @@
 """etcdserverpb.Lease: grants, revokes, renews and lists leases.
 
 Grants and revocations go through the Raft log. Renewals and TimeToLive requests are served by the
-leader.
+leader. Grants, revocations and renewals are frequent, so they use callbacks.
 """
 
+from typing import cast
+
 from petcd.api.errors import status_of
-from petcd.api.service_host import Host
+from petcd.api.service_host import Host, read_barrier
+from petcd.api.service_host import LeaseStatus as TtlAndKeys
+from petcd.api.tasks import Promise
 from petcd.api.v3.header import header_message
 from petcd.api.v3.keep_alive import Renewals
-from petcd.api.v3.long_responses import Building, reply_in_steps
 from petcd.api.v3.proposing import propose_body
+from petcd.api.v3.unary import Building, Response, encode_in_steps, serve_unary
 from petcd.base.steps import StepBudget
 from petcd.core.lease import LeaseExists, LeaseNotFound
-from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE
+from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, Outcome
 from petcd.core.member.errors import NoSpace
 from petcd.core.member.quota import LEASE_OVERHEAD_BYTES
 from petcd.transport.http2.call import Call
@@ -46,14 +50,15 @@ class LeaseService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        router.serve(
+        router.serve(rpcs.LEASE, LeaseGrant=self.grant, LeaseRevoke=self.revoke)
+        serve_unary(
+            router,
+            self._host.tasks,
             rpcs.LEASE,
-            LeaseGrant=self.grant,
-            LeaseRevoke=self.revoke,
             LeaseTimeToLive=self.time_to_live,
             LeaseLeases=self.leases,
-            LeaseKeepAlive=self.keep_alive,
         )
+        router.serve(rpcs.LEASE, LeaseKeepAlive=self.keep_alive)
 
     def grant(self, call: Call, body: bytes) -> None:
         """Handle LeaseGrant. If the ID is 0, the server chooses a positive ID."""
@@ -77,20 +82,19 @@ class LeaseService:
         request.ID, context = self._host.next_lease_id(), (call, request)
         propose_body(self._host, call, LEASE_GRANT, request.encode(), self._new_id_applied, context)
 
-    def _new_id_applied(self, context: tuple[Call, LeaseGrantRequest], outcome: object) -> None:
+    def _new_id_applied(self, context: tuple[Call, LeaseGrantRequest], outcome: Outcome) -> None:
         if isinstance(outcome, LeaseExists):  # Another client or member has chosen the same ID.
             self._grant_new_id(*context)
         else:
             self._respond_grant(context[0], outcome)
 
-    def _respond_grant(self, call: Call, outcome: object) -> None:
+    def _respond_grant(self, call: Call, outcome: Outcome) -> None:
         if isinstance(outcome, Exception):
             if isinstance(outcome, NoSpace):
                 self._host.raise_nospace()
             call.fail(*status_of(outcome))
             return
-        assert isinstance(outcome, tuple), outcome
-        lease_id, ttl_s, revision = outcome
+        lease_id, ttl_s, revision = cast(tuple[int, int, int], outcome)
         header = header_message(self._host, revision)
         call.reply(LeaseGrantResponse(header=header, ID=lease_id, TTL=ttl_s).encode())
 
@@ -117,7 +121,7 @@ class LeaseService:
     def _propose_revoke(self, call: Call, body: bytes) -> None:
         propose_body(self._host, call, LEASE_REVOKE, body, self._respond_revoke, (call, body))
 
-    def _respond_revoke(self, context: tuple[Call, bytes], outcome: object) -> None:
+    def _respond_revoke(self, context: tuple[Call, bytes], outcome: Outcome) -> None:
         call, body = context
         if self._host.callers.should_retry(call, outcome):
             self.revoke(call, body)
@@ -133,45 +137,24 @@ class LeaseService:
         """Handle LeaseKeepAlive. Each request gets one response, with TTL 0 for unknown leases."""
         Renewals(self._host, call)
 
-    def time_to_live(self, call: Call, body: bytes) -> None:
+    async def time_to_live(self, call: Call, request: LeaseTimeToLiveRequest) -> Response:
         """Handle LeaseTimeToLive. An unknown lease returns TTL -1 instead of an error."""
+        host, response = self._host, LeaseTimeToLiveResponse(ID=request.ID)
+        found: Promise[TtlAndKeys] = Promise()
+        host.leases.time_to_live(request.ID, request.keys, Promise.resolve, found)
         try:
-            request = LeaseTimeToLiveRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-        context = (call, request.ID)
-        leases = self._host.leases
-        leases.time_to_live(request.ID, request.keys, self._respond_time_to_live, context)
-
-    def _respond_time_to_live(self, context: tuple[Call, int], outcome: object) -> None:
-        call, lease_id = context
-        response = LeaseTimeToLiveResponse(
-            header=header_message(self._host, self._host.member.store.revision), ID=lease_id
-        )
-        if isinstance(outcome, LeaseNotFound):
+            (response.TTL, response.grantedTTL), response.keys = await found
+        except LeaseNotFound:
             response.TTL = -1
-        elif isinstance(outcome, Exception):
-            call.fail(*status_of(outcome))
-            return
-        else:
-            assert isinstance(outcome, tuple), outcome
-            (response.TTL, response.grantedTTL), response.keys = outcome
+        response.header = header_message(host, host.member.store.revision)
+        if not response.keys:
+            return response
         # The leader supplied the lease's keys, and this member may lag behind the leader. Wait for
         # a linearizable read, so that the keys are checked against up-to-date permissions.
-        if response.keys:
-            self._host.read(self._respond_with_keys, (call, response))
-        else:
-            call.reply(response.encode())
-
-    def _respond_with_keys(
-        self, context: tuple[Call, LeaseTimeToLiveResponse], rejection: object
-    ) -> None:
-        call, response = context
-        if isinstance(rejection, Exception):
-            call.fail(*status_of(rejection))
-        else:
-            reply_in_steps(call, self._check_keys_steps(call, response), "LeaseTimeToLive")
+        await read_barrier(host)
+        return await encode_in_steps(
+            call, self._check_keys_steps(call, response), "LeaseTimeToLive"
+        )
 
     def _check_keys_steps(self, call: Call, response: LeaseTimeToLiveResponse) -> Building:
         """Return `response`. Raises AuthError unless the caller may read all of its keys."""
@@ -189,14 +172,9 @@ class LeaseService:
         users = self._users
         return users.enabled and not users.is_root(self._host.callers.who(call).user)
 
-    def leases(self, call: Call, body: bytes) -> None:
+    async def leases(self, call: Call, request: LeaseLeasesRequest) -> Response:
         """Handle LeaseLeases. Returns all lease IDs, ordered by expiry time."""
-        try:
-            LeaseLeasesRequest.decode(body)
-        except DecodeError as error:
-            call.fail(*status_of(error))
-            return
-        reply_in_steps(call, self._list_steps(call), "LeaseLeases")
+        return await encode_in_steps(call, self._list_steps(call), "LeaseLeases")
 
     def _list_steps(self, call: Call) -> Building:
         """List all leases. Raises AuthError unless the caller may read every leased key."""

@@ -25,15 +25,19 @@ Source: etcd 3.5.33, client/v3/concurrency.
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import Any, Final
+from typing import Final, NamedTuple
 
-from petcd.api.errors import UNAVAILABLE, UNKNOWN, status_of
+from petcd.api.errors import UNAVAILABLE, UNKNOWN, CallError, status_of
 from petcd.api.service_host import Host
-from petcd.api.v3.inner_calls import CallError, Resume, Waits, inner_call
+from petcd.api.tasks import Promise
+from petcd.api.v3.inner_calls import inner_call
 from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.kv import KvService
 from petcd.api.v3.lease import LeaseService
+from petcd.api.v3.unary import (
+    authorize,
+    run_steps,
+)
 from petcd.base.task_start import created_later
 from petcd.core.member.errors import Stopped
 from petcd.core.mvcc.errors import StoreReplaced
@@ -66,6 +70,14 @@ from petcd.wire.watch import FilterType, WatchCreateRequest
 LEASE_TTL_S: Final = 60
 
 
+class _Predecessor(NamedTuple):
+    """The waiter directly ahead of another one, as a read at the revision `read_at` found it."""
+
+    key: bytes
+    created: int
+    read_at: int
+
+
 class Queues:
     """All lock and election waiters on this member."""
 
@@ -76,20 +88,22 @@ class Queues:
         self.leases = LeaseService(host)
         self.waiting: set[Waiter] = set()
 
-    def lease_or_new(self, call: CancellableCall, lease_id: int) -> Waits:
+    async def lease_or_new(self, call: CancellableCall, lease_id: int) -> int:
         """Return `lease_id`, or the ID of a newly granted lease if `lease_id` is 0."""
         if lease_id:
             return lease_id
         request = LeaseGrantRequest(TTL=LEASE_TTL_S)
-        granted: bytes = yield inner_call(call, self.leases.grant, request)
+        granted = await inner_call(call, self.leases.grant, request)
         return LeaseGrantResponse.decode(granted).ID
 
-    def txn(self, call: CancellableCall, request: TxnRequest) -> Waits:
+    async def txn(self, call: CancellableCall, request: TxnRequest) -> TxnResponse:
         """Run a transaction and return its response."""
-        response: bytes = yield inner_call(call, self.kv.txn, request)
+        response = await inner_call(call, self.kv.txn, request)
         return TxnResponse.decode(response)
 
-    def update_waiter(self, call: CancellableCall, revision: int, put: PutRequest) -> Waits:
+    async def update_waiter(
+        self, call: CancellableCall, revision: int, put: PutRequest
+    ) -> ResponseHeader | None:
         """Update the value of a waiter key that was created at `revision`.
 
         Returns the response header, or None if that key no longer exists.
@@ -97,7 +111,7 @@ class Queues:
         request = TxnRequest(
             compare=[created_at(put.key, revision)], success=[RequestOp(request_put=put)]
         )
-        response: TxnResponse = yield from self.txn(call, request)
+        response = await self.txn(call, request)
         return response.header if response.succeeded else None
 
     def close(self) -> None:
@@ -122,80 +136,66 @@ class Waiter:
         self._has_own_lease = lease_id == 0
         self._name = name
         self._end: CallError | None = None
-        self._resume: Resume | None = None
+        self._wakeup: Promise[None] | None = None
         call.on_cancel = lambda: self.end(_ClientLeft())
 
     # -- the steps --------------------------------------------------------------------------------
 
-    def take(self, value: bytes | None, lost: str) -> Waits:
+    async def take(self, value: bytes | None, lost: str) -> None:
         """Join the queue and wait until this waiter is first.
 
         `value` is None if the key's value is irrelevant. `lost` is the error message to use if the
         key is deleted, or its lease expires, during the wait.
         """
         call, queues = self._call, self._queues
-        yield self._check_read
-        self.lease_id = yield from queues.lease_or_new(call, self.lease_id)
+        check_range = queues.host.member.applier.access.check_range
+        # The user needs read permission for the whole queue, because a waiter observes other keys.
+        await authorize(queues.host, call, lambda who: check_range(who, *waiter_range(self._name)))
+        self.lease_id = await queues.lease_or_new(call, self.lease_id)
         try:
-            older = yield from self._join(value, lost)
+            older = await self._join(value, lost)
             if older is not None:
-                yield from self._wait(older, lost)
-                yield from self._confirm(lost)
+                await self._wait(older, lost)
+                await self._confirm(lost)
             if self._end is not None:
                 raise self._end
         except Exception:
-            yield from self._leave()
+            await self._leave()
             raise
 
-    def _check_read(self, resume: Resume) -> None:
-        """Check read permission for the whole queue, because a waiter observes the other keys."""
-        host = self._queues.host
-        check_range = host.member.applier.access.check_range
-        if host.callers.are_checked:
-            host.callers.admit(
-                self._call,
-                lambda who: check_range(who, *waiter_range(self._name)),
-                lambda: resume(None),
-                resume,
-            )
-        else:
-            resume(None)
-
-    def _join(self, value: bytes | None, lost: str) -> Waits:
+    async def _join(self, value: bytes | None, lost: str) -> _Predecessor | None:
         """Create the waiter key, unless the queue already has a key for this lease.
 
-        Returns the next older waiter in the format of `_predecessor`, or None if this waiter is
-        first.
+        Returns the next older waiter, or None if this waiter is first.
         """
         self.key = waiter_key(self._name, self.lease_id)
         put = PutRequest(key=self.key, value=value or b"", lease=self.lease_id)
-        joined: TxnResponse = yield from self._queues.txn(self._call, join_request(put))
+        joined = await self._queues.txn(self._call, join_request(put))
         self.joined = self.header = joined.header
         self.revision = joined_at(joined)
         if not joined.succeeded:
             found = joined.responses[0].response_range
             assert found is not None
             if value not in (None, found.kvs[0].value):
-                is_there = yield from self._queues.update_waiter(self._call, self.revision, put)
+                is_there = await self._queues.update_waiter(self._call, self.revision, put)
                 if not is_there:
                     raise CallError(UNKNOWN, lost)
-        return (yield from self._predecessor(lost))
+        return await self._predecessor(lost)
 
-    def _wait(self, older: tuple[bytes, int, int], lost: str) -> Waits:
+    async def _wait(self, older: _Predecessor, lost: str) -> None:
         """Wait until no older key is left."""
-        waiter: tuple[bytes, int, int] | None = older
+        waiter: _Predecessor | None = older
         self._queues.waiting.add(self)
         try:
             while waiter is not None:
-                yield from self._wait_for_deletion(waiter)
-                waiter = yield from self._predecessor(lost)
+                await self._wait_for_deletion(waiter)
+                waiter = await self._predecessor(lost)
         finally:
             self._queues.waiting.discard(self)
 
-    def _predecessor(self, lost: str) -> Waits:
+    async def _predecessor(self, lost: str) -> _Predecessor | None:
         """Return the waiter directly ahead of this one in the queue, or None if this one is first.
 
-        The result is (that waiter's key, its create revision, the store revision of this read).
         Raises CallError with the message `lost` if this waiter's own key is gone.
 
         The read need not be linearizable. The local store has applied the creation of this waiter's
@@ -211,40 +211,38 @@ class Waiter:
         request = previous_waiter(self._name, self.revision, keys_only=True)
         steps = created_later(host.member.store.range_steps, request)
         try:
-            found: RangeResult = yield lambda resume: host.scheduler.run(
-                steps, _without_context, resume, name="lock queue"
-            )
+            found: RangeResult = await run_steps(host, steps, name="lock queue")
         except StoreReplaced:
-            return (yield from self._predecessor(lost))
+            return await self._predecessor(lost)
         if not found.kvs:
             return None
         key, created, *_ = decode_kv_key_meta(found.kvs[0])
-        return key, created, found.revision
+        return _Predecessor(key, created, found.revision)
 
-    def _wait_for_deletion(self, waiter: tuple[bytes, int, int]) -> Waits:
+    async def _wait_for_deletion(self, waiter: _Predecessor) -> None:
         """Wait until the predecessor's key or this waiter's key is deleted, or the call ends."""
         changes = KeyChanges(self._queues.hub, self._queues.host, lambda _: self._proceed())
-        for key in (waiter[0], self.key):
+        for key in (waiter.key, self.key):
             changes.watch(
                 WatchCreateRequest(
-                    key=key, start_revision=waiter[2] + 1, filters=[FilterType.NOPUT]
+                    key=key, start_revision=waiter.read_at + 1, filters=[FilterType.NOPUT]
                 )
             )
+        self._wakeup = Promise()
         try:
-            yield self._suspend
+            if self._end is None:
+                await self._wakeup
         finally:
             changes.close()
         if self._end is not None:
             raise self._end
 
-    def _confirm(self, lost: str) -> Waits:
+    async def _confirm(self, lost: str) -> None:
         """Check with a linearizable read that this waiter's key still exists.
 
         The key's lease may have expired without this member having applied the revocation yet.
         """
-        response: bytes = yield inner_call(
-            self._call, self._queues.kv.range, RangeRequest(key=self.key)
-        )
+        response = await inner_call(self._call, self._queues.kv.range, RangeRequest(key=self.key))
         found = RangeResponse.decode(response)
         if not found.kvs or found.kvs[0].create_revision != self.revision:
             raise CallError(UNKNOWN, lost)
@@ -258,43 +256,37 @@ class Waiter:
             self._end = reason
             self._proceed()
 
-    def _suspend(self, resume: Resume) -> None:
-        self._resume = resume
-        if self._end is not None:
-            self._proceed()
-
     def _proceed(self) -> None:
-        resume, self._resume = self._resume, None
-        if resume is not None:
-            resume(None)
+        if self._wakeup is not None:
+            self._wakeup.resolve()
 
-    def _leave(self) -> Waits:
+    async def _leave(self) -> None:
         """Clean up after a call that did not acquire the lock."""
         queues = self._queues
         try:
             if self._has_own_lease:
-                yield inner_call(
+                await inner_call(
                     self._call, queues.leases.revoke, LeaseRevokeRequest(ID=self.lease_id)
                 )
             elif isinstance(self._end, _ClientLeft) and self.revision:
-                yield from self._delete_while_waiting()
+                await self._delete_while_waiting()
         except Exception:  # if cleanup fails, the key is deleted when its lease expires
             return
 
-    def _delete_while_waiting(self) -> Generator[Any, Any, None]:
+    async def _delete_while_waiting(self) -> None:
         """Delete this waiter's key, but only while an older key exists.
 
         Without an older key, this key holds the lock, which another member may have granted to the
         client in the meantime.
         """
         self._end = None
-        while (older := (yield from self._predecessor(""))) is not None:
+        while (older := await self._predecessor("")) is not None:
             delete = DeleteRangeRequest(key=self.key)
             request = TxnRequest(
-                compare=[created_at(self.key, self.revision), created_at(older[0], older[1])],
+                compare=[created_at(self.key, self.revision), created_at(older.key, older.created)],
                 success=[RequestOp(request_delete_range=delete)],
             )
-            deleted: TxnResponse = yield from self._queues.txn(self._call, request)
+            deleted = await self._queues.txn(self._call, request)
             if deleted.succeeded:
                 return
 
@@ -304,7 +296,3 @@ class _ClientLeft(CallError):
 
     def __init__(self) -> None:
         super().__init__(UNAVAILABLE, "the client disconnected")
-
-
-def _without_context(resume: Resume, outcome: object) -> None:
-    resume(outcome)

@@ -11,13 +11,14 @@ Clients configured with a name and password always log in first. If authenticati
 receive the error "authentication is not enabled" and continue without a token.
 """
 
-from typing import Any, Final
+from typing import Final
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.proposing import propose_body
 from petcd.core.auth.errors import AuthError, NotEnabled
 from petcd.core.auth.store import Login
+from petcd.core.member.apply import Outcome
 from petcd.core.member.user_requests import AUTHENTICATE
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Router
@@ -98,7 +99,7 @@ class _Attempt:
             context = self._call, self
             propose_body(self._host, self._call, AUTHENTICATE, entry, _applied, context)
 
-    def applied(self, outcome: object) -> None:
+    def applied(self, outcome: Outcome) -> None:
         """Respond with a token now that the login's Raft entry is applied.
 
         If the auth revision changed after the password check, check the password again instead.
@@ -128,12 +129,12 @@ class _Attempt:
         self._call.fail(*status_of(rejection))
 
 
-def _begin(attempt: Any, rejection: object) -> None:
+def _begin(attempt: _Attempt, rejection: Exception | None) -> None:
     if isinstance(rejection, Exception):
         attempt.reject(rejection)
     else:
         attempt.begin()
 
 
-def _applied(context: tuple[Call, _Attempt], outcome: object) -> None:
+def _applied(context: tuple[Call, _Attempt], outcome: Outcome) -> None:
     context[1].applied(outcome)

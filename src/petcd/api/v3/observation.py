@@ -10,10 +10,10 @@ stream ends with an error if the user loses read permission for the election's k
 
 from __future__ import annotations
 
-from petcd.api.errors import PERMISSION_DENIED, status_of
+from petcd.api.errors import PERMISSION_DENIED, CallError, status_of
 from petcd.api.v3.credentials import TokenHold
 from petcd.api.v3.header import header_message
-from petcd.api.v3.inner_calls import CallError, InnerCall, error_status
+from petcd.api.v3.inner_calls import InnerCall, error_status
 from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.lock_queue import Queues
 from petcd.api.v3.watch import STREAM_QUEUE_BYTES
@@ -86,13 +86,12 @@ class _Observation:
         asked = InnerCall(self._call, self._found)
         self._all.queues.kv.range(asked, first_waiter(self._name).encode())
 
-    def _found(self, outcome: object) -> None:
+    def _found(self, outcome: bytes | CallError) -> None:
         if self._call.has_ended:
             return
         if isinstance(outcome, CallError):
             self._finish(*error_status(outcome))
             return
-        assert isinstance(outcome, bytes), outcome
         found = RangeResponse.decode(outcome)
         assert found.header is not None
         if found.kvs:

@@ -1,6 +1,5 @@
 """Proposes a client's request to the Raft log."""
 
-from petcd.api.errors import status_of
 from petcd.api.service_host import Applied, ContextT, Host
 from petcd.core.auth.errors import InvalidManagement
 from petcd.core.auth.identity import NOBODY
@@ -22,17 +21,17 @@ def propose_body(
 ) -> None:
     """Propose an encoded request as the field `field_number` of an InternalRaftRequest.
 
-    `finish(context, outcome)` receives the outcome. If the request is too large, the call fails
-    immediately and `finish` is not called. For a transaction, the caller may pass the decoded form
-    of `body` as `decoded`, so that this member need not decode the entry again to apply it.
+    `finish(context, outcome)` receives the outcome. A request that is too large is rejected inside
+    this call. For a transaction, the caller may pass the decoded form of `body` as `decoded`, so
+    that this member need not decode the entry again to apply it.
     """
     if field_number in REQUEST_TYPES and _crashes_etcd(host, field_number, body):
-        call.fail(*status_of(InvalidManagement()))
+        finish(context, InvalidManagement())
         return
     request_id = host.next_request_id()
     data = internal_request(request_id, field_number, body, *(call.identity or NOBODY))
     if len(data) > host.max_request_bytes:
-        call.fail(*status_of(RequestTooLarge(len(data), host.max_request_bytes)))
+        finish(context, RequestTooLarge(len(data), host.max_request_bytes))
         return
     if decoded is not None:
         host.member.applier.remember(request_id, body, decoded)

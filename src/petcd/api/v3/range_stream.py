@@ -73,7 +73,7 @@ class RangeStreamSender:
         self._is_open = False
         self._call.finish(*status_of(rejection))
 
-    def _admit(self, context: None, rejection: object) -> None:
+    def _admit(self, context: None, rejection: Exception | None) -> None:
         if isinstance(rejection, Exception):
             self._fail(rejection)
         elif self._host.callers.are_checked:
@@ -100,7 +100,7 @@ class RangeStreamSender:
         self._is_open = True
         self._resume()
 
-    def _whole(self, context: None, outcome: object) -> None:
+    def _whole(self, context: None, outcome: RangeResult | Exception) -> None:
         """Send the whole result as one message, for a request that needs no chunks.
 
         Such a request only counts keys, or reads a single key.
@@ -108,7 +108,6 @@ class RangeStreamSender:
         if isinstance(outcome, RangeResult):
             self._send_last(b"".join(outcome.kvs), outcome.revision, outcome.more, outcome.count)
         else:
-            assert isinstance(outcome, Exception), outcome
             self._fail(outcome)
 
     def _resume(self) -> None:
@@ -119,9 +118,9 @@ class RangeStreamSender:
             steps = host.large_responses.with_room(call, QUEUE_BYTES, self._send_chunks())
             host.scheduler.run(steps, self._chunk_sent, None, name="range stream", caller=call)
 
-    def _chunk_sent(self, context: None, outcome: object) -> None:
-        if isinstance(outcome, Exception):
-            self._fail(outcome)
+    def _chunk_sent(self, context: None, error: Exception | None) -> None:
+        if error is not None:
+            self._fail(error)
         elif self._is_open:
             # Continue in a later step, so that the calls do not nest.
             share = getattr(self._call, "share", None) or self._host.scheduler.common_share(CLIENT)

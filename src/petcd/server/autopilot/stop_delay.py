@@ -20,7 +20,8 @@ which loses no acknowledged write.
 from collections.abc import Iterable
 from enum import Enum
 
-from petcd.api.tasks import Promise, Tasks
+from petcd.api.service_host import read_barrier
+from petcd.api.tasks import Tasks
 from petcd.core.cluster.quorum_check import quorum, voters_of
 from petcd.core.member import Member
 from petcd.server.autopilot.cluster_view import ClusterView
@@ -134,8 +135,7 @@ class StopDelay:
         return states
 
     async def _can_read(self) -> bool:
-        read = Promise[None]()
-        self._reads.read(Promise.resolve, read)
+        read = read_barrier(self._reads)
         timeout_s = REQUEST_TIMEOUTS * self._election_s
         return await self._tasks.wait(read, timeout_s) and await read.succeeds()
 

@@ -5,6 +5,7 @@ from functools import partial
 from itertools import repeat
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,13 +13,18 @@ from petcd.api.console import lookups
 from petcd.api.console.forwarding import _read_all
 from petcd.api.console.lookups import Lookups
 from petcd.api.console.walks import search
-from petcd.api.v3.inner_calls import handler_of
+from petcd.api.tasks import Tasks
+from petcd.api.v3.unary import unary_handler
 from petcd.core.lease import Lessor
 from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.transport.grpc_status import CANCELLED
 from petcd.wire.console import SearchRequest
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeResponse
+
+
+def handler_of(search_handler: Any) -> Any:
+    return unary_handler(Tasks(Mock(), pytest.fail), SearchRequest.decode, search_handler)
 
 
 class Host:
@@ -45,7 +51,9 @@ class Host:
 def test_a_search_ends_with_its_client(key: bytes) -> None:
     host, ends = Host(), []
     call: Any = SimpleNamespace(on_cancel=None, fail=lambda *why: ends.append(why))
-    Lookups(host).search(call, SearchRequest(key=key, range_end=b"\0", text=b"none").encode())
+    handler_of(Lookups(host).search)(
+        call, SearchRequest(key=key, range_end=b"\0", text=b"none").encode()
+    )
     next(host.work)
     call.on_cancel()
     assert next(host.work, "ended") == "ended"
@@ -57,7 +65,7 @@ def test_a_search_of_a_cluster_elsewhere_ends_with_its_client() -> None:
     asked, ends = [], []
     call: Any = SimpleNamespace(has_ended=False, fail=lambda *why: ends.append(why[1]))
     steps = partial(_read_all, lambda inner, body: asked.append(inner), search)
-    handler_of(SearchRequest, steps)(call, SearchRequest(range_end=b"\0", text=b"none").encode())
+    handler_of(steps)(call, SearchRequest(range_end=b"\0", text=b"none").encode())
     call.has_ended = True
     asked[0].reply(RangeResponse(kvs=[KeyValue(key=b"a")], count=9).encode())
     assert (len(asked), ends) == (1, ["the client disconnected"])

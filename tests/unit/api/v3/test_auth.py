@@ -2,10 +2,12 @@
 
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
 from petcd.api.errors import FAILED_PRECONDITION, INVALID_ARGUMENT, UNAVAILABLE
+from petcd.api.tasks import Tasks
 from petcd.api.v3.auth import AuthService
 from petcd.api.v3.login import LoginService
 from petcd.core.member.errors import Stopped
@@ -34,7 +36,11 @@ def host(refusal: Exception | None = None) -> Any:
         store=SimpleNamespace(revision=42),
         applier=SimpleNamespace(users=SimpleNamespace(revision=5, enabled=False)),
     )
-    return SimpleNamespace(member=member, read=lambda serve, context: serve(context, refusal))
+    return SimpleNamespace(
+        member=member,
+        tasks=Tasks(Mock(), pytest.fail),
+        read=lambda serve, context: serve(context, refusal),
+    )
 
 
 def asked(method: bytes, body: bytes = b"", refusal: Exception | None = None) -> Any:

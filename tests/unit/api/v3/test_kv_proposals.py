@@ -1,16 +1,20 @@
 """What a KV request adds to the Raft log, which etcd members also read, and when it completes."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from petcd.api.errors import DATA_LOSS
+from petcd.api.tasks import Promise, Tasks
 from petcd.api.v3.kv import KvService
 from petcd.base.errors import Overloaded
 from petcd.client.errors import RESPONSE_LOST_PREFIX
 from petcd.core.mvcc.errors import Compacted, StoreReplaced
 from petcd.core.mvcc.store import DeleteOutcome
 from petcd.core.mvcc.txn_response import Message, TxnResult
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.kv import (
     CompactionRequest,
@@ -39,6 +43,7 @@ class FakeHost:
         self.outcome = None
         self.compact_revision = 7
         self.when_done = []
+        self.tasks = Tasks(Mock(), pytest.fail)
 
     def next_request_id(self):
         return 1
@@ -51,8 +56,10 @@ class FakeHost:
         if self.outcome is not None:
             finish(context, self.outcome)
 
-    def when_compacted(self, revision, done):
-        self.when_done.append((revision, done))
+    async def wait_compacted(self, revision):
+        compacted = Promise()
+        self.when_done.append((revision, compacted.resolve))
+        await compacted
 
 
 class FakeCall:
@@ -106,13 +113,15 @@ def test_puts_that_exceed_the_quota_are_not_proposed(host, compare):
 
 def test_a_repeated_physical_compaction_fails_after_the_running_one_completes(host):
     host.outcome = Compacted(5, 7)
-    call = FakeCall()
-    KvService(host).compact(call, CompactionRequest(revision=5, physical=True).encode())
+    call, router = FakeCall(), Router()
+    KvService(host).register(router)
+    compact = router.find(rpcs.KV["Compact"].path).handler
+    compact(call, CompactionRequest(revision=5, physical=True).encode())
     [(revision, done)] = host.when_done
     assert revision == 7 and call.text is None
     done()
     assert call.text == "etcdserver: mvcc: required revision has been compacted"
-    KvService(host).compact(call, CompactionRequest(revision=5).encode())
+    compact(call, CompactionRequest(revision=5).encode())
     assert len(host.when_done) == 1
 
 

@@ -10,6 +10,7 @@ from petcd.server.autopilot import leader_choice
 from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
 from petcd.wire.maintenance import AlarmType
 from tests.support.in_memory_cluster import Cluster
+from tests.support.operations import change
 
 HOLD_DOWN_S = 20.0
 
@@ -62,8 +63,7 @@ class Piloted(Cluster):
         return outcomes
 
     def move(self, to):
-        changes = self[self.leader()].engine.management.member_changes
-        changes.move_leader(self[to].id, lambda context, outcome: None, None)
+        change(self[self.leader()].engine, "move_leader", self[to].id)
         self.run_until(lambda: self.leader() == to)
 
     def crash_leader(self):
@@ -300,7 +300,7 @@ def test_a_slow_disk_overrides_move_leader():
 def test_a_leader_that_shuts_down_chooses_by_priority_and_does_not_lead_again(priorities):
     cluster = Piloted(*priorities)
     term = cluster.term
-    cluster["a"].engine.management.member_changes.leave(lambda: None)
+    cluster["a"].engine.leave(lambda: None)
     cluster.run(10)
     assert (cluster.leader(), cluster.term) == ("abc"[priorities.index(2)], term + 1)
 

@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from petcd.api.v3.maintenance import MaintenanceService
 from petcd.core.cluster.membership import CLUSTER
 from petcd.core.member.apply import COMPACTION
 from petcd.core.member.directory_ids import DIRECTORIES_KEY
 from petcd.core.member.v2.notes import BUCKET, Note
 from petcd.storage.errors import BackendCorrupt, CopyFailed, StorageFailed
+from petcd.transport.router import Router
+from petcd.wire import rpcs
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest
+from tests.support.operations import start
 
 
 @pytest.fixture
@@ -79,10 +84,8 @@ def test_a_failed_compaction_step_stops_the_member_and_resumes_after_a_restart(
 
 
 def defragment(cluster: Any) -> list[object]:
-    outcomes: list[object] = []
-    operations = cluster["a"].engine.storage.maintenance
-    operations.defragment(lambda context, outcome: outcomes.append(outcome), None)
-    return outcomes
+    engine = cluster["a"].engine
+    return start(engine, engine.storage.maintenance.defragment())
 
 
 class Backend:
@@ -104,7 +107,9 @@ def test_a_defragmentation_that_cannot_swap_the_files_ends_the_member(alone: Any
     operations = alone["a"].engine.storage.maintenance
     failure = StorageFailed("db", "Input/output error")
     operations._backend = Backend(operations._backend, "move_defragmented", failure)
-    defragment(alone)
+    router = Router()  # The handler must not turn the fatal error into a failed call.
+    MaintenanceService(alone["a"].engine.runtime).register(router)
+    router.find(rpcs.MAINTENANCE["Defragment"].path).handler(Mock(), b"")
     with pytest.raises(StorageFailed):
         alone.run(1.0)
     assert [death.__cause__ for death in alone["a"].deaths] == [failure]
@@ -154,8 +159,7 @@ def test_the_hash_omits_the_directory_ids_which_differ_after_a_rolling_upgrade(a
     def hash_with(key: bytes, value: bytes) -> int:
         engine.opened.backend.put(CLUSTER, key, value)
         engine.opened.backend.commit()
-        done: list[Any] = []
-        engine.storage.maintenance.hash_all(list.append, done)
+        done = start(engine, engine.storage.maintenance.hash_all())
         alone.run_until(lambda: done)
         return done[0][0]
 

@@ -6,6 +6,7 @@ from petcd.core.cluster import MemberInfo, TooManyLearners
 from petcd.core.cluster.joining import are_others_a_quorum, is_meant_to_vote
 from petcd.server.autopilot.joins import REPLACE_PATH
 from petcd.wire.joining import JoinRequest
+from tests.support.operations import change
 
 FIVE = ("a", "b", "c", "d", "e")
 
@@ -18,8 +19,7 @@ def ask(cluster, asked, name, *, url="", replaces=0, wants_vote=True):
         replaces=replaces,
         wants_vote=wants_vote,
     )
-    outcome = []
-    cluster[asked].engine.autopilot.joins.join(request, lambda _, what: outcome.append(what), None)
+    outcome = change(cluster[asked].engine, "join", request)
     cluster.run_until(lambda: outcome, 10.0)
     return outcome[0]
 
@@ -94,9 +94,7 @@ def test_a_new_leader_counts_the_silence_from_zero(in_memory_cluster):
     cluster.stop(wiped)
     cluster.run(10.0)
     for source, target in ((first, second), (second, first)):
-        cluster[source].engine.management.member_changes.move_leader(
-            cluster[target].id, print, None
-        )
+        change(cluster[source].engine, "move_leader", cluster[target].id)
         cluster.run(0.5)
     assert cluster.leader() == first
     assert "must not have heard" in str(ask(cluster, first, wiped, replaces=cluster[wiped].id))

@@ -23,6 +23,7 @@ from petcd.core.raft.kinds import MessageType
 from petcd.server.peers.v2_entries import last_v2_entry
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request
+from tests.support.operations import change
 
 V2 = 2
 
@@ -36,9 +37,7 @@ def trio(in_memory_cluster):
 
 def do(cluster, name, method, *args, limit_s=10.0):
     """Ask a member for a change and wait for the outcome."""
-    outcome = []
-    changes = cluster[name].engine.management.member_changes
-    getattr(changes, method)(*args, lambda context, what: outcome.append(what), None)
+    outcome = change(cluster[name].engine, method, *args)
     cluster.run_until(lambda: outcome, limit_s)
     return outcome[0]
 
@@ -214,7 +213,7 @@ def test_leadership_moves_to_the_member_that_was_named(trio):
 def test_a_leader_that_stops_cleanly_transfers_leadership(trio):
     leader = trio.leader()
     left = []
-    trio[leader].engine.management.member_changes.leave(lambda: left.append(True))
+    trio[leader].engine.leave(lambda: left.append(True))
     trio.run_until(lambda: left, 2.0)
     assert trio.leader() not in (None, leader)
 
@@ -295,8 +294,7 @@ def test_concurrent_removals_never_remove_the_last_voter(in_memory_cluster, stri
     leader, other = cluster.leader(), cluster.followers()[0]
     # The leader first hands over to the other one, who is gone by then.
     for name in (leader, other):
-        changes = cluster[leader].engine.management.member_changes
-        changes.remove(cluster[name].id, lambda context, what: outcomes.append(what), None)
+        change(cluster[leader].engine, "remove", cluster[name].id, outcomes=outcomes)
     cluster.run_until(lambda: len(outcomes) == 2, 20.0)
     assert sum(isinstance(outcome, list) for outcome in outcomes) == 1
     left = [name for name in (leader, other) if not cluster[name].member.is_removed]
@@ -334,8 +332,7 @@ def test_a_change_that_a_new_leader_dropped_in_silence_is_proposed_again(trio):
     raft.pending_conf_index = raft.log.applied + 3
     gone = trio[trio.followers()[1]].id
     outcome = []
-    changes = trio[asked].engine.management.member_changes
-    changes.remove(gone, lambda context, what: outcome.append(what), None)
+    change(trio[asked].engine, "remove", gone, outcomes=outcome)
     trio.run(0.5)
     assert not outcome
     for number in range(3):
@@ -379,8 +376,7 @@ def test_two_concurrent_removals_do_not_break_the_quorum(in_memory_cluster):
     four.run(1.0)
     leader, outcomes = four.leader(), []
     for name in four.followers():
-        changes = four[leader].engine.management.member_changes
-        changes.remove(four[name].id, lambda context, what: outcomes.append(what), None)
+        change(four[leader].engine, "remove", four[name].id, outcomes=outcomes)
     four.run_until(lambda: len(outcomes) == 2, 10.0)
     assert isinstance(outcomes[1], TimedOut)
     assert len(four[leader].member.membership.members()) == 3
@@ -399,8 +395,7 @@ def test_a_removal_that_was_checked_with_another_list_is_checked_again(in_memory
     outcomes = []
     membership = four[asked].member.membership
     membership.members, up_to_date = lambda: known, membership.members
-    changes = four[asked].engine.management.member_changes
-    changes.remove(four[asked].id, lambda context, what: outcomes.append(what), None)
+    change(four[asked].engine, "remove", four[asked].id, outcomes=outcomes)
     membership.members = up_to_date
     four.run_until(lambda: outcomes, 10.0)
     assert isinstance(outcomes[0], TimedOut)
@@ -414,7 +409,7 @@ def test_a_leader_that_stops_does_not_wait_long_for_a_successor_that_is_gone(tri
     """As when all members of a cluster are stopped together."""
     ended = []
     leader = trio.leader()
-    trio[leader].engine.management.member_changes.leave(lambda: ended.append(True))
+    trio[leader].engine.leave(lambda: ended.append(True))
     for name in trio.followers():
         trio[name].pause()
     trio.run_until(lambda: ended, 2.5)
@@ -423,7 +418,7 @@ def test_a_leader_that_stops_does_not_wait_long_for_a_successor_that_is_gone(tri
 def test_a_leader_that_stops_tries_again_when_the_call_to_take_over_is_lost(trio):
     leader, left = trio.leader(), []
     trio.net.dropped_kinds = {MessageType.TIMEOUT_NOW}
-    trio[leader].engine.management.member_changes.leave(lambda: left.append(True))
+    trio[leader].engine.leave(lambda: left.append(True))
     trio.run(0.5)
     trio.net.dropped_kinds = set()
     trio.run_until(lambda: left, 2.0)

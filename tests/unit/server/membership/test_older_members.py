@@ -4,6 +4,7 @@ import pytest
 
 from petcd.core.cluster import kinds
 from petcd.server.membership import publication
+from tests.support.operations import change
 
 
 def restart(cluster, name):
@@ -26,7 +27,7 @@ def test_a_timeline_in_which_an_older_member_ran_is_not_compared(
         patch.setattr(publication, "LEVEL", 2)
         restart(cluster, "c")
     if is_removed:
-        cluster["a"].engine.management.member_changes.remove(cluster["c"].id, lambda *_: None, None)
+        change(cluster["a"].engine, "remove", cluster["c"].id)
         cluster.run_until(lambda: member.membership.is_all_current, 20.0)
     else:
         restart(cluster, "c")
@@ -38,8 +39,7 @@ def test_a_new_member_does_not_apply_its_learner_limit_to_old_entries(
     in_memory_cluster, monkeypatch, before, after
 ):
     def add(name, is_learner):
-        outcome, changes = [], cluster["a"].engine.management.member_changes
-        changes.add([f"http://{name}:2380"], is_learner, lambda _, x: outcome.append(x), None)
+        outcome = change(cluster["a"].engine, "add", [f"http://{name}:2380"], is_learner)
         cluster.run(3.0)
         return outcome[0]
 

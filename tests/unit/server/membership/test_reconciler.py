@@ -11,11 +11,11 @@ from petcd.core.cluster.reconciling import EXEMPT_LEARNERS_MAX
 from petcd.server.autopilot import cluster_view
 from petcd.server.peers.links import LINKS_PATH
 from petcd.wire.joining import JoinRequest
+from tests.support.operations import change
 
 
-def outcome_of(cluster, call, argument):
-    outcome = []
-    call(argument, lambda _, what: outcome.append(what), None)
+def outcome_of(cluster, engine, method, argument):
+    outcome = change(engine, method, argument)
     cluster.run_until(lambda: outcome, 10.0)
     return outcome[0]
 
@@ -28,7 +28,7 @@ def join(cluster, name, *, wants_vote=True, replaces=0):
     request = JoinRequest(
         peerURLs=[f"http://{name}:2380"], name=name, wants_vote=wants_vote, replaces=replaces
     )
-    outcome = outcome_of(cluster, leader(cluster).autopilot.joins.join, request)
+    outcome = outcome_of(cluster, leader(cluster), "join", request)
     if not isinstance(outcome, Exception):
         cluster.join(name, *outcome)
         cluster.run(3.0)
@@ -37,12 +37,11 @@ def join(cluster, name, *, wants_vote=True, replaces=0):
 
 def add_only(cluster, name, engine):
     request = JoinRequest(peerURLs=[f"http://{name}:2380"], name=name, wants_vote=True)
-    return outcome_of(cluster, engine.autopilot.joins.join, request)
+    return outcome_of(cluster, engine, "join", request)
 
 
 def promote(cluster, name):
-    call = leader(cluster).management.member_changes.promote
-    return isinstance(outcome_of(cluster, call, cluster[name].id), list)
+    return isinstance(outcome_of(cluster, leader(cluster), "promote", cluster[name].id), list)
 
 
 def names(engine):
@@ -69,7 +68,7 @@ def test_a_new_machine_is_swapped_for_a_dead_voter(trio):
     assert promote(trio, "d")
     trio.run(8.0)
     assert dead not in names(leader(trio)) and not leader(trio).autopilot.reconciler.waiting
-    outcome_of(trio, leader(trio).management.member_changes.remove, trio[other].id)
+    outcome_of(trio, leader(trio), "remove", trio[other].id)
     membership = leader(trio).member.membership
     assert membership.was_removed_automatically(trio[dead].id)
     assert membership.is_removed(trio[other].id)
@@ -173,7 +172,7 @@ def test_members_with_different_learner_limits_agree(trio):
     trio.run(8.0)
     join(trio, "s", wants_vote=False)
     for engine, size in ((leader(trio), 4), (raised.engine, 5)):
-        engine.management.member_changes.add(["http://t:2380"], True, lambda *_: None, None)
+        change(engine, "add", ["http://t:2380"], True)
         trio.run(2.0)
         assert {len(names(trio[name].engine)) for name in "abcs"} == {size}
 
@@ -184,7 +183,7 @@ def test_an_older_member_gets_a_snapshot_in_place_of_an_entry_it_would_reject(tr
     assert promote(trio, "d")
     monkeypatch.setattr(kinds, "LEVEL", 4)
     monkeypatch.setattr("petcd.core.member.membership_changes.annotation", lambda *_: None)
-    outcome_of(trio, leader(trio).management.member_changes.remove, trio["s"].id)
+    outcome_of(trio, leader(trio), "remove", trio["s"].id)
     trio.stop("s")
     join(trio, "old")
     trio.run(5.0)
@@ -233,10 +232,10 @@ def test_only_the_same_member_stays_out_after_an_operator_has_removed_it(
     urls = list(cluster["c"].member.membership.local.peer_urls)
     cluster.stop("c")
     cluster.run(8.0)
-    outcome_of(cluster, leader(cluster).management.member_changes.remove, cluster["c"].id)
+    outcome_of(cluster, leader(cluster), "remove", cluster["c"].id)
     follower = next(each for each in "ab" if each != cluster.leader())
     cluster.stop(follower), cluster.start(follower), cluster.run(8.0)
     request = JoinRequest(peerURLs=urls, name=name, wants_vote=True)
-    outcome = outcome_of(cluster, cluster[follower].engine.autopilot.joins.join, request)
+    outcome = outcome_of(cluster, cluster[follower].engine, "join", request)
     assert ("an operator has removed" in str(outcome)) is stays_out
     assert isinstance(outcome, tuple) is not stays_out

@@ -1,0 +1,34 @@
+"""KV.Compact. It is not in the `kv` module, which is compiled and holds only the hot paths."""
+
+from petcd.api.service_host import Host
+from petcd.api.v3.header import header_message
+from petcd.api.v3.unary import propose
+from petcd.core.member.apply import COMPACTION
+from petcd.core.mvcc.errors import Compacted
+from petcd.transport.http2.call import UnaryCall
+from petcd.wire.kv import CompactionRequest, CompactionResponse
+
+
+async def compact(host: Host, call: UnaryCall, body: bytes) -> CompactionResponse:
+    """Handle Compact.
+
+    If the request sets `physical`, respond only after the compacted revisions are deleted on disk.
+    As in etcd, this wait also applies if the response is the error that the revision is already
+    compacted.
+    """
+    is_physical = CompactionRequest.decode(body).physical
+    try:
+        await propose(host, call, COMPACTION, body)
+    except Compacted:
+        if is_physical:
+            await _wait_for_disk(host)
+        raise
+    if is_physical:
+        await _wait_for_disk(host)
+    return CompactionResponse(header=header_message(host, host.member.store.revision))
+
+
+async def _wait_for_disk(host: Host) -> None:
+    # The compaction has taken effect, so its outcome stands even if the backend is not synced.
+    revision = host.member.store.compact_revision
+    await host.tasks.spawn(host.maintenance.wait_compacted(revision)).succeeds()
