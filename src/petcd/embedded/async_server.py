@@ -7,7 +7,7 @@ describe the behavior of both classes in full.
 import asyncio
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import Any, Self, TypeVar, overload
+from typing import Any, Self, TypedDict, TypeVar, overload
 
 from petcd.client.aio.client import AsyncClient
 from petcd.client.codecs import Codec
@@ -39,6 +39,15 @@ NOT_FOR_TESTS = "wait() needs a production member: a test server runs until it i
 UNUSABLE = (ConfigError, StorageError, DataUnusable, MemberRemoved, TlsError, OSError)
 
 V = TypeVar("V")
+
+
+class _Access(TypedDict):
+    """The arguments with which a client reaches the members."""
+
+    endpoints: list[str]
+    user: str
+    password: str | Callable[[], str]
+    tls: Tls | None
 
 
 class AsyncClock:
@@ -247,9 +256,7 @@ class AsyncServer:
         """
         return AsyncClient(**self._access(user, password, tls), **options)
 
-    def _access(
-        self, user: str, password: str | Callable[[], str], tls: Tls | None
-    ) -> dict[str, Any]:
+    def _access(self, user: str, password: str | Callable[[], str], tls: Tls | None) -> _Access:
         """Return the client's endpoints, credentials and TLS, with the defaults of `client`.
 
         A client with TLS accepts no plaintext endpoint. If the member has URLs of both kinds,

@@ -14,13 +14,13 @@ from petcd.base.frozen import Frozen
 from petcd.base.go_text.strings import trim_space
 from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tokens
 from petcd.server.config.backup_flags import BackupConfig, backup_config
-from petcd.server.config.checks import LISTENING, check, reject_unsupported
+from petcd.server.config.checks import check, reject_unsupported
 from petcd.server.config.fallbacks import apply_fallbacks
 from petcd.server.config.feature_gates import GATES, apply_gates
 from petcd.server.config.flag_texts import ConfigError, Mistake, Settings
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.log_flags import Rotation, log_rotation
-from petcd.server.config.overload_flags import LIMIT_FLAGS, read_limits
+from petcd.server.config.overload_flags import read_limits
 from petcd.server.config.password_sources import initial_root_password
 from petcd.server.config.protection import find_mistakes, reject_without_data
 from petcd.server.config.shared_settings import shared_settings
@@ -301,8 +301,11 @@ def _as_root(join: JoinConfig, password: str) -> JoinConfig:
 
 
 def build(settings: Settings, notes: list[str]) -> ServerConfig:
-    """Build the typed configuration from validated settings, and fill in derived defaults."""
-    value = settings.value
+    """Build the typed configuration from validated settings, and fill in derived defaults.
+
+    The function exceeds the usual length, so that mypy sees the name of every field.
+    """
+    value, given = settings.value, settings.given
     return ServerConfig(
         name=settings.text("name"),
         data_dir=settings.text("data-dir") or f"{settings.text('name')}.etcd",
@@ -315,10 +318,23 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         corrupt_check_time_s=value("corrupt-check-time"),
         initial_corrupt_check=value("initial-corrupt-check"),
         compact_hash_check_time_s=_compact_hash_check_time_s(settings),
-        **_listen_urls(settings),
+        listen_peer_urls=_listen_urls(settings, "listen-peer-urls"),
+        listen_client_urls=_listen_urls(settings, "listen-client-urls"),
+        listen_client_http_urls=_listen_urls(settings, "listen-client-http-urls"),
+        listen_metrics_urls=_listen_urls(settings, "listen-metrics-urls"),
         initial_advertise_peer_urls=value("initial-advertise-peer-urls"),
         advertise_client_urls=value("advertise-client-urls"),
-        **_bootstrap(settings),
+        initial_cluster=_initial_cluster(settings),
+        initial_cluster_state=settings.text("initial-cluster-state"),
+        initial_cluster_token=settings.text("initial-cluster-token"),
+        join=_join_config(settings),
+        bootstrap_only=value("bootstrap-only"),
+        bootstrap_expect=value("bootstrap-expect"),
+        remove_dead_members_after_s=value("remove-dead-members-after"),
+        min_cluster_size=value("min-cluster-size"),
+        statefulset_credentials_dir=settings.text("statefulset-credentials-dir"),
+        leader_priority=value("leader-priority"),
+        leader_hold_down_s=value("leader-hold-down"),
         max_wals=value("max-wals"),
         quota_backend_bytes=value("quota-backend-bytes"),
         backend_batch_interval_s=value("backend-batch-interval"),
@@ -326,7 +342,10 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         max_txn_ops=value("max-txn-ops"),
         max_request_bytes=value("max-request-bytes"),
         max_concurrent_streams=value("max-concurrent-streams"),
-        **_overload_limits(settings),
+        memory_budget_bytes=value("memory-budget-bytes"),
+        user_rate_limits=read_limits(value("user-rate-limits")),
+        prefix_bytes_limits=read_limits(value("prefix-bytes-limits")),
+        prefix_keys_limits=read_limits(value("prefix-keys-limits")),
         keepalive_min_time_s=value("grpc-keepalive-min-time"),
         keepalive_interval_s=value("grpc-keepalive-interval"),
         keepalive_timeout_s=value("grpc-keepalive-timeout"),
@@ -339,10 +358,15 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         take_over=value("take-over"),
         etcd_version=settings.text("etcd-version"),
         auto_compaction_mode=settings.text("auto-compaction-mode"),
-        **_migration_dependent(settings),
+        auto_compaction_retention=settings.text("auto-compaction-retention"),
+        # The defaults of these two flags do not apply in a cluster that was migrated from etcd.
+        is_retention_given="auto-compaction-retention" in given,
+        v2_guest_access=value("v2-guest-access") if "v2-guest-access" in given else None,
         snapshot_catchup_entries=value("snapshot-catchup-entries"),
         watch_progress_interval_s=value("watch-progress-notify-interval"),
-        **_request_monitoring(settings),
+        warning_apply_s=value("warning-apply-duration"),
+        warning_unary_request_s=value("warning-unary-request-duration"),
+        request_accounting=value("request-accounting"),
         lease_checkpoint=value("enable-lease-checkpoint"),
         auth=auth_config(settings),
         client_tls=_listener_tls(settings, ""),
@@ -372,43 +396,9 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
     )
 
 
-def _migration_dependent(settings: Settings) -> dict[str, Any]:
-    """Return the settings whose defaults do not apply in a cluster that was migrated from etcd."""
-    retention, guests = "auto-compaction-retention", "v2-guest-access"
-    return {
-        "auto_compaction_retention": settings.text(retention),
-        "is_retention_given": retention in settings.given,
-        "v2_guest_access": settings.value(guests) if guests in settings.given else None,
-    }
-
-
-def _request_monitoring(settings: Settings) -> dict[str, Any]:
-    return {
-        "warning_apply_s": settings.value("warning-apply-duration"),
-        "warning_unary_request_s": settings.value("warning-unary-request-duration"),
-        "request_accounting": settings.value("request-accounting"),
-    }
-
-
 def _compact_hash_check_time_s(settings: Settings) -> float:
     is_on = settings.value("compact-hash-check-enabled")
     return float(settings.value("compact-hash-check-time")) if is_on else 0.0
-
-
-def _bootstrap(settings: Settings) -> dict[str, Any]:
-    return {
-        "initial_cluster": _initial_cluster(settings),
-        "initial_cluster_state": settings.text("initial-cluster-state"),
-        "initial_cluster_token": settings.text("initial-cluster-token"),
-        "join": _join_config(settings),
-        "bootstrap_only": settings.value("bootstrap-only"),
-        "bootstrap_expect": settings.value("bootstrap-expect"),
-        "remove_dead_members_after_s": settings.value("remove-dead-members-after"),
-        "min_cluster_size": settings.value("min-cluster-size"),
-        "statefulset_credentials_dir": settings.text("statefulset-credentials-dir"),
-        "leader_priority": settings.value("leader-priority"),
-        "leader_hold_down_s": settings.value("leader-hold-down"),
-    }
 
 
 def _join_config(settings: Settings) -> JoinConfig:
@@ -438,18 +428,9 @@ def _initial_cluster(settings: Settings) -> str:
     return ",".join(f"{name}={url}" for url in urls)
 
 
-def _listen_urls(settings: Settings) -> dict[str, Any]:
+def _listen_urls(settings: Settings, flag: str) -> tuple[str, ...]:
     """Return the listen URLs without duplicates, so that each address gets one socket."""
-    return {
-        name.replace("-", "_"): tuple(dict.fromkeys(settings.value(name))) for name in LISTENING
-    }
-
-
-def _overload_limits(settings: Settings) -> dict[str, Any]:
-    return {
-        "memory_budget_bytes": settings.value("memory-budget-bytes"),
-        **{name.replace("-", "_"): read_limits(settings.value(name)) for name in LIMIT_FLAGS},
-    }
+    return tuple(dict.fromkeys(settings.value(flag)))
 
 
 def _pages_config(settings: Settings) -> PagesConfig:
