@@ -143,8 +143,7 @@ class DeadlineExceeded(ClientError, TimeoutError):
 
     def explain(self) -> str:
         """Return a timeout message that includes the last connection error, if there was one."""
-        why = self.message.removesuffix(CONTEXT_DEADLINE).rpartition('desc = "')[2].rstrip('"')
-        why = why.removeprefix("transport: ").removeprefix("Error while dialing ")
+        why = timeout_cause(self)
         return f"timed out: {why}" if why else "timed out"
 
     def __str__(self) -> str:
@@ -272,7 +271,14 @@ class BadValue(ClientError, ValueError):
 
 TRANSIENT = (Unavailable, DeadlineExceeded, OutcomeUnknown, Overloaded)
 """The classes of the errors after which a retry may succeed. `is_transient` is more exact."""
+# A failed connection is reported as text within the status message, as in Go's client.
 _MISCONFIGURED = ("x509: ", "tls: ", "the server speaks TLS", "the server does not speak HTTP/2")
+
+
+def timeout_cause(error: DeadlineExceeded) -> str:
+    """Return the last connection error before a timeout, or "". The message has grpc-go's form."""
+    why = error.message.removesuffix(CONTEXT_DEADLINE).rpartition('desc = "')[2].rstrip('"')
+    return why.removeprefix("transport: ").removeprefix("Error while dialing ")
 
 
 def is_transient(error: ClientError) -> bool:
@@ -288,6 +294,7 @@ def is_transient(error: ClientError) -> bool:
 def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:
     """Build the exception for a non-zero gRPC status."""
     cls = Compacted if message == COMPACTED else _BY_CODE.get(code, ClientError)
+    # Released members mark these errors only by their wording, so the wording is protocol.
     if cls is ResourceExhausted and message.startswith("petcd: "):
         cls, unprocessed = Overloaded if "retry later" in message else cls, True
     error = cls(message, code)

@@ -34,6 +34,7 @@ _TOO_LONG: Final = (
     413,
     "the request is too large: send a smaller value or raise --max-request-bytes",
 )
+# The keys are etcd's error strings, which are part of the protocol.
 _KNOWN_ERRORS: Final[dict[str, tuple[int, str]]] = {
     "user name is empty": (401, f"authentication is required: {_LOG_IN}"),
     "invalid auth token": (401, f"the token is invalid or has expired: {_LOG_IN}"),

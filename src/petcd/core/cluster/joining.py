@@ -15,6 +15,7 @@ from petcd.core.cluster.quorum_check import quorum, voters_of
 # The leader replaces a member only after this many election timeouts without a response.
 REPLACE_TIMEOUTS = 5
 _MARK_BITS = 24
+# Joining members of released versions recognize the rejection by this text, so it must not change.
 RETIRED = "an operator has removed this member"
 
 

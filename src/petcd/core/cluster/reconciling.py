@@ -74,11 +74,13 @@ class Step(NamedTuple):
     """A change of one member and its reason, or `WAIT` and the obstacle.
 
     The reason appears in the metrics, so it identifies members only by ID (`base.member_names`).
+    `is_merely_down` means that the member does not respond, but does not count as dead.
     """
 
     action: str
     member: MemberInfo
     reason: str
+    is_merely_down: bool = False
 
 
 def decide(cluster: Observed) -> Step | None:
@@ -99,7 +101,7 @@ def step_for(cluster: Observed, member: MemberInfo) -> Step | None:
     if member.is_learner and silent_s >= ABANDONED_TIMEOUTS * cluster.election_s:
         step = Step(EXPIRE, member, "the member stopped responding while it was joining")
     elif not cluster.is_dead(member):
-        return Step(WAIT, member, "the member does not respond")
+        return Step(WAIT, member, "the member does not respond", is_merely_down=True)
     elif not member.is_learner and len(voters_of(cluster.members)) <= cluster.voters_min:
         return Step(WAIT, member, "the member is dead; start a replacement with --join")
     elif member.id in cluster.retired:

@@ -50,6 +50,7 @@ from petcd.wire.joining import JoinRequest
 RETRY_S = 0.25
 # How often an unchanged reason for waiting is logged again.
 REPORT_S = 5.0
+# etcd's error strings, which are part of the protocol.
 _URLS_IN_USE = "etcdserver: Peer URLs already exists"
 _UNHEALTHY = "etcdserver: unhealthy cluster"
 _NOT_READY = "etcdserver: can only promote a learner member which is in sync with leader"
@@ -317,7 +318,7 @@ def explain(error: ClientError) -> str:
         return f"{_UNHEALTHY}: enough members must have been connected for five seconds"
     if error.message == _NOT_READY:
         return f"{_NOT_READY}; if this lasts, `petcd doctor` shows what the leader is waiting for"
-    if error.explain() == "timed out":
+    if isinstance(error, errors.DeadlineExceeded) and not errors.timeout_cause(error):
         return "timed out: no cluster with a quorum responds at the --join URLs"
     return error.explain()
 
