@@ -16,7 +16,7 @@ def change(engine, method, *arguments, outcomes=None):
     elif method in ("move_leader", "request_leader"):
         operation = host.succession.move_leader(*arguments, may_forward=method == "request_leader")
     elif method == "join":
-        operation = host.joins.join(*arguments)
+        operation = host.admission.join(*arguments)
     else:
         operation = getattr(host.conf_changes, method)(*arguments)
     return start(engine, operation, outcomes)

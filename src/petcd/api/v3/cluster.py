@@ -80,7 +80,7 @@ class ClusterService:
         host = self._host
         request.peerURLs = _checked_urls(request.peerURLs)
         if request.name:
-            adding = host.joins.join(request)
+            adding = host.admission.join(request)
         else:
             adding = host.conf_changes.add(request.peerURLs, request.isLearner)
         added, members = await host.tasks.spawn(adding)

@@ -5,9 +5,8 @@ safety rules apply unchanged.
 
     gate            whether all members understand petcd's own peer requests
     actions         the log line and the metric of each automatic action
-    joins           serves the MemberAdd requests of members that run with --join
     cluster_view    what the leader observes about the members; approves promotions
-    reconciler      removes dead and replaced members
+    reconciler      removes dead and replaced members, and admits those that run with --join
     self_promotion  requests this member's promotion after it has joined and caught up
     stop_delay      delays the shutdown of a StatefulSet's member while the quorum needs it
     fast_failover   starts an election early when the leader is known to be down

@@ -2,7 +2,7 @@
 
 etcd's data   is converted first, if --take-over is set (`take_over`)
 a WAL         the member restarts (`restarting`), or sets the data aside if it needs a new ID
-nothing       the member joins (`joining`), or takes its ID from the initial members (`first_start`)
+nothing       the member joins (`join_steps`), or is one of the initial members (`first_start`)
 
 From the moment of locking, `directory_watch` checks that the directories stay in place. If another
 directory appears while the member waits without data, such as a volume that is mounted late, the
@@ -16,7 +16,9 @@ from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
 
 from petcd.api.doctor.data_faults import Fault, fault_in
+from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.core.cluster import MemberInfo
+from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
@@ -34,7 +36,8 @@ from petcd.server.start.directory_watch import DirectoryWatch, find_loss
 from petcd.server.start.first_start import FirstStart, first_start
 from petcd.server.start.force_flag import without_used_flag
 from petcd.server.start.identity import MustRejoin
-from petcd.server.start.join_link import join_cluster, read_record
+from petcd.server.start.join_link import join_link, read_record, write_record
+from petcd.server.start.joining import Joining, JoinRecord
 from petcd.server.start.late_volume import VOLUME_WAIT_S, is_on_own_volume
 from petcd.server.start.opening import Opened
 from petcd.server.start.restarting import Restart, closed_by, in_thread
@@ -220,9 +223,33 @@ class DataOnDisk:
                 # Outdated data proves no loss: it may be an old copy in the mount point.
                 is_lost = was_set_aside or state.repaired == Fault.CORRUPT
                 wait_s = 0 if is_lost or is_on_own_volume(config.data_dir) else VOLUME_WAIT_S
-                return await join_cluster(config, data_dir, peers, log, state, wait_s)
+                return await self._join(config, data_dir, peers, state, wait_s)
             config = with_members(config, initial)
         return await first_start(config, peers, log)
+
+    async def _join(
+        self,
+        config: ServerConfig,
+        data_dir: DataDir,
+        peers: HttpClient,
+        state: MemberState,
+        volume_wait_s: float,
+    ) -> FirstStart:
+        """Add this member to the cluster, as a learner. Raises ConfigError and OSError."""
+        try:
+            read_peer_urls(config.initial_advertise_peer_urls)
+        except BadPeerUrls as error:
+            raise ConfigError(f"--initial-advertise-peer-urls: {error}") from None
+
+        def save(record: JoinRecord) -> None:
+            state.is_empty = False
+            write_record(data_dir, record)
+
+        state.enter(Phase.JOINING)
+        self._log.info("joining a cluster", urls=list(config.join.urls))
+        async with join_link(config, peers) as link:
+            joining = Joining(config, link, self._log, lambda why: state.enter(Phase.JOINING, why))
+            return await joining.add(read_record(data_dir), save, volume_wait_s)
 
     def _open_directory(self, lock: DirectoryLock) -> DataDir:
         log = self._log

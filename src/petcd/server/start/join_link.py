@@ -1,6 +1,6 @@
 """The network connections and the record file of a real process that joins a cluster.
 
-The steps of joining are in `joining`.
+The steps of joining are in `join_steps`.
 """
 
 import asyncio
@@ -9,7 +9,6 @@ import os
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 
-from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.credentials import Credentials
@@ -22,14 +21,12 @@ from petcd.core.cluster import MemberInfo
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.password_sources import read_password_file
 from petcd.server.config.settings import JoinConfig, ServerConfig
-from petcd.server.observability.log import LogLines
-from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.links import LINKS_PATH
 from petcd.server.peers.rafthttp.errors import PeerError
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.process.certificates import grpc_tls
-from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions
-from petcd.server.start.joining import Joining, JoinRecord
+from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, check_versions
+from petcd.server.start.joining import JoinRecord
 from petcd.storage.datadir import DataDir
 from petcd.storage.files import replace_file
 from petcd.transport.http1.client import HttpClient
@@ -43,7 +40,7 @@ LIST_TIMEOUT_S = 1.0
 
 
 class JoinLink:
-    """The `joining.Link` that uses gRPC for the --join URLs and `peers` for the peer ports."""
+    """The `join_steps.Link` that uses gRPC for the --join URLs and `peers` for the peer ports."""
 
     def __init__(self, config: ServerConfig, peers: HttpClient) -> None:
         """Raises ConfigError if a URL, a certificate or the password file is unusable."""
@@ -133,31 +130,6 @@ async def join_link(config: ServerConfig, peers: HttpClient) -> AsyncIterator[Jo
         await link.close()
 
 
-async def join_cluster(
-    config: ServerConfig,
-    data_dir: DataDir,
-    peers: HttpClient,
-    log: LogLines,
-    state: MemberState,
-    volume_wait_s: float,
-) -> FirstStart:
-    """Add a member without data to the cluster, as a learner. Raises ConfigError and OSError."""
-    try:
-        read_peer_urls(config.initial_advertise_peer_urls)
-    except BadPeerUrls as error:
-        raise ConfigError(f"--initial-advertise-peer-urls: {error}") from None
-
-    def save(record: JoinRecord) -> None:
-        state.is_empty = False
-        replace_file(_record_path(data_dir), json.dumps(record._asdict()).encode() + b"\n")
-
-    state.enter(Phase.JOINING)
-    log.info("joining a cluster", urls=list(config.join.urls))
-    async with join_link(config, peers) as link:
-        joining = Joining(config, link, log, lambda why: state.enter(Phase.JOINING, why))
-        return await joining.add(read_record(data_dir), save, volume_wait_s)
-
-
 async def peer_urls_at_join(config: ServerConfig, peers: HttpClient) -> list[str]:
     """Return the peer URLs of the cluster at the --join URLs, or none if they are unavailable."""
     if config.join.urls:
@@ -178,6 +150,11 @@ def read_record(data_dir: DataDir) -> JoinRecord | None:
         if all(isinstance(value, int) for value in record):
             return record
     return None
+
+
+def write_record(data_dir: DataDir, record: JoinRecord) -> None:
+    """Store the join record durably. Raises OSError."""
+    replace_file(_record_path(data_dir), json.dumps(record._asdict()).encode() + b"\n")
 
 
 def _record_path(data_dir: DataDir) -> str:

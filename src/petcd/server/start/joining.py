@@ -5,7 +5,7 @@
 
 The member uses the Cluster API like `etcdctl`, so joining needs the permissions of `member add`. If
 the cluster still lists a member with the same name and peer URLs, the MemberAdd request also asks
-the leader to remove that old ID first (see `server.autopilot.joins`).
+the leader to remove that old ID first (see `server.autopilot.reconciler`).
 
 A process without a WAL never takes an ID that may have run before, because that ID may have voted
 or acknowledged entries. The join record makes every step resumable after a crash:

@@ -15,7 +15,7 @@ from petcd.core.lease import LeaseNotFound
 from petcd.server.config.settings import default_config
 from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.lease_renewal import parse_renewal, parse_time_to_live
-from petcd.server.membership.promotions import parse_promotion
+from petcd.server.membership.conf_changes import parse_promotion
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.transport.http1.client import HttpClient
 

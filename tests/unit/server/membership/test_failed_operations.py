@@ -5,7 +5,7 @@ import gc
 import pytest
 
 from petcd.core.member.errors import LearnerNotReady
-from petcd.server.autopilot.joins import REPLACE_PATH
+from petcd.server.autopilot.reconciler import REPLACE_PATH
 from petcd.server.integrity.learner_check import MISMATCH_VALID_S
 from petcd.server.peers.links import LINKS_PATH
 from petcd.wire.joining import JoinRequest

@@ -4,7 +4,7 @@ import pytest
 
 from petcd.core.cluster import MemberInfo, TooManyLearners
 from petcd.core.cluster.joining import are_others_a_quorum, is_meant_to_vote
-from petcd.server.autopilot.joins import REPLACE_PATH
+from petcd.server.autopilot.reconciler import REPLACE_PATH
 from petcd.wire.joining import JoinRequest
 from tests.support.operations import change
 
