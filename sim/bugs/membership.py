@@ -14,7 +14,7 @@ from petcd.core.raft.tracking.progress import Progress
 from petcd.core.raft.tracking.tracker import GroupConfig
 from petcd.core.raft.types import ConfChangeSingle, ConfChangeType, ConfState
 from petcd.server.snapshots import sender
-from petcd.server.start import joining
+from petcd.server.start import join_steps
 from sim import admin, network
 from sim.bugs.definition import SHORT_RUN, SeededBug
 from sim.bugs.patching import Patch
@@ -85,10 +85,10 @@ def _slow_links() -> list[Patch]:
 def _replaced_member_keeps_its_id() -> list[Patch]:
     """A member without data takes the ID that the cluster lists for its name and peer URLs."""
 
-    def has_never_run(member: MemberInfo, record: joining.JoinRecord) -> bool:
+    def has_never_run(member: MemberInfo, record: join_steps.JoinRecord) -> bool:
         return True
 
-    return [Patch(joining, "has_never_run", has_never_run)]
+    return [Patch(join_steps, "has_never_run", has_never_run)]
 
 
 _CHANGES = {

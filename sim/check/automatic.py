@@ -17,7 +17,7 @@ from math import inf
 from typing import Any
 
 from petcd.core.cluster import MemberInfo, reconciling
-from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.reconciling import Observed, Step
 from petcd.core.member import Member
 from petcd.core.raft.changes import decode_conf_change

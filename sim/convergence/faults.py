@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from copy import copy
 
 from petcd.client import methods
-from petcd.core.cluster.joining import is_meant_to_vote
+from petcd.core.cluster.join_rules import is_meant_to_vote
 from petcd.core.cluster.quorum_check import quorum, voters_of
 from petcd.wire.cluster import MemberAddRequest
 from sim.cluster import Slot

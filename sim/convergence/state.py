@@ -12,7 +12,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.core.cluster.startup import Candidate
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.first_start import FirstStart
-from petcd.server.start.joining import JoinRecord
+from petcd.server.start.join_steps import JoinRecord
 from sim.calls import Connection
 from sim.check.automatic import AutomaticChanges
 from sim.check.invariants import Invariants, InvariantViolation

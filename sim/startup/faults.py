@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from petcd.client import methods
-from petcd.core.cluster.joining import RETIRED
+from petcd.core.cluster.join_rules import RETIRED
 from petcd.core.member.timeline import TIMELINE_KEY
 from petcd.server.config.settings import ServerConfig
 from petcd.wire.cluster import MemberAddRequest, MemberRemoveRequest

@@ -184,7 +184,7 @@ def loading_progress(show: bool, log: Logger) -> Callable[[int], None]:
     return progress
 
 
-class Member:
+class MemberProcess:
     """Runs a `Server` as the `etcd` process. It shows loading progress, handles signals, and makes
     the process exit when the member is removed from the cluster."""
 
@@ -299,7 +299,7 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
         # systemd's watchdog would interrupt a long repair, so systemd must restart the member.
         restarts = "WATCHDOG_USEC" not in os.environ
         try:
-            member = Member(config, log, restarts=restarts)
+            member = MemberProcess(config, log, restarts=restarts)
             serve(member, log, lambda: show("member"), member.status)
             return
         except ClusterFull as error:

@@ -22,7 +22,7 @@ from petcd.cli.init_output import (
 )
 from petcd.tools.cluster_files import production
 from petcd.tools.cluster_files.folder import BACKUP_KEY, Folder, FolderError, Hosts
-from petcd.tools.cluster_files.members import Member, checked_name, member_of, members_from
+from petcd.tools.cluster_files.members import PlannedMember, checked_name, member_of, members_from
 
 FOLDER = "petcd-tls"
 MEMBER = "m1=127.0.0.1"
@@ -87,7 +87,7 @@ def _create(folder: Folder, flags: FlagSet) -> str:
 
 
 def _create_for_production(
-    folder: Folder, members: Sequence[Member], clients: Sequence[str], flags: FlagSet
+    folder: Folder, members: Sequence[PlannedMember], clients: Sequence[str], flags: FlagSet
 ) -> str:
     changes, backup_dir = _changes(flags), _backup_dir(flags, members)
 
@@ -174,7 +174,7 @@ def _changes(flags: FlagSet) -> dict[str, str]:
     return changes
 
 
-def _backup_dir(flags: FlagSet, members: Sequence[Member]) -> str:
+def _backup_dir(flags: FlagSet, members: Sequence[PlannedMember]) -> str:
     _check_hosts(members)
     path = flags.string("backup-dir")
     if members[0].is_local:
@@ -184,7 +184,7 @@ def _backup_dir(flags: FlagSet, members: Sequence[Member]) -> str:
     return os.path.normpath(path)
 
 
-def _check_hosts(members: Sequence[Member]) -> None:
+def _check_hosts(members: Sequence[PlannedMember]) -> None:
     if len({member.is_local for member in members}) > 1:
         raise FolderError("other hosts cannot reach a loopback address; use the member's own")
     hosts = [member.place.host for member in members if not member.is_local]
@@ -192,7 +192,7 @@ def _check_hosts(members: Sequence[Member]) -> None:
         raise FolderError(f"{host} would run two members; use another host, or --retire one first")
 
 
-def _additions(folder: Folder, flags: FlagSet) -> tuple[list[Member], list[str]]:
+def _additions(folder: Folder, flags: FlagSet) -> tuple[list[PlannedMember], list[str]]:
     known = [member_of(values) for values in folder.configurations().values()]
     members = members_from(flags.strings("member"), known)
     clients = [checked_name(name) for name in flags.strings("client")]

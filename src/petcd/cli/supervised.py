@@ -20,7 +20,7 @@ from contextlib import suppress
 from petcd.cli.etcd import permanent_objects
 
 with permanent_objects():
-    from petcd.cli.etcd_member import CORRUPTION_ADVICE, Member
+    from petcd.cli.etcd_member import CORRUPTION_ADVICE, MemberProcess
     from petcd.cli.serving import serve
     from petcd.embedded.child_process import POLL_INTERVAL_S, READY
     from petcd.embedded.exits import REMOVED, START_ERRORS, STOP_S, Exit, failed_start
@@ -59,7 +59,7 @@ def run(control: socket.socket, arguments: list[str]) -> Exit | None:
         )
         log.write_in_thread()  # The application may be too busy to read the log.
         config = report_problems(config, log)
-        member = Member(config, log)
+        member = MemberProcess(config, log)
         serve(member, log, lambda: report(control, READY))
     except (WalCorrupt, WalNotFound, BackendCorrupt) as error:
         return failed_start(error)._replace(why=f"{error}; {CORRUPTION_ADVICE}")

@@ -19,7 +19,7 @@ from petcd.embedded import proposals
 from petcd.embedded.clock import WallClock
 from petcd.embedded.errors import ServerError
 from petcd.embedded.links import Links
-from petcd.embedded.member import Member
+from petcd.embedded.member import EmbeddedMember
 from petcd.embedded.options import Options
 from petcd.embedded.site import Site
 from petcd.server.config.bcrypt_hashes import hash_at
@@ -88,7 +88,7 @@ class AsyncServer:
         self._wall = WallClock()
         self._links = Links()
         self._site: Site | None = None
-        self._members: dict[str, Member] = {}
+        self._members: dict[str, EmbeddedMember] = {}
         self._hashes: dict[str, bytes] = {}
         self._unusable = "has not started: use a `with` block or call start()"
 
@@ -111,7 +111,7 @@ class AsyncServer:
             raise ServerError(f"cannot start the server: {reason(error)}") from error
         in_memory = not self._options.data_dir
         for config in site.configs:
-            self._members[config.name] = Member(
+            self._members[config.name] = EmbeddedMember(
                 config=config, links=self._links, clock=self._wall, in_memory=in_memory
             )
         await self._begin(self._members.values())
@@ -121,7 +121,7 @@ class AsyncServer:
         self._hashes = {name: hash_at(password, cost) for name, password in users.items()}
         await self._set_up_users()
 
-    async def _begin(self, members: Iterable[Member]) -> None:
+    async def _begin(self, members: Iterable[EmbeddedMember]) -> None:
         """Start `members`, and wait until every member that can reach a quorum serves clients.
 
         Raises ServerError.
@@ -289,7 +289,7 @@ class AsyncServer:
         if self._unusable:
             raise ServerError(f"the server {self._unusable}")
 
-    def _named(self, names: Iterable[str]) -> list[Member]:
+    def _named(self, names: Iterable[str]) -> list[EmbeddedMember]:
         """Return the named members, or all members if `names` is empty. Raises ServerError."""
         self.check_open()
         found = [self._members.get(name) for name in names] or list(self._members.values())
@@ -300,7 +300,7 @@ class AsyncServer:
             )
         return [member for member in found if member is not None]
 
-    def _has_quorum(self, member: Member) -> bool:
+    def _has_quorum(self, member: EmbeddedMember) -> bool:
         """Return whether `member` is running or starting, and can reach a majority of the members,
         counting itself. Stopped and paused members do not count."""
         reached = [

@@ -23,7 +23,7 @@ from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 LAST_MESSAGES_S = 0.2
 
 
-class Member:
+class EmbeddedMember:
     """Starts, stops, pauses and kills one member."""
 
     def __init__(

@@ -33,7 +33,7 @@ PACKAGES = {
     "console": "petcd",
     "doctor": "petcd",
     "usage": "petcd",
-    "joining": "petcd",
+    "join_request": "petcd",
     "retention": "petcd",
     "health": "grpc.health.v1",
     "lock": "v3lockpb",

@@ -26,7 +26,7 @@ from petcd.wire.cluster import (
     MemberUpdateResponse,
 )
 from petcd.wire.header import ResponseHeader
-from petcd.wire.joining import JoinRequest
+from petcd.wire.join_request import JoinRequest
 
 _BAD_URLS = "etcdserver: given member URLs are invalid"
 

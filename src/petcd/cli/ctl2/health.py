@@ -13,7 +13,7 @@ from petcd.cli.framework.flags import BOOL, Flag
 from petcd.client.v2.cluster import Cluster, json_object
 from petcd.client.v2.errors import V2Failure
 from petcd.client.v2.exchange import Request
-from petcd.client.v2.members import Member, member_list
+from petcd.client.v2.members import V2Member, member_list
 from petcd.client.v2.url import Url
 
 PAUSE_S = 10.0
@@ -40,7 +40,7 @@ def run(session: Session) -> None:
         raise CommandFailed("", NOT_HEALTHY)
 
 
-def _check_all(session: Session, cluster: Cluster, members: Sequence[Member]) -> bool:
+def _check_all(session: Session, cluster: Cluster, members: Sequence[V2Member]) -> bool:
     """Print the health of each member and of the cluster. Return True if all are healthy."""
     count = sum([_is_healthy(session, cluster, member) for member in members])
     if count == len(members):
@@ -51,7 +51,7 @@ def _check_all(session: Session, cluster: Cluster, members: Sequence[Member]) ->
     return count == len(members)
 
 
-def _is_healthy(session: Session, cluster: Cluster, member: Member) -> bool:
+def _is_healthy(session: Session, cluster: Cluster, member: V2Member) -> bool:
     line = session.console.line
     if not member.client_urls:
         line(f"member {member.id} is unreachable: no available published client urls")

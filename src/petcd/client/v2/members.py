@@ -15,7 +15,7 @@ from petcd.client.v2.url import Url, clean_path, escape_path
 JSON = "application/json"
 
 
-class Member:
+class V2Member:
     """A cluster member. `id` is hexadecimal, and `name` is empty until the member has started."""
 
     __slots__ = ("client_urls", "id", "name", "peer_urls")
@@ -44,13 +44,13 @@ def json_body(fields: dict[str, object]) -> str:
     return replace_surrogates(json.dumps(fields, ensure_ascii=False, separators=(",", ":")))
 
 
-def member_list(cluster: Cluster, until: float | None) -> list[Member]:
+def member_list(cluster: Cluster, until: float | None) -> list[V2Member]:
     """List all members. Raises V2Failure."""
     response = checked(cluster.ask(lambda url: _request(url, "GET"), until), 200)
     found = json_object(response.body).get("members") or []
     if not isinstance(found, list):
         raise InvalidResponse
-    return [Member(fields) for fields in found if isinstance(fields, dict)]
+    return [V2Member(fields) for fields in found if isinstance(fields, dict)]
 
 
 def sync_endpoints(cluster: Cluster, until: float | None) -> None:
@@ -58,13 +58,13 @@ def sync_endpoints(cluster: Cluster, until: float | None) -> None:
     cluster.use([url for member in member_list(cluster, until) for url in member.client_urls])
 
 
-def member_leader(cluster: Cluster, until: float | None) -> Member:
+def member_leader(cluster: Cluster, until: float | None) -> V2Member:
     """Return the leader. Raises V2Failure."""
     response = checked(cluster.ask(lambda url: _request(url, "GET", "leader"), until), 200)
-    return Member(json_object(response.body))
+    return V2Member(json_object(response.body))
 
 
-def member_add(cluster: Cluster, peer_url: str, until: float | None) -> Member:
+def member_add(cluster: Cluster, peer_url: str, until: float | None) -> V2Member:
     """Add a member and return it.
 
     Raises V2Failure. If the server rejects the change, the exception is the subclass `Refused`,
@@ -74,7 +74,7 @@ def member_add(cluster: Cluster, peer_url: str, until: float | None) -> Member:
     response = checked(cluster.ask(lambda url: _request(url, "POST", "", urls), until), 201, 409)
     if response.status != 201:
         raise Refused(message(response.body))
-    return Member(json_object(response.body))
+    return V2Member(json_object(response.body))
 
 
 def member_update(

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from petcd.base.member_names import URLS_OF
 from petcd.core.cluster.ids import format_id
-from petcd.core.cluster.joining import (
+from petcd.core.cluster.join_rules import (
     REPLACE_TIMEOUTS,
     Applicant,
     are_others_a_quorum,

@@ -28,7 +28,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from petcd.core.cluster.ids import format_id
-from petcd.core.cluster.joining import Applicant, is_joining
+from petcd.core.cluster.join_rules import Applicant, is_joining
 from petcd.core.cluster.membership import MemberInfo, Membership
 from petcd.core.cluster.quorum_check import quorum, voters_of
 

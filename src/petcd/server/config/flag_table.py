@@ -19,7 +19,7 @@ from petcd.base.guards import LENIENT, STRICT
 from petcd.server.config.backup_flags import BACKUP
 from petcd.server.config.discovery_flags import DISCOVERY
 from petcd.server.config.flag import Flag, Kind, Support
-from petcd.server.config.join_flags import JOINING
+from petcd.server.config.membership_flags import JOINING
 from petcd.server.config.monitoring_flags import MONITORING
 from petcd.server.config.overload_flags import OVERLOAD
 from petcd.server.config.security_flags import AUTH, SECURITY

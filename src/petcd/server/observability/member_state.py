@@ -15,7 +15,7 @@ from typing import Protocol
 from petcd.base.prometheus import Family, gauge
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.ids import parse_id
-from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import REMOVALS, Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member

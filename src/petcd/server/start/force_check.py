@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from petcd.core.cluster import MemberInfo
-from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.startup import Standing, force_obstacle, standing_as
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig

@@ -16,7 +16,7 @@ from urllib.parse import urlencode
 
 from petcd.client.errors import ClientError
 from petcd.core.cluster import MemberInfo, format_id
-from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import (
     Action,
@@ -42,8 +42,8 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.member_reports import Waiting, fetch_reports, join_client
-from petcd.server.start.join_link import join_link
-from petcd.server.start.joining import Link, explain, list_members
+from petcd.server.start.join_io import join_link
+from petcd.server.start.join_steps import Link, explain, list_members
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.repair import members_in
 from petcd.transport.http1.client import HttpClient

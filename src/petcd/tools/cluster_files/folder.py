@@ -46,7 +46,7 @@ from petcd.tools.cluster_files.authority import (
 )
 from petcd.tools.cluster_files.members import (
     LOCAL,
-    Member,
+    PlannedMember,
     configuration,
     directory_of,
     member_of,
@@ -152,7 +152,7 @@ class Folder:
 
     def create(
         self,
-        members: Sequence[Member],
+        members: Sequence[PlannedMember],
         clients: Sequence[str],
         hosts: Hosts,
         extend: Callable[["Folder"], None] = lambda part: None,
@@ -191,7 +191,11 @@ class Folder:
             OsFiles().remove(self.at(name))
 
     def _fill(
-        self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts, final_path: str
+        self,
+        members: Sequence[PlannedMember],
+        clients: Sequence[str],
+        hosts: Hosts,
+        final_path: str,
     ) -> None:
         for role in ROLES:
             self.write(role.key, Authority.make(role.title, self.now).identity.pem())
@@ -203,7 +207,7 @@ class Folder:
         for name in clients:
             self.add_client(name, f"clients/{name}.pem")
 
-    def add(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
+    def add(self, members: Sequence[PlannedMember], clients: Sequence[str], hosts: Hosts) -> None:
         """Add clients, and members that will join the running cluster."""
         if len(members) > 1 and not self.is_production:
             raise FolderError(
@@ -223,14 +227,14 @@ class Folder:
         for name in clients:
             self.add_client(name, f"clients/{name}.pem")
 
-    def check_additions(self, members: Sequence[Member], clients: Sequence[str]) -> None:
+    def check_additions(self, members: Sequence[PlannedMember], clients: Sequence[str]) -> None:
         """Raise FolderError if one of the members or clients already has files."""
         names = [f"clients/{name}.pem" for name in clients]
         for name in [*names, *(f"members/{member.name}" for member in members)]:
             if os.path.lexists(self.at(name)):
                 raise FolderError(f"{self.at(name)} already exists: use --renew to reissue it")
 
-    def _add_member(self, member: Member, values: dict[str, Any]) -> None:
+    def _add_member(self, member: PlannedMember, values: dict[str, Any]) -> None:
         """Write a member's files to a temporary directory, then rename it into place."""
         part, final = f"members/.{member.name}.part", f"members/{member.name}"
         shutil.rmtree(self.at(part), ignore_errors=True)
@@ -453,8 +457,8 @@ def _with_shared(others: Sequence[Any], own: dict[str, Any]) -> dict[str, Any]:
 
 
 def _placed(
-    member: Member,
-    cluster: Sequence[Member],
+    member: PlannedMember,
+    cluster: Sequence[PlannedMember],
     hosts: Hosts,
     path: str,
     *,

@@ -28,7 +28,7 @@ _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_.-]{0,249}[A-Za-z0-9_])
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class PlannedMember:
     """A member of a new cluster: its address, and all host names and IP addresses that its
     certificates must be valid for."""
 
@@ -46,7 +46,7 @@ class Member:
         return host == "localhost" or (_is_address(host) and ipaddress.ip_address(host).is_loopback)
 
 
-def members_from(words: Iterable[str], taken: Sequence[Member] = ()) -> list[Member]:
+def members_from(words: Iterable[str], taken: Sequence[PlannedMember] = ()) -> list[PlannedMember]:
     """Parse the value of `--member`, already split at commas, into members. Raises ValueError.
 
     An item of the form NAME=HOST starts a new member. Each following item without `=` is an
@@ -78,7 +78,7 @@ def checked_name(name: str) -> str:
     return name
 
 
-def _member(name: str, hosts: Sequence[str], others: Sequence[Member]) -> Member:
+def _member(name: str, hosts: Sequence[str], others: Sequence[PlannedMember]) -> PlannedMember:
     first, port = _split(hosts[0])
     for host in (first, *hosts[1:]):
         _check_host(host)
@@ -92,7 +92,7 @@ def _member(name: str, hosts: Sequence[str], others: Sequence[Member]) -> Member
     elif any(abs(port - each) < 2 for each in used):
         raise ValueError(f"{name}: another member uses {first}:{port}, or the port next to it")
     place = MemberAddress(name, first, client_port=port, peer_port=port + 1, scheme="https")
-    return Member(place, tuple(dict.fromkeys((first, *hosts[1:]))))
+    return PlannedMember(place, tuple(dict.fromkeys((first, *hosts[1:]))))
 
 
 def _split(text: str) -> tuple[str, int]:
@@ -124,8 +124,8 @@ def _check_host(host: str) -> None:
 
 
 def settings(
-    member: Member,
-    cluster: Sequence[Member],
+    member: PlannedMember,
+    cluster: Sequence[PlannedMember],
     *,
     folder: str,
     data_dir: str,
@@ -172,7 +172,7 @@ def directory_of(values: Mapping[str, Any]) -> str:
     return os.path.dirname(str(values["peer-transport-security"]["cert-file"]))
 
 
-def member_of(values: Mapping[str, Any]) -> Member:
+def member_of(values: Mapping[str, Any]) -> PlannedMember:
     """Return the member that a configuration file describes. Raises KeyError, ValueError."""
     (member,) = members_from([f"{values['name']}={_host_port(values['advertise-client-urls'])}"])
     _, peer_port = _split(_host_port(values["initial-advertise-peer-urls"]))

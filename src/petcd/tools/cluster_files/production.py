@@ -38,7 +38,7 @@ from petcd.tools.cluster_files.folder import (
     FolderError,
     read,
 )
-from petcd.tools.cluster_files.members import Member, directory_of, member_of
+from petcd.tools.cluster_files.members import PlannedMember, directory_of, member_of
 from petcd.tools.cluster_files.settings_file import SettingsFile, listed
 
 ROOT_PASSWORD = "root-password"
@@ -111,7 +111,9 @@ def checked_config(file: SettingsFile, environment: Mapping[str, str]) -> Server
             raise FolderError(f"the member would not start: {text}") from None
 
 
-def change_join(folder: Folder, *, add: Iterable[Member] = (), drop: Iterable[Member] = ()) -> None:
+def change_join(
+    folder: Folder, *, add: Iterable[PlannedMember] = (), drop: Iterable[PlannedMember] = ()
+) -> None:
     """Add and remove client URLs in every member's `join`, and keep any other URLs."""
     added, dropped = ([member.place.client_url for member in each] for each in (add, drop))
     files = _settings_files(folder)

@@ -196,7 +196,7 @@ class _Run:
             if head.name in SHORT_CIRCUIT:
                 return self._decided(head.name, command, dot, last)
             return self._call(function, head.name, command, self._arguments(rest, dot, last))
-        if isinstance(head, nodes.Member):
+        if isinstance(head, nodes.Selector):
             of = self._operand(head.of, dot)
             if isinstance(of, Record) and head.name in of.methods:
                 arguments = self._arguments(rest, dot, last)
@@ -241,7 +241,7 @@ class _Run:
             return self._variable(operand.name)
         if isinstance(operand, nodes.Pipeline):
             return self._pipeline(operand, dot)
-        if isinstance(operand, nodes.Member):
+        if isinstance(operand, nodes.Selector):
             of = self._operand(operand.of, dot)
             if isinstance(of, Record) and operand.name in of.methods:
                 command = nodes.Command((operand,), operand.offset)
@@ -249,7 +249,7 @@ class _Run:
             return self._member(of, operand)
         return self._command(nodes.Command((operand,), self.offset), dot, _NOTHING)
 
-    def _member(self, of: Any, member: nodes.Member) -> Any:
+    def _member(self, of: Any, member: nodes.Selector) -> Any:
         if of is None:
             return None
         if isinstance(of, dict):

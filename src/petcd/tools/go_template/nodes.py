@@ -34,7 +34,7 @@ class Call:
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class Selector:
     """An expression such as `$x.Name`, which selects a field, map entry or method of another
     operand."""
 
@@ -107,5 +107,5 @@ class Include:
     offset: int
 
 
-Operand = Literal | Dot | Variable | Call | Member | Pipeline
+Operand = Literal | Dot | Variable | Call | Selector | Pipeline
 Node = Text | Output | Branch | Leave | Include

@@ -225,12 +225,12 @@ class Parser:
             if isinstance(found, nodes.Literal | nodes.Dot):
                 self._fail(self._next, f"unexpected {self._next.text} after {token.text}")
             field = self._take()
-            found = nodes.Member(found, field.text[1:], field.offset)
+            found = nodes.Selector(found, field.text[1:], field.offset)
         return found
 
     def _simple(self, token: Token) -> nodes.Operand:
         if token.kind == lexer.FIELD:
-            return nodes.Member(nodes.Dot(), token.text[1:], token.offset)
+            return nodes.Selector(nodes.Dot(), token.text[1:], token.offset)
         if token.kind == lexer.VARIABLE:
             self._known(token)
             return nodes.Variable(token.text)

@@ -14,7 +14,7 @@ from petcd.core.cluster import (
     member_id,
     parse_id,
 )
-from petcd.core.cluster.joining import is_joining, new_member_id
+from petcd.core.cluster.join_rules import is_joining, new_member_id
 from petcd.storage.memory import MemoryBackend
 
 ONE = MemberInfo(1, ("http://a:2380",), "one", ("http://a:2379",))

@@ -3,7 +3,7 @@
 import pytest
 
 from petcd.core.cluster import MemberInfo
-from petcd.core.cluster.joining import Applicant, marked_for_promotion
+from petcd.core.cluster.join_rules import Applicant, marked_for_promotion
 from petcd.core.cluster.reconciling import (
     EXPIRE,
     PROMOTE,

@@ -8,7 +8,7 @@ from petcd.core.member.errors import LearnerNotReady
 from petcd.server.autopilot.reconciler import REPLACE_PATH
 from petcd.server.integrity.learner_check import MISMATCH_VALID_S
 from petcd.server.peers.links import LINKS_PATH
-from petcd.wire.joining import JoinRequest
+from petcd.wire.join_request import JoinRequest
 from tests.unit.server.membership.test_member_changes import add_and_start, do
 
 

@@ -10,7 +10,7 @@ from petcd.core.cluster import TooManyLearners, kinds
 from petcd.core.cluster.reconciling import EXEMPT_LEARNERS_MAX
 from petcd.server.autopilot import cluster_view
 from petcd.server.peers.links import LINKS_PATH
-from petcd.wire.joining import JoinRequest
+from petcd.wire.join_request import JoinRequest
 from tests.support.operations import change
 
 

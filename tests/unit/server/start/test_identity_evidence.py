@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from petcd.core.cluster import MemberInfo, promotion
-from petcd.core.cluster.joining import Applicant
+from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.startup import Standing, Stored
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry

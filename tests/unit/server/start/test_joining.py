@@ -8,16 +8,16 @@ import pytest
 
 from petcd.client import errors, methods
 from petcd.core.cluster import MemberInfo
-from petcd.core.cluster.joining import marked_for_promotion
+from petcd.core.cluster.join_rules import marked_for_promotion
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config, load_config
 from petcd.server.observability.log import Logger
-from petcd.server.start.join_link import open_channel, read_record
-from petcd.server.start.joining import Joining, JoinRecord
+from petcd.server.start.join_io import open_channel, read_record
+from petcd.server.start.join_steps import Joining, JoinRecord
 from petcd.storage.datadir import DataDir
 from petcd.wire.cluster import Member, MemberAddResponse, MemberListResponse
 from petcd.wire.header import ResponseHeader
-from petcd.wire.joining import JoinRequest
+from petcd.wire.join_request import JoinRequest
 
 URL = "http://new:2380"
 CLUSTER_ID, NEW_ID, OLD_ID = 7, 99, 1 << 60

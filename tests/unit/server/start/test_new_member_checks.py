@@ -9,7 +9,7 @@ from startup_fakes import OWN, Peers, StoredMember, config_of, infos, initial_cl
 
 from petcd.client.errors import FailedPrecondition
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.start import first_start, joining
+from petcd.server.start import first_start, join_steps
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 from petcd.wire.cluster import Member, MemberListResponse
 from petcd.wire.header import ResponseHeader
@@ -63,7 +63,7 @@ def test_only_a_newly_restored_member_is_rejected_if_its_id_has_run(peers, monke
 def test_a_join_url_that_is_no_member_is_a_configuration_error(responses):
     link = AsyncMock(call=AsyncMock(side_effect=responses), now_s=Mock(return_value=0))
     with pytest.raises(ConfigError, match="--join takes client URLs"):
-        asyncio.run(joining.Joining(NEW, link, Mock()).add(None, Mock()))
+        asyncio.run(join_steps.Joining(NEW, link, Mock()).add(None, Mock()))
     if LIST in responses:
         assert [each.id for each in link.check_peers.call_args.args[1]] == [2]
 
@@ -73,7 +73,7 @@ def test_a_learner_that_lags_by_one_election_timeout_requests_its_promotion():
     link, reasons = AsyncMock(now_s=Mock(side_effect=[0, 1, 1])), []
     link.call.side_effect = FailedPrecondition(not_ready)
     learner = AsyncMock(id=1, is_learner=lambda: not link.pause.called)
-    assert not asyncio.run(joining.Joining(NEW, link, Mock(), reasons.append).promote(learner))
+    assert not asyncio.run(join_steps.Joining(NEW, link, Mock(), reasons.append).promote(learner))
     assert len(reasons) == 1 and "petcd doctor" in reasons[0]
 
 

@@ -26,7 +26,7 @@ from petcd.server.peers.rafthttp.errors import PeerError
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.process.certificates import grpc_tls
 from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, check_versions
-from petcd.server.start.joining import JoinRecord
+from petcd.server.start.join_steps import JoinRecord
 from petcd.storage.datadir import DataDir
 from petcd.storage.files import replace_file
 from petcd.transport.http1.client import HttpClient

@@ -20,7 +20,7 @@ or acknowledged entries. The join record makes every step resumable after a cras
 In the second case, a start without this volume may have run as that learner in the meantime. A
 restarted member therefore replaces the learner instead, if the cluster has a reconciler.
 
-This module does no I/O and reads no clock: both come from a `Link`. `join_link` implements the link
+This module does no I/O and reads no clock: both come from a `Link`. `join_io` implements the link
 for a real process, and the simulator has its own.
 """
 
@@ -30,7 +30,7 @@ from typing import NamedTuple, Protocol, TypeVar
 from petcd.client import errors, methods
 from petcd.client.errors import ClientError
 from petcd.core.cluster import MemberInfo, format_id
-from petcd.core.cluster.joining import RETIRED, Applicant, is_meant_to_vote
+from petcd.core.cluster.join_rules import RETIRED, Applicant, is_meant_to_vote
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
@@ -45,7 +45,7 @@ from petcd.wire.cluster import (
 )
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.internal import Metadata
-from petcd.wire.joining import JoinRequest
+from petcd.wire.join_request import JoinRequest
 
 RETRY_S = 0.25
 # How often an unchanged reason for waiting is logged again.

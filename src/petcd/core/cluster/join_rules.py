@@ -1,6 +1,6 @@
 """The rules for joining a cluster with `--join`, and for removing members that do not respond.
 
-`server.start.joining` runs these rules in the new member, and `cluster.reconciling` runs
+`server.start.join_steps` runs these rules in the new member, and `cluster.reconciling` runs
 them in the leader. The functions here read no clock and keep no state.
 """
 
