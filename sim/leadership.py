@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from random import Random
 
-from petcd.server.autopilot.hold_down import DOUBLINGS_MAX
+from petcd.server.autopilot.leadership import DOUBLINGS_MAX
 from sim.cluster import Slot, leader_of
 from sim.features import HOLD_DOWN_S
 from sim.state import SimulationState

@@ -5,6 +5,7 @@
     json_gateway/  the v3 API as JSON                 interceptors/, tenants/  request checks
     console/, doctor/, usage/  the web console, cluster checks and usage reports
 
-`service_host` defines what the services need from the server process. This package holds no
-replicated state; the member decides the result of each request.
+`service_host` defines what the services need from the server process, and `tasks` runs the handlers
+that are coroutines. This package holds no replicated state; the member decides the result of each
+request.
 """

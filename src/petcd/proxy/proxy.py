@@ -20,16 +20,17 @@ import random
 import socket
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from urllib.parse import urlsplit
 
 from petcd.proxy.grpc.forwarding import GrpcForwarding
+from petcd.proxy.grpc.rewriting import Rejected, Rewriting, unchanged
 from petcd.proxy.http_forwarding import HttpForwarding, Timeouts
 from petcd.proxy.log import Log
 from petcd.proxy.loop_detection import Address, own_address
 from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.membership import ClusterFile, MembersUnknown, ask_members
 from petcd.proxy.metrics import ProxyMetrics
-from petcd.proxy.read_only import READ_ONLY_REJECTION, READING
 from petcd.proxy.tls import PLAIN, ProxyTls
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http import CROSS_ORIGIN, Header, HttpRequest, HttpResponder
@@ -37,6 +38,7 @@ from petcd.transport.http1.client import HttpClient
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.rejections import rejections
+from petcd.wire.rpcs import RPCS, WRITE, Rpc
 
 CONFIG_PATH = "/v2/config/local/proxy"
 IDLE_CONNECTIONS_MAX = 128
@@ -228,3 +230,23 @@ class Proxy:
             return
         known = {"endpoints": self.upstreams.available()}
         respond.send(200, [*more, _TEXT], json.dumps(known, separators=(",", ":")).encode() + b"\n")
+
+
+# -- --proxy readonly ------------------------------------------------------------------------------
+# The gRPC methods that `--proxy readonly` forwards. Every transaction counts as a write.
+
+READ_ONLY_REJECTION = "httpproxy: this proxy is read-only"
+
+
+def _reject_write(rpc: Rpc, message: bytes) -> bytes:
+    if rpc.writes(message):
+        rpc.request.decode(message)  # report a malformed request as such
+        raise Rejected(READ_ONLY_REJECTION)
+    return message
+
+
+READING = {
+    path: Rewriting(partial(_reject_write, rpc), unchanged)
+    for path, rpc in RPCS.items()
+    if rpc.effect is not WRITE
+}

@@ -14,8 +14,7 @@ import pytest
 import petcd
 from petcd.cli.ctl.console import Console
 from petcd.cli.petcd_runner import run
-from petcd.cli.recipes.register import parse_service, reporting, weight_problem
-from petcd.cli.recipes.service_file import read_services
+from petcd.cli.recipes.register import parse_service, read_services, reporting, weight_problem
 from petcd.tools.health_checks import command_check, http_check, tcp_check, with_timeout
 
 

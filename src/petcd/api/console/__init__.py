@@ -9,7 +9,6 @@
     samples       keeps the last hour of a member's rates, latencies and sizes
     routes        the HTTP routes under /console
     forwarding    forwards console and v3 requests to a remote cluster, for `petcd console`
-    read_only     rejects writes, for `petcd console --read-only`
     standalone    the server of `petcd console`
 
 The page uses the v3 JSON API like any other client. The server also offers a few console-only

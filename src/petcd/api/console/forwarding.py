@@ -13,18 +13,19 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, cast
 
-from petcd.api.console.usage import remote_usage
 from petcd.api.console.walks import Read, Walk, children, search
 from petcd.api.errors import CallError
 from petcd.api.json_gateway.routes import PREFIX
 from petcd.api.tasks import Promise, Tasks
+from petcd.api.usage.range_walk import RangeWalk
 from petcd.api.v3.inner_calls import InnerCall, error_status, inner_call
 from petcd.api.v3.unary import (
     serve_unary,
 )
+from petcd.client import methods
 from petcd.client.methods import DEFRAGMENT, MOVE_LEADER, RANGE, STATUS
 from petcd.proxy.grpc.forwarding import GrpcForwarding
-from petcd.transport.grpc_status import CANCELLED, OK, UNAVAILABLE
+from petcd.transport.grpc_status import CANCELLED, OK, UNAVAILABLE, UNIMPLEMENTED
 from petcd.transport.hpack import Field
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire import rpcs
@@ -45,7 +46,7 @@ from petcd.wire.maintenance import (
     StatusRequest,
     StatusResponse,
 )
-from petcd.wire.usage import TOP
+from petcd.wire.usage import TOP, USAGE, UsageRequest, UsageResponse
 
 STATUS_TIMEOUT_S: Final = 4.0
 """How long a member has to accept a connection and return its status. This is slightly longer than
@@ -263,3 +264,35 @@ class _Stream:
 def _pass_stream_on(forwarding: GrpcForwarding, path: bytes, call: Any) -> None:
     stream: Any = _Stream(call)
     forwarding.pass_on(stream, path)
+
+
+# -- usage -----------------------------------------------------------------------------------------
+# A petcd member computes the usage figures itself. For etcd and older petcd members, the console
+# counts the first keys with Range requests. Those servers cannot report their clients.
+
+# Limits one request to about 50,000 keys or 10 MB.
+PAGES_MAX: Final = 14
+
+# Forwards a unary call: `forward(path, call, body)`.
+Forward = Callable[[bytes, Any, bytes], Any]
+
+
+async def remote_usage(forward: Forward, call: Any, request: UsageRequest) -> UsageResponse:
+    """Handle the Usage method."""
+    try:
+        return UsageResponse.decode(await inner_call(call, partial(forward, USAGE), request))
+    except CallError as error:
+        if error.code != UNIMPLEMENTED:
+            raise
+    walk = RangeWalk(request)
+    for _ in range(PAGES_MAX):
+        if call.has_ended:
+            raise CallError(CANCELLED, "the client disconnected")
+        if walk.wanted is not None:
+            page = await inner_call(call, partial(forward, methods.RANGE), walk.wanted)
+            walk.received(RangeResponse.decode(page))
+    try:
+        status = await inner_call(call, partial(forward, methods.STATUS), StatusRequest())
+    except CallError:  # some etcd versions require the root role
+        status = b""
+    return walk.response(StatusResponse.decode(status))

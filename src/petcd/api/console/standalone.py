@@ -15,12 +15,11 @@ import hmac
 import secrets
 from collections.abc import Sequence
 from ipaddress import ip_address
-from typing import Final, NoReturn
+from typing import Any, Final, NoReturn
 from urllib.parse import urlsplit
 
 from petcd.api.console.files import PROTECTION
 from petcd.api.console.forwarding import forwarded
-from petcd.api.console.read_only import reading_only
 from petcd.api.console.remote_doctor import remote_doctor
 from petcd.api.console.routes import PREFIX, ConsoleRoutes
 from petcd.api.interceptors import intercepted
@@ -40,8 +39,9 @@ from petcd.transport.grpc_status import PERMISSION_DENIED
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
-from petcd.transport.router import Router
+from petcd.transport.router import UNARY, Method, Router
 from petcd.wire import rpcs
+from petcd.wire.rpcs import READ, RPCS
 
 KEY_HEADER: Final = b"x-console-key"
 KEY_BYTES: Final = 18
@@ -154,3 +154,31 @@ class Standalone:
 
 def _raise(error: BaseException) -> NoReturn:
     raise error
+
+
+# -- --read-only -----------------------------------------------------------------------------------
+# `petcd console --read-only` rejects every method that can write.
+#
+# Every transaction is rejected, even a transaction that only reads. Logging in is allowed, because
+# it changes no visible data.
+
+READ_ONLY_MESSAGE: Final = (
+    "this console is read-only: to make changes, restart petcd console without --read-only"
+)
+
+
+def reading_only(method: Method) -> Method:
+    """Return a method that fails the requests that can write, and passes others to `method`."""
+    rpc = RPCS[method.path]
+
+    def unary(call: Any, body: bytes) -> None:
+        if rpc.writes(body):
+            call.fail(PERMISSION_DENIED, READ_ONLY_MESSAGE)
+        else:
+            method.handler(call, body)
+
+    if method.kind == UNARY:
+        return method.with_handler(unary)
+    if rpc.effect is READ:
+        return method
+    return method.with_handler(lambda call: call.finish(PERMISSION_DENIED, READ_ONLY_MESSAGE))

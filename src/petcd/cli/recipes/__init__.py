@@ -4,7 +4,6 @@
 queue  topic        one command group each
 register            registers services while their health checks pass
 worker              processes jobs by running a command or by printing them
-service_file        reads the services of `register` from a file
 cluster             creates the client and validates common arguments
 ```
 

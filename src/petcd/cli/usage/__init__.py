@@ -2,7 +2,6 @@
 
 storage   `petcd usage`: what fills the database
 top       `petcd top`: which clients load the cluster
-watching  the fallback of `petcd top` for servers without the Usage service
 options   the flags that both commands share
 output    tables and JSON
 """

@@ -13,13 +13,14 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from petcd.base.prometheus import Family
 from petcd.client.aio.client import AsyncClient
 from petcd.client.codecs import BYTES
+from petcd.client.errors import ClientError
 from petcd.client.settings import Tls
-from petcd.proxy.grpc.endpoint_sync import EndpointSync
 from petcd.proxy.grpc.forwarding import GrpcForwarding
 from petcd.proxy.grpc.kv_calls import KvCalls, credentials_of
 from petcd.proxy.grpc.leasing import Leasing
@@ -29,13 +30,16 @@ from petcd.proxy.grpc.renewal_calls import RenewalCalls
 from petcd.proxy.grpc.watch_calls import WATCH, WatchCalls
 from petcd.proxy.log import Log
 from petcd.proxy.member_connections import DialSettings, MemberConnections
-from petcd.proxy.member_list import MemberList
+from petcd.proxy.member_list import MEMBER_LIST, MemberList
+from petcd.proxy.route import read_from_any
 from petcd.proxy.tls import PLAIN, ProxyTls
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http2.call import Call
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
 from petcd.wire import rpcs
+from petcd.wire.cluster import MemberListRequest, MemberListResponse
+from petcd.wire.codec import DecodeError
 
 FAILURE_WAIT_S = 1.0
 """How long, in seconds, the proxy skips a member after failing to connect to it. The time is short
@@ -199,3 +203,57 @@ class GrpcServices:
 def _family(name: str, kind: str, what: str, value: int) -> Family:
     text = f"Total number of {what}"
     return Family(f"etcd_grpc_proxy_{name}_total", text, kind, (), [((), value)])
+
+
+# -- endpoint sync ---------------------------------------------------------------------------------
+# Keeps a gRPC proxy's endpoints in sync with the cluster (`--endpoints-auto-sync-interval`).
+
+
+class EndpointSync:
+    """Every `interval_s` seconds, refreshes the endpoints that the proxy forwards to, and the
+    endpoints of the proxy's internal `clients`."""
+
+    def __init__(
+        self,
+        *,
+        upstreams: Upstreams,
+        connections: MemberConnections,
+        clients: Sequence[AsyncClient[bytes]],
+        interval_s: float,
+        log: Log,
+    ) -> None:
+        self._upstreams = upstreams
+        self._connections = connections
+        self._clients = clients
+        self._interval_s = interval_s
+        self._log = log
+
+    async def run(self) -> None:
+        """Synchronize periodically until cancelled."""
+        while True:
+            await asyncio.sleep(self._interval_s)
+            urls = await self._ask()
+            if urls and set(urls) != set(self._upstreams.urls):
+                self._log.info("endpoints found", endpoints=urls)
+                self._upstreams.replace(urls)
+                self._connections.keep_only(urls)
+            for client in self._clients:
+                # Ignore the error here: `_ask` already logs when the member list cannot be fetched.
+                with suppress(ClientError):
+                    await client.members.sync()
+
+    async def _ask(self) -> list[str]:
+        """Return the members' client URLs, or an empty list if no member responds."""
+        request = MemberListRequest().encode()
+        try:
+            response = await read_from_any(self._upstreams, self._connections, MEMBER_LIST, request)
+            return urls_of(MemberListResponse.decode(response))
+        except (ClientError, DecodeError) as error:
+            self._log.warn("failed to fetch the member list", error=str(error))
+            return []
+
+
+def urls_of(response: MemberListResponse) -> list[str]:
+    """Return the client URLs of all started members except learners, which do not serve clients."""
+    members = [member for member in response.members if member.name and not member.isLearner]
+    return [url for member in members for url in member.clientURLs]

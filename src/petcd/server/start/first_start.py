@@ -11,7 +11,7 @@
   may equal the IDs of a cluster that is still running. Without the check, the member would apply
   that cluster's Raft log on top of the restored data.
 
-A member that adds itself with `--join` gets its identity in `joining` instead.
+A member that adds itself with `--join` gets its identity in `join_steps` instead.
 
 As in etcd, hostnames in peer URLs are resolved before the URLs are compared.
 """

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from petcd.api.console.read_only import READ_ONLY_MESSAGE, reading_only
+from petcd.api.console.standalone import READ_ONLY_MESSAGE, reading_only
 from petcd.transport.grpc_status import PERMISSION_DENIED
 from petcd.transport.router import UNARY, Method
 from petcd.wire.maintenance import AlarmAction, AlarmRequest

@@ -6,8 +6,8 @@ from petcd.server.observability.log import Logger
 
 
 def test_lines_are_queued_while_the_output_blocks(monkeypatch):
-    monkeypatch.setattr("petcd.server.observability.log_thread.LINES_MAX", 3)
-    monkeypatch.setattr("petcd.server.observability.log_thread.FINAL_WAIT_S", 30.0)
+    monkeypatch.setattr("petcd.server.observability.log.LINES_MAX", 3)
+    monkeypatch.setattr("petcd.server.observability.log.FINAL_WAIT_S", 30.0)
     resumed, lines = threading.Event(), []
     log = Logger(level="info", style="console", outputs=())
     log._output = lambda line: lines.append((resumed.wait(5), line.split()[-1]))
