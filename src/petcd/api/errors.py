@@ -42,8 +42,8 @@ UNAVAILABLE: Final = 14
 DATA_LOSS: Final = 15
 UNAUTHENTICATED: Final = 16
 
-# Begins the message of a write that would exceed a prefix limit. Only the message tells this status
-# from others with the same code, and `petcd console` receives it from members of any release.
+# Begins the message of a write that would exceed a prefix limit. Only the message distinguishes the
+# status from others with its code, and `petcd console` receives it from members of any release.
 PREFIX_LIMIT: Final = "petcd: prefix "
 
 

@@ -196,10 +196,13 @@ class Tasks:
                     self._loop.call_later(0, partial(_raise, error))
                     outcome = CallError(INTERNAL, "internal error")
                 else:
+                    value = None  # The fatal error keeps its traceback.
                     self._die(error)
                     return
             finally:
-                value = None  # an error's traceback refers to this frame
+                if isinstance(value, Exception):  # Its traceback refers to this frame.
+                    without_frames(value)
+                value = None
             if end is not None:
                 end(outcome)
             return

@@ -131,7 +131,7 @@ class MethodCalls:
         self._loop = loop
 
     def call(self, path: bytes, message: Message) -> Promise[Any]:
-        """Call the method at `path`, and promise its encoded response.
+        """Call the method at `path`, and return a promise of its encoded response.
 
         A large response to a read of several keys is a `StreamedBody` instead. A failed call raises
         CallError. If the HTTP client disconnects, the error is CallerGone.

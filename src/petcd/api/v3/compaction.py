@@ -29,6 +29,6 @@ async def compact(host: Host, call: UnaryCall, body: bytes) -> CompactionRespons
 
 
 async def _wait_for_disk(host: Host) -> None:
-    # The compaction has taken effect, so its outcome stands even if the backend is not synced.
+    # The compaction has taken effect, so the call succeeds even if the backend is not synced.
     revision = host.member.store.compact_revision
     await host.tasks.spawn(host.maintenance.wait_compacted(revision)).succeeds()

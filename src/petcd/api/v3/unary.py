@@ -15,6 +15,7 @@ Range, Put, DeleteRange, Txn, lease grants and revocations, logins and all strea
 """
 
 from collections.abc import Callable, Generator
+from functools import wraps
 from typing import Any, TypeVar
 
 from petcd.api.errors import status_of
@@ -67,14 +68,17 @@ def unary_handler(
 ) -> Callable[[UnaryCall, bytes], None]:
     """Return a handler for `Router.serve` that runs `handler(call, decode(body))` and responds.
 
-    Use it instead of `serve_unary` if the handler needs another message than that of its row, or
-    the encoded request, for which `decode` is `bytes`.
+    Use it instead of `serve_unary` if the handler needs a request type other than the one in
+    `wire.rpcs`, or the encoded request, for which `decode` is `bytes`.
     """
 
-    def respond(call: UnaryCall, response: Response | Exception) -> None:
-        if isinstance(response, Message):
-            call.reply(response.encode())
-        elif isinstance(response, Exception):
+    @wraps(handler)  # The report of a long step names the coroutine.
+    async def encoded(call: UnaryCall, request: RequestT) -> list[bytes]:
+        response = await handler(call, request)
+        return response if isinstance(response, list) else [response.encode()]
+
+    def respond(call: UnaryCall, response: list[bytes] | Exception) -> None:
+        if isinstance(response, Exception):
             call.fail(*status(response))
         elif len(response) == 1:
             call.reply(response[0])
@@ -87,7 +91,7 @@ def unary_handler(
         except DecodeError as error:
             call.fail(*status_of(error))
         else:
-            tasks.handle(handler(call, request), respond, call)
+            tasks.handle(encoded(call, request), respond, call)
 
     return handle
 
@@ -96,7 +100,7 @@ def unary_handler(
 
 
 def propose(host: Host, call: UnaryCall, field_number: int, body: bytes) -> Promise[Any]:
-    """Propose an encoded request as `propose_body` does, and promise the result of applying it."""
+    """Propose an encoded request as `propose_body` does. Return a promise of its result."""
     applied: Promise[Any] = Promise()
     # The log of slow requests looks for the call in the first item of the context.
     propose_body(host, call, field_number, body, _applied, (call, applied))
@@ -118,7 +122,7 @@ async def authorize(host: Host, call: UnaryCall, check: Callable[[Identity], Non
 def run_steps(
     host: Host, steps: Generator[object, None, ResultT], *, name: str, caller: object = None
 ) -> Promise[ResultT]:
-    """Start `steps` with `Scheduler.run`, and promise their result."""
+    """Start `steps` with `Scheduler.run`, and return a promise of their result."""
     result: Promise[ResultT] = Promise()
     host.scheduler.run(steps, Promise.resolve, result, name=name, caller=caller)
     return result

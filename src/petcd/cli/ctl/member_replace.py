@@ -151,7 +151,7 @@ def _change(
         try:
             return session.call(path, request, response)
         except ClientError as error:
-            # Only etcd's error string tells this rejection from others with the same code.
+            # Only etcd's error string distinguishes this rejection from others with its code.
             if "unhealthy cluster" not in str(error) or time.monotonic() > until_s:
                 raise
         time.sleep(PAUSE_S)

@@ -6,7 +6,7 @@ the same IDs from the same `--initial-cluster`, so the algorithm is part of the 
 The IDs of a static bootstrap therefore repeat whenever its flags do. They are unique within their
 cluster, because the initial members have distinct peer URLs, and the timeline ID tells two such
 clusters apart (`core.member.timeline`). `--bootstrap-expect` and `--bootstrap-only` draw a token of
-at least 128 random bits instead. `joining.new_member_id` chooses the ID of a member that is added.
+at least 128 random bits instead. `join_rules.new_member_id` chooses the ID of an added member.
 """
 
 import hashlib

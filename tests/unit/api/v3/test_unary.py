@@ -97,3 +97,26 @@ def test_a_proposal_that_is_too_large_fails_the_call(server):
 
     call = server.call(handler)
     call.fail.assert_called_once_with(INVALID_ARGUMENT, "etcdserver: request is too large")
+
+
+def test_a_handler_that_returns_no_message_fails_only_the_call(server):
+    async def handler(call, request):
+        await promise
+
+    promise = Promise()
+    call = server.call(handler)
+    promise.resolve()
+    call.fail.assert_called_once_with(INTERNAL, "internal error")
+
+
+def test_an_error_that_a_handler_catches_keeps_no_frames(server):
+    async def handler(call, request):
+        try:
+            await promise
+        except PermissionDenied:
+            return HashKVResponse()
+
+    promise, error = Promise(), PermissionDenied()
+    call = server.call(handler)
+    promise.resolve(error)
+    assert call.reply.called and error.__traceback__ is None
