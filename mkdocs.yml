@@ -33,7 +33,7 @@ markdown_extensions:
       toc_depth: 3
 
 hooks:
-  - tools/api_reference.py
+  - devtools/generators/api_reference.py
 
 plugins:
   - search

@@ -35,11 +35,7 @@ from devtools.environment import (
 )
 from devtools.output import DevError, say
 
-TOOLING = ("dev", "devtools")  # mypy's other paths are listed in pyproject.toml
-LINTED = (
-    *("src", "bench", "sim", "faults", "testkit", "examples", "package", "tools", "tests"),
-    *TOOLING,
-)
+LINTED = ("src", "bench", "sim", "faults", "testkit", "examples", "tests", "dev", "devtools")
 FAST_TIER = ("lint", "fast")
 BACKGROUND_PHASE = "seeded-bugs"
 # `wheel` is last because its simulator runs use the idle time once the seeded bugs are done.
@@ -139,7 +135,7 @@ def lint() -> int:
     checks = [
         ["ruff", "check", "--quiet", *(path for path in LINTED if (ROOT / path).exists())],
         ["mypy"],
-        ["mypy", "--strict", *TOOLING],
+        ["mypy", "dev"],  # the other paths are listed in pyproject.toml
     ]
     return max(run(check, activated()) for check in checks)
 

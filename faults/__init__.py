@@ -20,7 +20,8 @@
   applied twice.
 * `local` runs an interactive cluster: `./dev cluster 3`.
 * `disasters` compares the outcomes of lost disks and forced recoveries with those of etcd.
+* `leaks` checks that members release the resources of closed connections: `./dev soak`.
 
-Except for `incidents`, which judges `petcd doctor`, this package does not import the server, so it
-can test any binary that takes etcd's flags. It is not part of the wheel.
+Except for `incidents`, which judges `petcd doctor`, and `leaks`, this package does not import the
+server, so it can test any binary that takes etcd's flags. It is not part of the wheel.
 """

@@ -13,12 +13,12 @@ from contextlib import closing, contextmanager, redirect_stdout, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from devtools.packaging.development import current_deb
 from faults.incidents import trial
 from faults.incidents.kinds import KINDS, REPORTED
 from faults.incidents.site import NAMES, Site
 from faults.incidents.trial import Failure, Healthy, Incident
 from faults.namespaces import die_with_parent
-from package.development import current_deb
 from testkit.hosts import image
 from testkit.hosts.production import production_hosts
 from testkit.servers import ROOT

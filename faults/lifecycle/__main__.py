@@ -11,8 +11,8 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from devtools.packaging.development import current_deb, wheel_deb
 from faults.lifecycle.sequences import NAMED, Sequence, draw, run_steps, running_site
-from package.development import current_deb, wheel_deb
 from testkit.hosts import image
 from testkit.releases import ROOT
 

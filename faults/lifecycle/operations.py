@@ -1,7 +1,7 @@
 """The planned operations of "Run in production". Each step begins with a healthy cluster."""
 
+from devtools.packaging.development import next_deb
 from faults.lifecycle.site import Site
-from package.development import next_deb
 from testkit.hosts import manual
 from testkit.hosts.host import Host
 

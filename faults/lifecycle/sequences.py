@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from devtools.packaging.development import released_deb
 from faults.lifecycle import failures, operations, origins, verdict
 from faults.lifecycle.site import Layout, Site
-from package.development import released_deb
 from testkit.hosts.image import CommandFailed
 from testkit.hosts.production import production_hosts
 

@@ -12,5 +12,5 @@ any other. The hosts change nothing on the machine, and reach no address outside
 * `image` builds the file system that every host starts from.
 * `keeper` and `boot.sh` create the namespaces, and remove the hosts when their owner exits.
 
-`package.development` builds the packages to install, and `tools.hosts` is `./dev hosts`.
+`devtools.packaging` builds the packages to install, and `devtools.hosts` is `./dev hosts`.
 """

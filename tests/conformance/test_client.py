@@ -13,7 +13,7 @@ import client_script
 import pytest
 from peers import start
 
-from tools.generate_blocking import to_blocking
+from devtools.generators.blocking import to_blocking
 
 pytestmark = pytest.mark.real_etcd
 

@@ -15,7 +15,7 @@ from lost_answers import LossyClient
 from peers import start
 
 import petcd
-from tools.generate_blocking import to_blocking
+from devtools.generators.blocking import to_blocking
 
 pytestmark = pytest.mark.real_etcd
 BLOCKING: dict[str, object] = {"__name__": "blocking_recipes"}

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from real_hosts import real_hosts, require_hosts
 
+from devtools.packaging.development import current_deb
 from faults.lifecycle import failures, origins, sequences, verdict
 from faults.lifecycle.site import Layout, Site
-from package.development import current_deb
 from testkit.hosts import manual
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.

@@ -1,6 +1,6 @@
 """Reference counting frees every connection and call, however it ends.
 
-The members run with the cycle collector off. The tables of connections are in `tools.leaks`.
+The members run with the cycle collector off. The tables of connections are in `faults.leaks`.
 """
 
 import json
@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import uncollected_member
 
-from tools.leaks.calls import store_data
-from tools.leaks.cluster import enable_authentication, running_members
-from tools.leaks.connections import CONNECTIONS, complete, reset, run_call
-from tools.leaks.protocols import HTTP1
+from faults.leaks.calls import store_data
+from faults.leaks.cluster import enable_authentication, running_members
+from faults.leaks.connections import CONNECTIONS, complete, reset, run_call
+from faults.leaks.protocols import HTTP1
 
 # Classes that have no instance while no client is connected.
 PER_CLIENT = {

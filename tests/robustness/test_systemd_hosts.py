@@ -12,7 +12,7 @@ import pytest
 from real_hosts import real_hosts
 from released import RELEASES, extract_release
 
-from package.development import current_deb, released_deb
+from devtools.packaging.development import current_deb, released_deb
 from testkit.hosts.host import Host
 from testkit.hosts.image import DEBIAN_ETCD
 

@@ -23,7 +23,7 @@ def test_every_checked_in_patch_is_caught() -> None:
     assert patches
     # test_campaign.py checks that the same runs pass without a patch.
     options = ["--simulator-only", "--assume-passing", "--jobs=1"]
-    mutate = ["nice", "-n", "19", sys.executable, "-m", "tools.mutation", *options]
+    mutate = ["nice", "-n", "19", sys.executable, "-m", "devtools.mutation", *options]
 
     def check(shard: int) -> int:
         command = [*mutate, *patches[shard::JOBS]]

@@ -13,9 +13,9 @@ import yaml
 from deployment_files import INSTRUCTIONS, ROOT
 from external_tools import require_tool
 
+from devtools.generators.manifests import CHART, DEPLOY, MANIFESTS, render
 from petcd.server.config.flag_table import FLAGS
 from petcd.version import PETCD_VERSION
-from tools.generate_manifests import CHART, DEPLOY, MANIFESTS, render
 
 EVERYTHING = (
     "tls.peer.issuerRef.name=ca,tls.client.enabled=true,tls.client.issuerRef.name=ca,"
@@ -60,7 +60,7 @@ def test_promtool_accepts_the_alert_rules_and_their_metrics_exist(specs, tmp_pat
 def test_the_plain_manifests_are_generated_and_contain_no_secret(file):
     require_tool("helm")
     text = (DEPLOY / "kubernetes" / file).read_text()
-    assert text == render(file), "run `./dev exec python -m tools.generate_manifests`"
+    assert text == render(file), "run `./dev exec python -m devtools.generators.manifests`"
     assert "kind: Secret" not in text and "default" not in text
 
 

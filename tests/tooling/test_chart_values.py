@@ -13,7 +13,7 @@ import pytest
 import yaml
 from external_tools import require_tool
 
-from tools.generate_manifests import CHART
+from devtools.generators.manifests import CHART
 
 pytestmark = pytest.mark.slow
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())

@@ -19,6 +19,10 @@ def run_dev(*arguments: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[st
     return subprocess.run(command, capture_output=True, text=True, check=False, cwd=cwd)
 
 
+def test_it_starts_without_installed_packages() -> None:
+    subprocess.run([sys.executable, "-S", ROOT / "dev"], capture_output=True, check=True)
+
+
 @pytest.mark.parametrize("arguments", [(), ("--help",), ("help",)])
 def test_it_lists_its_commands_from_any_directory(tmp_path: Path, arguments: tuple[str]) -> None:
     listing = run_dev(*arguments, cwd=tmp_path)

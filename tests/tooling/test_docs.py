@@ -10,7 +10,7 @@ from pathlib import Path
 import yaml
 
 import petcd
-from tools import api_reference
+from devtools.generators import api_reference
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -67,7 +67,7 @@ def dead_page_paths(text: str) -> list[str]:
 def test_messages_help_texts_and_deployment_files_name_only_pages_that_exist() -> None:
     assert len(dead_page_paths("docs/README.md, docs/README.md#gone and docs/gone.md.")) == 2
     files = [ROOT / "Containerfile", *PAGES]
-    for directory in ("src/petcd", "deploy", "package", "examples", "tools"):
+    for directory in ("src/petcd", "deploy", "devtools", "examples"):
         files += (ROOT / directory).rglob("*")
     texts = {
         path: path.read_text(errors="replace")
@@ -79,7 +79,9 @@ def test_messages_help_texts_and_deployment_files_name_only_pages_that_exist() -
 
 def test_the_api_reference_is_current_and_has_every_public_class() -> None:
     page = api_reference.PAGE.read_text()
-    assert page == api_reference.render(page), "run `./dev exec python -m tools.api_reference`"
+    assert page == api_reference.render(page), (
+        "run `./dev exec python -m devtools.generators.api_reference`"
+    )
     classes = {name for name in petcd.__all__ if isinstance(getattr(petcd, name), type)}
     described = set(re.findall(r"^### `.*\.(\w+)`$", page, re.MULTILINE))
     assert {name.removeprefix("Async") for name in classes} <= described

@@ -69,9 +69,7 @@ OUTSIDE_OF_SERVERS = {
     "petcd.tools.compiling.__main__": {"setuptools"},
     "petcd.tools.compiling.backend": {"setuptools"},
 }
-NOT_SHIPPED = {
-    *("tests", "bench", "sim", "faults", "testkit", "package", "tools", "devtools", "conftest"),
-}
+NOT_SHIPPED = {"tests", "bench", "sim", "faults", "testkit", "devtools", "conftest"}
 
 ARCHITECTURE = ROOT / "contributing/architecture.md"
 
@@ -243,8 +241,10 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
                 continue  # the shim runs inside a petcd member, which it kills between two steps
             if path.parent.name == "on_hosts" and name == "petcd":
                 continue  # the incidents' applications use the public client
-            if path.parent.name == "disasters" and name.endswith(".authority.Authority"):
+            if path.parent.name in ("disasters", "leaks") and name.endswith(".authority.Authority"):
                 continue  # it issues the same certificates for all servers
+            if path.parent.name == "leaks" and is_within(name, "petcd.api.json_gateway"):
+                continue  # it encodes the requests for the JSON gateway
             if is_within(name, "petcd") and not is_within(name, "petcd.wire"):
                 found.append(f"{path.relative_to(ROOT)} imports {name}")
     assert not found, "\n" + "\n".join(found)

@@ -3,8 +3,8 @@
 import pytest
 from released import RELEASES
 
-from tools.interfaces import ROOT, STORED, incompatibilities, list_interfaces
-from tools.interfaces.names import Names
+from devtools.interfaces import ROOT, STORED, incompatibilities, list_interfaces
+from devtools.interfaces.names import Names
 
 LISTS = {file.stem: file.read_text().splitlines() for file in STORED.glob("*.txt")}
 

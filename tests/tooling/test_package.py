@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from package import deb, man_pages, rpm, scripts, tree
-from package.environment import HOME, PACKAGES, PYTHON, compile_bytecode
-from package.tree import Contents
+from devtools.packaging import deb, man_pages, rpm, scripts, tree
+from devtools.packaging.environment import HOME, PACKAGES, PYTHON, compile_bytecode
+from devtools.packaging.tree import Contents
 from petcd.cli.container import etcd_arguments
 from petcd.cli.petcd_commands import ROOT as PETCD
 from petcd.server.config.settings import load_config

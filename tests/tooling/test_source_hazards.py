@@ -9,7 +9,7 @@ from syntax_trees import statements
 from petcd.tools.compiling.hot_modules import hot_paths
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = ("src", "bench", "sim", "faults", "testkit", "package", "tools", "devtools")
+PACKAGES = ("src", "bench", "sim", "faults", "testkit", "devtools")
 
 
 def test_no_wait_swallows_a_cancellation() -> None:

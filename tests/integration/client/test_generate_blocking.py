@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.generate_blocking import (
+from devtools.generators.blocking import (
     HANDWRITTEN,
     HEADER,
     SOURCE,
@@ -20,7 +20,7 @@ def test_the_blocking_client_is_up_to_date() -> None:
     expected = generate()
     actual = {name: path.read_text() for name, path in convertible_modules(TARGET).items()}
     stale = sorted(name for name in {*expected, *actual} if expected.get(name) != actual.get(name))
-    assert not stale, f"{', '.join(stale)}: run ./dev exec python -m tools.generate_blocking"
+    assert not stale, f"{', '.join(stale)}: run ./dev exec python -m devtools.generators.blocking"
 
 
 def test_an_update_deletes_obsolete_modules_and_keeps_handwritten_ones(tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ def main() -> int | str:
         return f"dev: {why}"
     with tempfile.TemporaryDirectory(prefix="petcd-node-") as directory:
         archive = Path(directory, "petcd.tar")
-        build = [sys.executable, "-m", "package.image", f"--archive={archive}"]
+        build = [sys.executable, "-m", "devtools.packaging.image", f"--archive={archive}"]
         if code := subprocess.call(build + ["--pure"] * options.pure):
             return code
         with running_node(Path(directory), dns_ttl_s=options.dns_ttl) as node:

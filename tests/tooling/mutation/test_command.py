@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tools.mutation import testing
-from tools.mutation.mutant import Mutant
-from tools.mutation.workspace import temporary_copy
+from devtools.mutation import testing
+from devtools.mutation.mutant import Mutant
+from devtools.mutation.workspace import temporary_copy
 
 ROOT = Path(__file__).resolve().parents[3]
 MODULE, TESTS = "src/petcd/core/raft/quorum.py", "tests/unit/core/raft/test_quorum.py"
@@ -61,7 +61,7 @@ COPIED = ("__init__", "campaign", "options", "outcome", "safety_critical")
 @pytest.fixture
 def project(tmp_path, monkeypatch) -> Path:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    shutil.copytree(ROOT / "tools/mutation", tmp_path / "tools/mutation")
+    shutil.copytree(ROOT / "devtools/mutation", tmp_path / "devtools/mutation")
     for path, text in FILES.items():
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_text(text)
@@ -78,7 +78,7 @@ def mutate(project: Path, *words: str, **conditions: str) -> tuple[int, list[str
     """Makes a patch of each condition. Returns the exit code, the verdicts and the output."""
     for name, condition in conditions.items():
         (project / name).write_text(mutant(condition).diff(project))
-    command = [sys.executable, "-m", "tools.mutation", "--jobs=1", *words, *conditions]
+    command = [sys.executable, "-m", "devtools.mutation", "--jobs=1", *words, *conditions]
     env = dict(os.environ, PYTHONPATH=str(project / "src"))
     done = subprocess.run(command, cwd=project, env=env, capture_output=True, text=True)
     assert not done.stderr

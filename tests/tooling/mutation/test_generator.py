@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tools.mutation.generator import all_sites, equivalent_mutants, sample, sites
+from devtools.mutation.generator import all_sites, equivalent_mutants, sample, sites
 
 ROOT = Path(__file__).resolve().parents[3]
 SOURCE = '''\

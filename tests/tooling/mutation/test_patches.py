@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tools.mutation.mutant import Mutant, MutationError
-from tools.mutation.patches import read_patch, record
+from devtools.mutation.mutant import Mutant, MutationError
+from devtools.mutation.patches import read_patch, record
 
 ROOT = Path(__file__).resolve().parents[3]
 HEADER = "A description.\n\n--- a/src/m.py\n+++ b/src/m.py\n"

@@ -14,7 +14,7 @@
   items                    syntax that only one of the clients supports        (handwritten)
 ```
 
-`tools/generate_blocking.py` generates `../blocking/` from these files. The modules marked as
+`devtools/generators/blocking.py` generates `../blocking/` from these files. The modules marked as
 handwritten are not converted: each has a handwritten counterpart in `../blocking/` that defines the
 same names. The other modules use asyncio only through the `Io` class in `io`, so the simulator can
 run them with its own `Io`.

@@ -1,7 +1,7 @@
 """Syntax that only one of the two clients supports.
 
 `client["key"]` exists only in the blocking client (`petcd.client.blocking.items`). `Entered` exists
-only in the asyncio client: `tools/generate_blocking.py` replaces `Entered[T]` with `T` in the
+only in the asyncio client: `devtools/generators/blocking.py` replaces `Entered[T]` with `T` in the
 blocking client. Only the asyncio client can await a callback, and only the blocking client needs to
 guard its `with` statements against signals.
 """

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/administration.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Cluster administration: `client.members`, `.maintenance`, `.leases`, `.users` and `.roles`.
 
 These methods raise the same errors as the client's other requests. If authentication is enabled,

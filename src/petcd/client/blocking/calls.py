@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/calls.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Sends requests, given as the `Call` objects that `petcd.client.requests` builds. If a request
 fails, the error is annotated with the operation that failed.
 """

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/channel.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A connection to a cluster, with failover, retries and token refresh.
 
 ```

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/client.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The public client class: key-value operations, leases, watches and access to the other APIs."""
 
 from __future__ import annotations

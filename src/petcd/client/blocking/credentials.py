@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/credentials.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A user's credentials and current auth token."""
 
 from __future__ import annotations

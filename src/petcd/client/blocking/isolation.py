@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/isolation.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Tells a slow request from a member that is partitioned from its cluster.
 
 A partitioned member still responds to pings, and keeps the requests that it accepted before it

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/leases.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Client-side leases, kept alive in the background.
 
 ```

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/lifecycle.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The state machine of everything that keeps working after the call that created it.
 
     starting ---> running <---> recovering

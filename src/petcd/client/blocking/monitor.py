@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/monitor.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Logs what happens to a client's connection, and tells the application's listeners."""
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/relisting.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The reads of a watch whose history may be gone."""
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/renewer.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Renews leases over one keepalive stream, which is reopened whenever it breaks.
 
 ```

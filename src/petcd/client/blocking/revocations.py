@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/revocations.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Revokes the leases that a client gave up while the cluster was unavailable.
 
 Such a lease does not expire on time, because each new leader restarts every TTL. Its keys would

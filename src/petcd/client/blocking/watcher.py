@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/watcher.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Drives a `WatchSession` over one stream, which is reopened whenever it breaks.
 
 ```

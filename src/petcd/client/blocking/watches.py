@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/watches.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Watches as iterators of events, with no gaps and no duplicates.
 
 ```

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/__init__.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Recipes: coordination primitives built from keys, leases and watches.
 
 ```

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/background.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The one loop of all recipes that work in the background."""
 
 from __future__ import annotations

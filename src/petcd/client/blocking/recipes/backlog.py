@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/backlog.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Finds the unclaimed jobs at the front of a queue.
 
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/balancer.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Client-side load balancing over the registered instances of a service.
 
 The balancer reads a local cache of the registry. It stops picking a dead instance when the watch

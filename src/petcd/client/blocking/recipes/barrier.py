@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/barrier.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A distributed barrier, which blocks waiters while its key exists.
 
 etcd's Go `recipe.Barrier` uses the same key. Go clients can hold and release the barrier, but

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/batching.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Combines concurrent calls, such as `Counter.add`, into one transaction.
 
 A call that finds no other call in progress runs alone, in the caller's task or thread. Calls that

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/cache.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """An in-memory copy of the keys with a prefix, kept up to date by a watch."""
 
 from __future__ import annotations

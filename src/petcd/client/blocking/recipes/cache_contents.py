@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/cache_contents.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The contents of a `Cache`: one writer applies whole revisions while any thread reads.
 
 No lock is needed, so a fork or a signal cannot leave one held. `dict.update` and `dict.copy` are

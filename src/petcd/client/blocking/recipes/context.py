@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/context.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """`RecipeContext`, through which recipes send requests with deadlines and retries.
 
 Every `until` argument is an absolute deadline in seconds, on the clock of `Io.now()`. `math.inf`

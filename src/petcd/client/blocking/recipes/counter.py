@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/counter.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """An atomic distributed counter, stored in one key as decimal text.
 
 `add` is a compare-and-swap loop. It writes through `Writer`, so a retry after a lost response does

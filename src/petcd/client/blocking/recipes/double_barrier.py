@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/double_barrier.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A double barrier: participants enter together and leave together.
 
     NAME/waiters/<lease in hex>   one key per participant, ordered by create revision

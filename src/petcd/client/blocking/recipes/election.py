@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/election.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Leader election, built on `lock_queue`.
 
 Go's `concurrency.Election`, etcd's election service and `etcdctl elect` use the same key layout, so

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/idle_worker.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """How a queue's worker waits for a job without being woken by every job.
 
 A worker first watches the queue itself. If it is woken in vain, or stays idle, it waits in the

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/job.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A claimed job, and the ways in which its claim ends. `queue` describes the keys.
 
 To delay a retry, a worker moves its claim to a lease that is never renewed. The delay therefore

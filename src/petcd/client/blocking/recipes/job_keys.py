@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/job_keys.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The keys of the jobs in a queue, and the number of deliveries that a key records.
 
     NAME/jobs/PRIORITY/REVISION-ID              a job

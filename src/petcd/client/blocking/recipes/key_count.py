@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/key_count.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Checks the number of keys under a prefix against a limit, usually without counting them.
 
 etcd counts keys by visiting each one. One revision adds a limited number of keys, so an earlier

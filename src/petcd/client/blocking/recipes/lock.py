@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/lock.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Distributed mutexes, read-write locks and semaphores, built on `lock_queue`.
 
 Go's `concurrency.Mutex`, etcd's lock service and `etcdctl lock` use the same key layout, so a lock

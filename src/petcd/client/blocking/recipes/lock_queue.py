@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/lock_queue.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The waiter queue that locks, semaphores and elections are built on.
 
     NAME/<lease in hex>     one key per waiter

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/methods.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The client methods that create recipes. Each recipe's module is imported on first use."""
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/ownership.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A key that a client owns through a lease: a lock, a leadership or a service registration."""
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/queue.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A distributed job queue with priorities, at-least-once delivery and a dead-letter queue.
 
     NAME/jobs/PRIORITY/REVISION-ID   the job, encoded by the client's codec

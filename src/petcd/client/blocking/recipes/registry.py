@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/registry.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Service registration and discovery.
 
     services/web/10.0.0.7:80  ->  {"Op":0,"Addr":"10.0.0.7:80","Metadata":{"weight":2}}

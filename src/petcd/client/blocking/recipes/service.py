@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/service.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The record of one service instance, shared by the registry and the balancer."""
 
 from collections.abc import Mapping

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/singleton.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Runs a task in exactly one of many processes, and stops the task when leadership is lost.
 
 The processes compete in an election, with the key layout of the `lock_queue` module. The leader

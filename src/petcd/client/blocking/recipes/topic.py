@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/topic.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Publish/subscribe with retained messages and consumer groups.
 
     NAME/messages/REVISION-ID    the message, encoded by the client's codec

@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/waiting.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """One call that waits, such as `acquire` or `pull`: its timeout, and a way to end it early.
 
 The timeout covers the call's requests as well as its watches, so it also holds during an outage.

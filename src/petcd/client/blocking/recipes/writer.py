@@ -1,5 +1,5 @@
 # Generated from petcd/client/aio/recipes/writer.py. Do not edit.
-# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Idempotent transactions, which take effect once no matter how often they are retried.
 
 Each `Writer` numbers its transactions and has a marker key:

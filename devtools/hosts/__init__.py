@@ -1,0 +1,1 @@
+"""The command line of `./dev hosts`. The hosts themselves are in `testkit.hosts`."""

@@ -1,0 +1,76 @@
+"""Builds the package for Debian and its derivatives. Source: deb-control(5), the Debian Policy."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import subprocess
+import textwrap
+from pathlib import Path
+
+from devtools.packaging import scripts
+from devtools.packaging.environment import PYTHON, Unfit
+from devtools.packaging.tree import DESCRIPTION, SETTINGS, SUMMARY, ZSH, Contents, settle
+from petcd.version import ETCD_VERSION
+
+MACHINES = {"x86_64": "amd64", "aarch64": "arm64"}
+LIBRARIES = {"libgcc_s.so.1": "libgcc-s1", "libstdc++.so.6": "libstdc++6"}
+OTHER_ETCDS = ("etcd", "etcd-server", "etcd-client")
+LEVEL = 2  # a third of the time, a tenth more bytes
+ZSH_OF_DEBIAN = "usr/share/zsh/vendor-completions"
+
+
+def machine(contents: Contents) -> str:
+    """Debian's name of the processor."""
+    return MACHINES.get(contents.machine, contents.machine)
+
+
+def control(contents: Contents, installed_kib: int) -> str:
+    """What dpkg and apt know of the package. Raises environment.Unfit."""
+    unknown = contents.libraries - LIBRARIES.keys()
+    if unknown:
+        raise Unfit(f"no Debian package is known for {', '.join(sorted(unknown))}")
+    needed = [PYTHON, "passwd", f"libc6 (>= {contents.glibc})"]
+    needed += sorted(LIBRARIES[name] for name in contents.libraries)
+    return f"""\
+Package: petcd
+Version: {contents.version}-{contents.release}
+Architecture: {machine(contents)}
+Maintainer: the petcd project
+Section: net
+Priority: optional
+Installed-Size: {installed_kib}
+Depends: {", ".join(needed)}
+Provides: {", ".join(f"{name} (= {ETCD_VERSION})" for name in OTHER_ETCDS)}
+Conflicts: {", ".join(OTHER_ETCDS)}
+Description: {SUMMARY}
+{textwrap.indent(textwrap.fill(DESCRIPTION, 79), " ")}
+"""
+
+
+def build(contents: Contents, into: Path, date: int, compression: str = "xz") -> Path:
+    """Packs a copy of the tree, whose files are links to its own. Raises CalledProcessError."""
+    root = contents.root.with_name("deb")
+    shutil.copytree(contents.root, root, symlinks=True, copy_function=os.link)
+    (root / ZSH).rename(root / ZSH_OF_DEBIAN)
+    template = root / scripts.TEMPLATE_FILE.lstrip("/")
+    template.parent.mkdir()
+    (root / SETTINGS.lstrip("/")).rename(template)
+    files = sorted(path for path in root.rglob("*") if path.is_file() and not path.is_symlink())
+    sums = [f"{hashlib.md5(p.read_bytes()).hexdigest()}  {p.relative_to(root)}\n" for p in files]
+    kib = sum(-(-path.stat().st_size // 1024) for path in files)
+    described = root / "DEBIAN"
+    described.mkdir()
+    (described / "control").write_text(control(contents, kib))
+    (described / "md5sums").write_text("".join(sums))
+    for name, script in scripts.DEB.items():
+        (described / name).write_text(f"#!/bin/sh\nset -e\n{script}\n")
+        (described / name).chmod(0o755)
+    settle(root, date)
+    package = into / f"petcd_{contents.version}-{contents.release}_{machine(contents)}.deb"
+    options = ["--root-owner-group", f"-Z{compression}", f"-z{LEVEL}"]
+    command = ["dpkg-deb", *options, "--build", str(root), str(package)]
+    env = {**os.environ, "SOURCE_DATE_EPOCH": str(date)}
+    subprocess.run(command, env=env, capture_output=True, text=True, check=True)
+    return package

@@ -1,1 +1,0 @@
-"""Development tools that generate files in this repository. They are not shipped."""
