@@ -121,11 +121,10 @@ def traces(arguments: list[str]) -> int:
 
 
 def sim(arguments: list[str]) -> int:
-    """Uses compiled code if there is any, unless petcd must be patched or traced."""
+    """Uses compiled code if there is any, unless petcd must be traced."""
     ensure("runtime", *(["dev"] if "--reach" in arguments else []))
     env = with_checkout_on_path()
-    needs_source = any(word.startswith(("--bug", "--reach")) for word in arguments)
-    if not needs_source and builds.has_compiled_petcd():
+    if "--reach" not in arguments and builds.has_compiled_petcd():
         env["PYTHONPATH"] = f"{COMPILED}{os.pathsep}{env['PYTHONPATH']}"
     exec_command([str(PYTHON), "-m", "sim", *arguments], env)
 

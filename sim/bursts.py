@@ -14,12 +14,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from unittest.mock import patch
 
 from petcd.client import methods
 from petcd.core.cluster import MemberInfo
 from petcd.core.lease.lessor import REVOKE_RATE
-from petcd.core.lease.spread import ExpirySpread
 from petcd.core.member import Member
 from petcd.server.config.settings import default_config
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES
@@ -31,7 +29,7 @@ from sim.check.invariants import Invariants, InvariantViolation
 from sim.cluster import Run, Slot, leader_of
 from sim.convergence.state import CORRECT, State
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 
 ROUNDS = 3
 PUTS, READS, RENEWALS = 1_200, 300, 300
@@ -202,13 +200,3 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
     bursts = Bursts(options.seed)
     bursts.run()
     return Outcome(options, counts=bursts.counts)
-
-
-BUGS = {
-    "expiries are spread to earlier times": BugSearch(
-        lambda: patch.object(ExpirySpread, "place", lambda self, expiry_s: expiry_s - TTL_S),
-        ["a lease expired before its deadline"],
-        Options(seed=4),
-        seeds=20,
-    ),
-}

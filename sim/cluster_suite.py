@@ -1,31 +1,29 @@
-"""The `cluster` suite: one run, the seeded bugs, and the saved regressions."""
+"""The `cluster` suite: one run, and the saved regressions."""
 
 from __future__ import annotations
 
 import gc
 import traceback
-from collections.abc import Callable
-from functools import cache
 from pathlib import Path
-from typing import Any
 
-from sim import cluster
-from sim.bugs import SEEDED_BUGS, SeededBug
-from sim.bugs.patching import Patch, applied
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome, Patcher
+from sim.outcome import Outcome
+from sim.setups import applied_setups
 from sim.simulation import Simulation
 
 # A failure shows the end of the traceback and the last faults.
 TRACE_LINES = 12
 NOTES = 6
-# The options of a run with a seeded bug, unless the bug overrides them.
-BUG_OPTIONS: dict[str, Any] = {"duration_s": 20.0, "members": 3, "features": "none"}
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Simulate one cluster, and write its history if a path is given."""
     gc.collect()  # frees the previous run
+    with applied_setups(options):
+        return _simulate(options, history_path)
+
+
+def _simulate(options: Options, history_path: str) -> Outcome:
     sim = Simulation(options)
     failure, details = "", []
     gc.disable()  # a run creates few cycles, and looking for them takes a tenth of its time
@@ -61,24 +59,3 @@ def saved_regressions() -> list[Options]:
     text = (Path(__file__).parent / "regressions.txt").read_text(encoding="utf-8")
     lines = (line.partition("#")[0].split() for line in text.splitlines())
     return [Options.parse(words) for words in lines if words]
-
-
-@cache  # bugs with the same setup share their runs without a bug
-def _patcher(patches: Callable[[], list[Patch]]) -> Patcher:
-    # The check of snapshot installations would report some bugs before the checkers that they test.
-    unchecked = Patch(cluster, "check_installs", lambda receiver, backend, config: None)
-    return lambda: applied([*patches(), unchecked])
-
-
-def _search(bug: SeededBug) -> BugSearch:
-    return BugSearch(
-        _patcher(bug.defect),
-        bug.violated,
-        Options(**{**BUG_OPTIONS, **bug.options, "seed": bug.first_seed}),
-        bug.seeds,
-        _patcher(bug.stage),
-        f"{bug.source}: {bug.breaks}",
-    )
-
-
-BUGS = {name: _search(bug) for name, bug in SEEDED_BUGS.items()}

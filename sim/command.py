@@ -1,4 +1,4 @@
-"""Executes `./dev sim`: a campaign, or a search for seeded bugs."""
+"""Executes `./dev sim`: selects the runs of a campaign, and reports their outcomes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from itertools import islice, takewhile
 
-from sim.bug_search import Target, find_all
 from sim.campaign import Run, ci_runs, execute, map_unordered, prepare_process, with_seeds_from
 from sim.campaign_log import AnotherCampaign, CampaignLog, simulated_commit
 from sim.campaign_report import Reporter
@@ -19,6 +18,7 @@ from sim.command_line import ALL, CI, parse
 from sim.features import features_of
 from sim.options import Options
 from sim.outcome import Outcome
+from sim.setups import setups_of
 from sim.suites import SUITES
 from testkit.results import CannotRecord, ResultSection
 
@@ -35,28 +35,11 @@ def main(words: Sequence[str]) -> int:
         suites = [name for name, suite in SUITES.items() if suite.ci]
     prepare_process(suites)
     try:
-        if arguments.bug or arguments.bugs:
-            passed = find_all(_select_bugs(arguments, suites), arguments.jobs)
-        else:
-            passed = _run_campaign(arguments, suites, shlex.join(["./dev", "sim", *words]))
+        passed = _run_campaign(arguments, suites, shlex.join(["./dev", "sim", *words]))
     except (UsageError, AnotherCampaign, CannotRecord) as error:
         print(f"./dev sim: {error}", file=sys.stderr)
         return 2
     return 0 if passed else 1
-
-
-def _select_bugs(arguments: Namespace, suites: Sequence[str]) -> list[Target]:
-    targets = [
-        Target(suite, name, arguments.seed, arguments.seeds)
-        for suite in suites
-        for name in SUITES[suite].load().BUGS
-    ]
-    if not targets:
-        raise UsageError(f"the suite {arguments.suite} has no seeded bugs")
-    if unknown := set(arguments.bug or ()) - {target.name for target in targets}:
-        known = "".join(f"\n  {each.name:46} {each.search.description}" for each in targets)
-        raise UsageError(f"unknown seeded bug: {min(unknown)}; choose from:{known}")
-    return [target for target in targets if arguments.bugs or target.name in arguments.bug]
 
 
 def _select_runs(arguments: Namespace, suites: Sequence[str]) -> Iterable[Run]:
@@ -83,6 +66,7 @@ def _options(arguments: Namespace) -> Options:
         options = options._replace(duration_s=arguments.hours * 3600 / (arguments.seeds or 1))
     try:
         features_of(options)
+        setups_of(options)
     except ValueError as error:
         raise UsageError(error) from None
     return options

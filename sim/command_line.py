@@ -22,15 +22,13 @@ examples:
   ./dev sim backups --seeds 100           seeds 1 to 100
   ./dev sim ci --fail-fast                CI's runs, until the first violation
   ./dev sim all --seed 1000 --minutes 60  a one-hour campaign
-  ./dev sim all --bugs                    check that every seeded bug is detected
 
-exit code: 0 passed, 1 violation or undetected bug, 2 usage error, 3 the simulator cannot run"""
+exit code: 0 passed, 1 violation, 2 usage error, 3 the simulator cannot run"""
 _CAMPAIGN = {"jobs", "max_failures", "docs", "reach"}
 _EXCLUSIVE = (
     ("log", ("docs", "minutes", "reach")),
     ("hours", ("duration_s", "minutes")),
     ("history", ("seeds", "minutes", "log", "docs", "reach")),
-    ("bugs", ("bug",)),
 )
 
 
@@ -51,7 +49,7 @@ def _parser() -> argparse.ArgumentParser:
     suites = [f"  {name:17}{description}" for name, description in _CHOICES.items()]
     parser = argparse.ArgumentParser(
         prog="./dev sim",
-        usage="%(prog)s [SUITE] [--seed N] [--seeds N] [--bug NAME | --bugs] [OPTIONS]",
+        usage="%(prog)s [SUITE] [--seed N] [--seeds N] [OPTIONS]",
         description="\n".join(["Runs simulations and checks the results.\n\nsuites:", *suites]),
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
@@ -67,8 +65,6 @@ def _parser() -> argparse.ArgumentParser:
     add("--seeds", type=_positive_int, metavar="N", help="number of runs, with consecutive seeds")
     add("--minutes", type=positive_number, metavar="N", help="start runs for this much real time")
     switch("--ci", "execute CI's runs of the suite")
-    add("--bug", action="append", metavar="NAME", help="check that this seeded bug is detected")
-    switch("--bugs", "check that every seeded bug is detected")
     add("--jobs", type=_positive_int, default=1, metavar="N", help="number of processes (1)")
     add("--max-failures", type=_positive_int, metavar="N", help="stop after N failed runs")
     add("--fail-fast", dest="max_failures", action="store_const", const=1, help="stop after one")
@@ -95,8 +91,6 @@ def _flag(name: str) -> str:
 def _accepted(arguments: argparse.Namespace) -> tuple[str, set[str]]:
     """Return the mode that the arguments select, and the options that have an effect in it."""
     suite = arguments.suite
-    if arguments.bug or arguments.bugs:
-        return "seeded bugs", {"bug", "bugs", "seed", "seeds", "jobs"}
     if suite == CI or arguments.ci:
         return "CI's runs", {"ci", *_CAMPAIGN}
     if suite == DEFAULT_SUITE and arguments.regressions:

@@ -22,6 +22,7 @@ class Options(NamedTuple):
     kinds: str = ""
     interval_s: float = 0.0
     features: str = ""
+    setups: str = ""
     search_factor: int = 1
 
     def text(self) -> str:
@@ -65,5 +66,6 @@ HELP = {
     "kinds": "fault types, such as power-cut,split; if empty, the seed chooses",
     "interval_s": "average seconds between faults; 0 lets the seed choose",
     "features": "optional features, such as quota,v2, or none; if empty, the seed chooses",
+    "setups": "changes that make a rare situation frequent, such as slow-links,slow-steps",
     "search_factor": "multiplier for the checker's search limit",
 }

@@ -1,15 +1,13 @@
-"""What a suite provides: the outcome of a run, and the search for each of its seeded bugs."""
+"""The outcome of a run of any suite."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from sim.options import Options
 
 DEFAULT_SUITE = "cluster"
-Patcher = Callable[[], AbstractContextManager[object]]
 
 
 class Outcome(NamedTuple):
@@ -32,23 +30,3 @@ class Outcome(NamedTuple):
     digest: int = 0
     counts: Mapping[str, int] = {}
     suite: str = DEFAULT_SUITE
-
-
-class BugSearch(NamedTuple):
-    """How to detect one seeded bug.
-
-    Attributes:
-        bug: Returns a context in which the production code has the bug.
-        violations: The failure must contain one of these strings.
-        options: The first run. Later runs use the following seeds.
-        seeds: The maximum number of runs.
-        setup: Returns a context that changes the simulator, both with and without the bug.
-        description: What the list of seeded bugs shows after the name.
-    """
-
-    bug: Patcher
-    violations: Sequence[str]
-    options: Options = Options()
-    seeds: int = 200
-    setup: Patcher = nullcontext
-    description: str = ""

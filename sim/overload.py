@@ -10,21 +10,17 @@ import itertools
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from unittest.mock import patch
 
 from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
 from petcd.client import methods
 from petcd.core import raft
 from petcd.core.lease.lessor import EXAMINED_MAX
 from petcd.core.member.apply import REMEMBERED_BYTES_MAX
-from petcd.core.member.unapplied_leases import ENTRIES_MAX, UnappliedLeases
+from petcd.core.member.unapplied_leases import ENTRIES_MAX
 from petcd.server.cycle import pending_requests
-from petcd.server.cycle.linear_reads import LinearReads
-from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES, PAUSED_BYTES
 from petcd.server.durability.committer import BACKLOG_BYTES
 from petcd.server.membership.conf_changes import HEALTH_INTERVAL_S
-from petcd.storage.pending_writes import PendingWrites
 from petcd.wire import cluster, kv, lease
 from petcd.wire.codec import Message
 from sim.bursts import TTL_S, Bursts
@@ -33,7 +29,7 @@ from sim.check.invariants import InvariantViolation
 from sim.cluster import CHECKPOINT_INTERVAL_S, Slot, leader_of
 from sim.network import HEALTHY
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 from sim.small_sizes import SERVER_SIZES, small_sizes
 
 TXN_OPERATIONS, NESTED_OPERATIONS = 100, 32
@@ -444,19 +440,3 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
         overload = Overload(options.seed)
         overload.run_scenario(scenario)
     return Outcome(options, counts=overload.counts)
-
-
-def _disabled(owner: object, name: str, violation: str, seed: int) -> BugSearch:
-    return BugSearch(
-        lambda: patch.object(owner, name, lambda *_: False), [violation], Options(seed), seeds=16
-    )
-
-
-BUGS = {
-    "expiries ignore the log": _disabled(UnappliedLeases, "may_be_revoked", "its deadline", 6),
-    "deletes need free memory": _disabled(pending_requests, "is_essential", "wrong writes", 1),
-    "renewals overtake a backlog": _disabled(UnappliedLeases, "may_be_committed", "was renewed", 5),
-    "large entries use up timeouts": _disabled(PendingRequests, "pause", "large entry", 4),
-    "reads wait for a hung disk": _disabled(LinearReads, "fail_if_disk_hangs", "hung disk", 16),
-    "applying outpaces commits": _disabled(PendingWrites, "backlog_bytes", "write buffer", 7),
-}

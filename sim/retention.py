@@ -12,12 +12,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from unittest.mock import patch
 
 from petcd.client import methods
 from petcd.client.errors import ResourceExhausted
 from petcd.core.cluster import MemberInfo
-from petcd.server import retention
 from petcd.server.config.settings import default_config
 from petcd.server.durability.auto_compaction import FLOOR_S, URGENT_FLOOR_S
 from petcd.server.start.first_start import FirstStart
@@ -27,7 +25,7 @@ from sim.check.invariants import Invariants, InvariantViolation
 from sim.cluster import Slot
 from sim.convergence.state import CORRECT, State
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 
 DURATION_S, STEP_S, FAULT_S = 520, 2, 40
 RETENTION_S = 200
@@ -115,13 +113,3 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
     history = History(options.seed)
     history.run()
     return Outcome(options, counts=history.counts)
-
-
-BUGS = {
-    "the ages of revisions are forgotten": BugSearch(
-        lambda: patch.object(retention.Retention, "_merge", lambda self, report: None),
-        [NOT_COMPACTED],
-        Options(seed=3),
-        seeds=4,
-    ),
-}

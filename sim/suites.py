@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from importlib import import_module
 from typing import Any, NamedTuple, Protocol, cast
 
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 
 
 class SuiteModule(Protocol):
     """What the module of a suite defines."""
-
-    BUGS: Mapping[str, BugSearch]
 
     def run_seed(self, options: Options, history_path: str = "") -> Outcome:
         """Execute one run. Any exception counts as a violation."""
@@ -100,6 +98,7 @@ SUITES = {
         "sim.backups.suite",
         "restores from generated backup histories match a model",
         ci=seeds(30),
+        options=("kinds",),
     ),
     "raft": Suite(
         "sim.raft.suite",

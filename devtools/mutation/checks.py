@@ -13,7 +13,7 @@ from devtools.mutation.generator import Site, equivalent_mutants
 from devtools.mutation.line_map import LineMap
 from devtools.mutation.mutant import Mutant, MutationError, suggests_stale_patch
 from devtools.mutation.pytest_process import collected
-from devtools.mutation.simulation import Simulator, name_of, replay_command
+from devtools.mutation.simulation import Result, Simulator, name_of, replay_command
 from devtools.mutation.testing import Selection, Tests, nearest_directories
 from devtools.mutation.workspace import Workspace
 
@@ -32,13 +32,20 @@ class Verdict(NamedTuple):
     details: str
 
 
+def describe(result: Result) -> str:
+    violation = textwrap.shorten(result.violation, VIOLATION_CHARS_MAX)
+    return f"{violation}\n  in {replay_command(result.run)}"
+
+
 class Checks:
     """The tests and the simulator of one workspace, with the options of the command."""
 
     def __init__(self, workspace: Workspace, options: Namespace, processes: ExitStack) -> None:
         self._workspace = workspace
         self._options = options
-        self._simulator = Simulator(workspace, options.jobs, assume_passing=options.assume_passing)
+        self._simulator = Simulator(
+            workspace, processes, options.jobs, assume_passing=options.assume_passing
+        )
         needs_map = not options.patches and not options.simulator_only
         self._line_map = LineMap(workspace) if needs_map else None
         files = self._line_map.files() if self._line_map else []
@@ -87,17 +94,16 @@ class Checks:
 
     def _simulate(self, mutant: Mutant) -> Verdict:
         needed = self._options.runs
-        catches = self._simulator.find_catches(mutant, needed, self._options.simulator_budget)
+        search = self._simulator.search(mutant, needed, self._options.simulator_budget)
+        catches = search.catches
         for _, violation, _ in catches:
             if mutant.is_patch and suggests_stale_patch(violation):
                 raise MutationError(f"the patch is probably stale: {violation}")
         if self._options.record and catches:
             patches.record(Path(mutant.name), [name_of(each.run) for each in catches])
-        lines = [
-            f"{textwrap.shorten(violation, VIOLATION_CHARS_MAX)}\n  in {replay_command(run)}"
-            for run, violation, _ in catches
-        ]
+        lines = [describe(each) for each in catches]
         if len(catches) == needed:
             return Verdict(Status.CAUGHT, "\n".join(lines))
+        lines += [f"not an expected violation: {describe(each)}" for each in search.unexpected[:2]]
         lines.append(f"failing simulator runs: {len(catches)}, needed: {needed}")
         return Verdict(Status.SURVIVED, "\n".join(lines))

@@ -1,8 +1,9 @@
 """Replaces the code of imported functions, so that a mutant needs no new Python process.
 
-This works for generated mutants, which change only the body of one function.
+This works for mutants that change only the bodies of functions, as every generated mutant does.
 """
 
+import ast
 import gc
 import inspect
 from collections.abc import Iterator
@@ -19,6 +20,19 @@ def functions_by_file() -> dict[str, list[FunctionType]]:
             found.setdefault(each.__code__.co_filename, []).append(each)
     gc.freeze()
     return found
+
+
+def differs_only_in_bodies(original: str, mutated: str) -> bool:
+    """Returns whether `swap_code` can turn one version of a module into the other."""
+
+    def outline(source: str) -> str:
+        tree = ast.parse(source)
+        for node in ast.walk(tree):
+            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                node.body = []
+        return ast.dump(tree)
+
+    return outline(original) == outline(mutated)
 
 
 def swap_code(functions: list[FunctionType], original: str, file: Path) -> None:

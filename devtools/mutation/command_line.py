@@ -44,7 +44,7 @@ def build_parser() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     add = parser.add_argument
-    add("patches", nargs="*", type=Path, metavar="PATCH", help="a unified diff of files in src/")
+    add("patches", nargs="*", type=Path, metavar="PATCH", help="a unified diff of src/ or sim/")
     add = parser.add_argument_group("simulator").add_argument
     add("--simulator-only", action="store_true", help="run no tests")
     add("--runs", type=count, default=1, metavar="N", help="failing runs needed (default: 1)")
@@ -63,7 +63,7 @@ def build_parser() -> argparse.ArgumentParser:
     add(
         "--assume-passing",
         action="store_true",
-        help="repeat only one recorded run of each suite without its patch; use this option only "
+        help="repeat only one of CI's runs of each suite without its patch; use this option only "
         "if `./dev sim ci` passes",
     )
     add = parser.add_argument_group("generated mutants").add_argument

@@ -5,6 +5,8 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+from sim.campaign import Run
+
 
 class MutationError(Exception):
     """The mutant is invalid, or a check could not run. This never counts as a catch."""
@@ -21,18 +23,25 @@ def suggests_stale_patch(failure: str) -> bool:
 class Mutant(NamedTuple):
     """`sources` has the new text of each changed file, by its path in the checkout.
 
-    `caught_by` names the simulator runs to try first, each as "SUITE SEED".
+    `caught_by` names the simulator runs to try first, each as "SUITE SEED". `runs`, if there
+    are any, replace CI's runs. If there are `violations`, a run's failure must contain one of them.
     """
 
     name: str
     sources: dict[str, str]
     caught_by: tuple[str, ...] = ()
     is_patch: bool = False
+    runs: tuple[Run, ...] = ()
+    violations: tuple[str, ...] = ()
+
+    def expects(self, failure: str) -> bool:
+        """Returns whether a run's failure counts. Another failure may reveal an unrelated bug."""
+        return bool(failure) and any(each in failure for each in self.violations or [""])
 
     def modules(self) -> list[str]:
         """Returns the names of the changed modules."""
         paths = [Path(path).with_suffix("") for path in self.sources if path.endswith(".py")]
-        return [".".join(path.parts[1:]).removesuffix(".__init__") for path in paths]
+        return [".".join(p.parts).removeprefix("src.").removesuffix(".__init__") for p in paths]
 
     def diff(self, root: Path) -> str:
         """Returns the mutant as a patch against the checkout `root`."""

@@ -3,6 +3,8 @@
 A hunk that matches exactly at its line number applies there. Otherwise, the lines that it removes
 must exist unchanged at one place that matches some context, and more than every other place.
 `patch --fuzz` does not fit, because it chooses the nearest of several equally good places.
+
+contributing/simulation.md describes the `Runs:`, `Violation:` and `Caught by:` lines before a diff.
 """
 
 import itertools
@@ -11,10 +13,31 @@ from pathlib import Path
 from typing import NamedTuple
 
 from devtools.mutation.mutant import Mutant, MutationError
+from sim.campaign import Run
+from sim.options import Options
+from sim.suites import SUITES
 
 MOVED_CONTEXT_MIN = 2  # the lines of context that must match in another module
 CAUGHT_BY = re.compile(r"(?m)^Caught by: (.*)\n")
+RUNS = re.compile(r"(?m)^Runs: (.*)$")
+VIOLATION = re.compile(r"(?m)^Violation: (.+)$")
 HUNK_HEADER = re.compile(r"@@ -(\d+)(?:,(\d+))? \+\d+(?:,(\d+))? @@")
+# `Violation: DIVERGED` stands for the violations that report diverged members or lost writes.
+DIVERGED = (
+    "members hold different data",
+    "members have different leases",
+    "bucket",
+    "hashes differ",
+    "has a wrong response",
+    "a revision has no write",
+    "a change has no request",
+    "two writes have one revision",
+    "a session goes back",
+    "went back in time",
+    "a stale read",
+    "a write should have changed nothing",
+    "a revision was seen before its write",
+)
 
 
 class Change(NamedTuple):
@@ -35,15 +58,39 @@ def read_patch(patch: Path, root: Path) -> Mutant:
         raise MutationError(f"cannot read the patch: {error}") from None
     sources: dict[str, str] = {}
     for path, changes in parse(text).items():
-        if not (root / path).resolve().is_relative_to(root.resolve() / "src"):
-            raise MutationError(f"a patch may change only existing files in src/, not {path}")
+        file = (root / path).resolve()
+        if not any(file.is_relative_to(root.resolve() / top) for top in ("src", "sim")):
+            raise MutationError(
+                f"a patch may change only existing files in src/ or sim/, not {path}"
+            )
         path = current_path(changes, root, path)
         if not (root / path).is_file():
             raise MutationError(f"the patch is stale: {path} does not exist")
         sources[path] = apply(changes, sources.get(path) or (root / path).read_text(), path)
     if all(source == (root / path).read_text() for path, source in sources.items()):
         raise MutationError("the file has no changes in the unified diff format of `git diff`")
-    return Mutant(str(patch), sources, tuple(CAUGHT_BY.findall(text)), is_patch=True)
+    names = VIOLATION.findall(text)
+    return Mutant(
+        str(patch),
+        sources,
+        tuple(CAUGHT_BY.findall(text)),
+        is_patch=True,
+        runs=tuple(run for line in RUNS.findall(text) for run in parse_runs(line)),
+        violations=tuple(v for name in names for v in (DIVERGED if name == "DIVERGED" else [name])),
+    )
+
+
+def parse_runs(line: str) -> list[Run]:
+    """Returns the runs that `./dev sim` executes with the arguments in `line`."""
+    found = re.fullmatch(r"(\S+) --seeds ([1-9]\d*)( .*)?", line)
+    if found is None or found[1] not in SUITES:
+        raise MutationError(f"expected `Runs: SUITE --seeds N [OPTIONS]`, got `Runs: {line}`")
+    try:
+        options = Options.parse((found[3] or "").split())
+    except ValueError as error:
+        raise MutationError(f"invalid options in `Runs: {line}`: {error}") from None
+    seeds = range(options.seed, options.seed + int(found[2]))
+    return [Run(found[1], options._replace(seed=seed)) for seed in seeds]
 
 
 def current_path(changes: list[Change], root: Path, path: str) -> str:

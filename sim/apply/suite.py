@@ -1,4 +1,4 @@
-"""The `apply` suite: one run, its invariants, and the seeded bugs."""
+"""The `apply` suite: one run, and its invariants."""
 
 from __future__ import annotations
 
@@ -7,16 +7,11 @@ from contextlib import nullcontext
 from itertools import chain
 from random import Random
 from typing import NamedTuple
-from unittest.mock import patch
 
 from petcd.base.steps import STEP_ITEMS
-from petcd.core.cluster import MemberInfo, Membership
-from petcd.core.lease import Lessor
+from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
-from petcd.core.member.v2 import V2View
-from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.nodes import Event
-from petcd.core.member.v2.watch import V2Watchers
 from petcd.core.raft import ConfChange, ConfChangeType, Entry, EntryType, encode_conf_change
 from petcd.storage.memory import MemoryStore
 from petcd.wire.kv import KeyValue
@@ -25,7 +20,7 @@ from sim.apply.replica import TERM, Copy, Replica, Seen
 from sim.apply.v2_checks import check_access, check_listings, check_polls, check_stream
 from sim.check.invariants import InvariantViolation
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 from sim.small_sizes import small_sizes
 
 ENTRIES = 400
@@ -166,16 +161,3 @@ def _check_leases(member: Member) -> None:
     attached = {(lease, key) for lease in lessor.leases() for key in lessor.keys(lease)}
     if stored != attached:
         raise InvariantViolation("keys and leases disagree", str(sorted(stored ^ attached)[:4]))
-
-
-def _without(owner: type, method: str, violation: str) -> BugSearch:
-    return BugSearch(lambda: patch.object(owner, method, lambda *_: None), [violation], seeds=20)
-
-
-BUGS = {
-    "v2 reads need no permission": _without(V2Access, "check_read", "ignores a permission"),
-    "a restart forgets the v2 state": _without(V2View, "load", "different results"),
-    "v2 watches miss a large revision": _without(V2Watchers, "notify_large", "different results"),
-    "an overwritten key keeps its lease": _without(Lessor, "detach", "keys and leases disagree"),
-    "members may share a peer URL": _without(Membership, "_check_urls_free", "is invalid"),
-}

@@ -4,7 +4,6 @@
     writers    the production writers, driven without threads on a virtual clock
     history    generates one history with its disturbances
     checks     compares restores and undos with the model
-    bugs       seeded bugs that the checks must find
 
 The files are real. `sim.backup` covers the step before: capturing the writes of a real member.
 """

@@ -5,9 +5,7 @@ import asyncio
 from sim.bit_rot.cluster import run_cluster
 from sim.bit_rot.suite import outcome_of
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
-
-BUGS: dict[str, BugSearch] = {}
+from sim.outcome import Outcome
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:

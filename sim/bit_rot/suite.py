@@ -1,4 +1,4 @@
-"""The `bit-rot` suite: one run, and the seeded bugs."""
+"""The `bit-rot` suite."""
 
 import atexit
 import shutil
@@ -6,23 +6,11 @@ from functools import cache
 from pathlib import Path
 from tempfile import mkdtemp
 
-from sim.bit_rot import bugs
 from sim.bit_rot.single import History
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 
 HISTORIES = 4
-# The first seed that detects each bug. If the file layout changes, the search takes longer.
-_FIRST_SEEDS = {
-    "checksum-ignored": 4,
-    "scan-ignores-manifest": 27,
-    "lookup-ignores-manifest": 20,
-    "startup-skips-buckets": 4,
-}
-BUGS = {
-    name: BugSearch(bug, ["FAILED"], Options(_FIRST_SEEDS[name]), seeds=2000)
-    for name, bug in bugs.BUGS.items()
-}
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:

@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any
+from unittest.mock import patch
 
 from petcd.core.cluster import MemberInfo, reconciling
 from petcd.core.cluster.join_rules import Applicant
@@ -25,7 +27,6 @@ from petcd.core.raft.kinds import NO_LIMIT, EntryType, MessageType
 from petcd.core.raft.types import ConfChange, Message
 from petcd.server.config.settings import ServerConfig
 from petcd.server.peers.rafthttp.events import PeerEvents
-from sim.bugs.patching import Patch, applied
 from sim.check.invariants import InvariantViolation
 from sim.loop import Schedule
 
@@ -179,7 +180,7 @@ class AutomaticChanges:
             periods.append(ABANDONED_TIMEOUTS * election_s)
         return min(periods)
 
-    def checked_decisions(self) -> applied:
+    def checked_decisions(self) -> AbstractContextManager[object]:
         """Return a context in which `observe` also reports the reconciler's wrong decisions."""
         plain_step_for, plain_replacement = reconciling.step_for, reconciling.replacement
 
@@ -195,12 +196,11 @@ class AutomaticChanges:
             self._violation = self._violation or _violation_in(step, cluster)
             return step
 
-        return applied(
-            [
-                Patch(reconciling, "step_for", step_for),
-                Patch(reconciling, "replacement", replacement),
-                Patch(reconciling, "ABANDONED_TIMEOUTS", ABANDONED_TIMEOUTS),
-            ]
+        return patch.multiple(
+            reconciling,
+            step_for=step_for,
+            replacement=replacement,
+            ABANDONED_TIMEOUTS=ABANDONED_TIMEOUTS,
         )
 
 

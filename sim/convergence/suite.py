@@ -1,13 +1,10 @@
 """The `convergence` suite."""
 
-from collections.abc import Mapping
 from pathlib import Path
 
 from sim.convergence.checks import Scenario
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
-
-BUGS: Mapping[str, BugSearch] = {}  # See sim/mutations.
+from sim.outcome import Outcome
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:

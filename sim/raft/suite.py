@@ -1,11 +1,10 @@
 """The `raft` suite."""
 
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 from sim.raft.group import Group
 
 STEPS = 25_000
-BUGS: dict[str, BugSearch] = {}  # tests/unit/core/raft/test_lossy_network.py seeds them
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:

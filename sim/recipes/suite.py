@@ -1,10 +1,8 @@
 """The `recipes` suite."""
 
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 from sim.recipes.phases import run_scenarios
-
-BUGS: dict[str, BugSearch] = {}
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import tempfile
-from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -12,14 +11,13 @@ from random import Random
 
 from sim.loop import Schedule
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 from sim.startup.cluster import Cluster
 from sim.startup.faults import Faults
 from sim.startup.system import simulated_system
 from sim.startup.tcp import Network
 from sim.startup.volume import Volume
 
-BUGS: Mapping[str, BugSearch] = {}  # See sim/mutations.
 # (voters, incidents). The CPU time of an incident grows with the square of the voters.
 SHAPES = ((3, 6), (2, 5), (3, 6), (4, 3), (3, 6), (5, 2))
 LATENCIES_S = (0.001, 0.001, 0.01)

@@ -7,6 +7,7 @@ decision: `_observers` only report the irreversible steps to the invariants.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from copy import copy
@@ -28,7 +29,6 @@ from petcd.storage.old_data import begin_setting_aside
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay
 from petcd.transport.name_lookups import HostAddress
-from sim.bugs.patching import applied, everywhere
 from sim.cluster import EPOCH_S
 from sim.loop import Schedule
 from sim.startup.event_loop import UPTIME_S, ThreadPool
@@ -75,8 +75,15 @@ def simulated_system(schedule: Schedule, random: Random) -> Iterator[None]:
         for target, replacement in (replacements | _observers()).items():
             patches.enter_context(patch(target, replacement))
         if random.random() < 0.5:
-            patches.enter_context(applied(everywhere(ids, "member_id", _rare_ids(random))))
+            rare_ids = _rare_ids(random)
+            for module in _importers_of_member_id():
+                patches.enter_context(patch.object(module, "member_id", rare_ids))
         yield
+
+
+def _importers_of_member_id() -> list[object]:
+    modules = [module for name, module in sys.modules.items() if name.startswith("petcd.")]
+    return [module for module in modules if vars(module).get("member_id") is ids.member_id]
 
 
 def _process() -> ServerProcess:

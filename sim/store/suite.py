@@ -1,4 +1,4 @@
-"""The `store` suite: one run, and the seeded bugs."""
+"""The `store` suite."""
 
 from __future__ import annotations
 
@@ -7,17 +7,13 @@ from collections.abc import Callable, Generator
 from contextlib import suppress
 from random import Random
 from typing import Any
-from unittest.mock import patch
 
 from petcd.api.tenants.usage import BYTES, KEYS, METADATA_BYTES, Usage
 from petcd.base.steps import STEP_ROWS, StepBudget
 from petcd.core.lease import Lessor
 from petcd.core.mvcc.errors import Compacted, StoreReplaced
 from petcd.core.mvcc.revision import LargeRevision, split_at_large
-from petcd.core.mvcc.row_sums import RowSums
-from petcd.core.mvcc.sorted_keys import SortedKeys
 from petcd.core.mvcc.store import Store
-from petcd.core.mvcc.turnover import Turnover
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.wire import kv
@@ -26,7 +22,7 @@ from sim.check import history as h
 from sim.check.invariants import InvariantViolation
 from sim.check.model import Model
 from sim.options import Options
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 from sim.requests import answer, encoded, key_value
 from sim.small_sizes import SIZES, WHOLE_SAMPLE, small_sizes
 from sim.store.requests import LEASES, Requests, expected_range
@@ -315,14 +311,3 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
         run = StoreRun(options.seed)
         run.run()
     return Outcome(options, counts=run.counts)
-
-
-def _without(owner: type, method: str, violation: str) -> BugSearch:
-    return BugSearch(lambda: patch.object(owner, method, lambda *_: None), [violation], seeds=20)
-
-
-BUGS = {
-    "an overwrite leaves its block unchanged": _without(SortedKeys, "touch", "differs from"),
-    "created keys are not recorded": _without(Turnover, "note", "a range differs"),
-    "a block's sum outlives its rows": _without(RowSums, "forget", "a compaction's hash"),
-}

@@ -1,35 +1,43 @@
-"""The simulator detects the seeded bugs of each suite, and the patches in sim/mutations."""
+"""The simulator catches every seeded bug in sim/mutations."""
 
+import re
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
-from sim_runs import JOBS, ROOT, TIMEOUT_S, simulate
+from sim_runs import JOBS, ROOT, TIMEOUT_S
 
 from sim.suites import SUITES
 
-
-@pytest.mark.timeout(TIMEOUT_S + 60)
-@pytest.mark.parametrize("suite", [name for name, suite in SUITES.items() if suite.load().BUGS])
-def test_every_seeded_bug_is_detected(suite: str) -> None:
-    count = len(SUITES[suite].load().BUGS)
-    assert f"{count} of {count} seeded bugs found" in simulate(suite, "--bugs")
+PATCHES = sorted(ROOT.glob("sim/mutations/*.patch"))
 
 
-@pytest.mark.timeout(TIMEOUT_S + 60)
-def test_every_checked_in_patch_is_caught() -> None:
-    patches = sorted(ROOT.glob("sim/mutations/*.patch"))
+def has_real_timeouts(patch: Path) -> bool:
+    suites = re.findall(r"(?m)^Caught by: (\S+)", patch.read_text())
+    return any(SUITES[suite].has_real_timeouts for suite in suites)
+
+
+def mutate(patches: list[Path], niceness: int = 19) -> int:
     assert patches
-    # test_campaign.py checks that the same runs pass without a patch.
+    # test_campaign.py checks that CI's runs pass without a patch.
     options = ["--simulator-only", "--assume-passing", "--jobs=1"]
-    mutate = ["nice", "-n", "19", sys.executable, "-m", "devtools.mutation", *options]
+    command = ["nice", "-n", str(niceness), sys.executable, "-m", "devtools.mutation", *options]
+    ended = subprocess.run(
+        [*command, *patches], cwd=ROOT, stdout=subprocess.PIPE, timeout=TIMEOUT_S
+    )
+    print(ended.stdout.decode())
+    return ended.returncode
 
-    def check(shard: int) -> int:
-        command = [*mutate, *patches[shard::JOBS]]
-        ended = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, timeout=TIMEOUT_S)
-        print(ended.stdout.decode())
-        return ended.returncode
 
+@pytest.mark.timeout(TIMEOUT_S + 60)
+def test_the_suites_with_real_timeouts_catch_their_bugs() -> None:
+    assert mutate([patch for patch in PATCHES if has_real_timeouts(patch)], niceness=0) == 0
+
+
+@pytest.mark.timeout(TIMEOUT_S + 60)
+def test_the_other_suites_catch_their_bugs() -> None:
+    patches = [patch for patch in PATCHES if not has_real_timeouts(patch)]
     with ThreadPoolExecutor(JOBS) as pool:
-        assert list(pool.map(check, range(JOBS))) == [0] * JOBS
+        assert list(pool.map(mutate, [patches[n::JOBS] for n in range(JOBS)])) == [0] * JOBS

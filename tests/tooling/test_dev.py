@@ -106,13 +106,11 @@ def test_a_failed_installation_is_told_in_one_line(log: str, words: str) -> None
     ("arguments", "made_of"),
     [
         (["--seed", "7"], ["compiled"]),
-        (["--bugs"], []),
         (["ci", "--reach"], []),
         (["recipes"], ["compiled"]),
-        (["--bug=some"], []),
     ],
 )
-def test_the_simulator_uses_compiled_code_unless_it_patches_or_traces(
+def test_the_simulator_uses_compiled_code_unless_it_traces(
     monkeypatch: pytest.MonkeyPatch, arguments: list[str], made_of: list[str]
 ) -> None:
     calls: list[tuple[list[str], dict[str, str]]] = []

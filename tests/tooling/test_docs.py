@@ -105,9 +105,7 @@ def test_no_page_recommends_a_copy_that_deletes() -> None:
 
 
 def test_the_invariants_that_the_guarantees_name_exist_in_the_simulator() -> None:
-    sources = "".join(
-        path.read_text() for path in ROOT.glob("sim/**/*.py") if "bugs" not in path.parts
-    )
+    sources = "".join(path.read_text() for path in ROOT.glob("sim/**/*.py"))
     rows = re.findall(r"^\|.*", (DOCS / "reference/guarantees.md").read_text(), re.MULTILINE)
     named = [name for row in rows for name in re.findall(r'"(.+?)"', row.split("|")[3])]
     assert named and not [name for name in named if name not in sources]

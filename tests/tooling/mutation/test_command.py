@@ -109,6 +109,26 @@ def test_assume_passing_repeats_runs_without_the_patch_until_one_passes(project)
     assert (code, re.findall(r"\sin seed (\d)", output)) == (0, ["1", "1"])
 
 
+def test_a_patch_with_its_own_runs_must_cause_its_expected_violation(project):
+    headers = {
+        "expected": "Runs: cluster --seeds 2 --seed 8\nViolation: lost\nViolation: wrong quorum",
+        "unexpected": "Runs: cluster --seeds 9\nViolation: lost\nCaught by: cluster 9",
+        "fails-anyway": "Runs: cluster --seeds 1 --seed 0 --members 5\nCaught by: cluster 0",
+    }
+    for name, header in headers.items():
+        (project / name).write_text(f"{header}\n{mutant('2 < votes < 9').diff(project)}")
+    code, verdicts, output = mutate(project, "--simulator-only", "--assume-passing", *headers)
+    assert (code, verdicts) == (1, ["caught", "SURVIVED", "SURVIVED"])
+    assert "not an expected violation: wrong quorum" in output
+
+
+def test_a_recorded_run_sees_a_change_outside_of_functions(project):
+    change = mutant("votes >= 3\nis_quorum = bool").diff(project)
+    (project / "a").write_text(f"Caught by: cluster 2\n{change}")
+    code, _, output = mutate(project, "--simulator-only", "a")
+    assert (code, re.findall(r"\sin seed (\d)", output)) == (0, ["2"])
+
+
 def test_invalid_code_and_a_simulator_that_dies_are_errors_and_no_catches(project):
     conditions = {"a": "(", "b": "typo", "c": "0\nimport typo", "d": "__import__('os')._exit(1)"}
     assert mutate(project, "--simulator-only", **conditions)[:2] == (2, ["ERROR"] * 4)

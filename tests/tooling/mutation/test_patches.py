@@ -6,6 +6,7 @@ import pytest
 
 from devtools.mutation.mutant import Mutant, MutationError
 from devtools.mutation.patches import read_patch, record
+from sim.setups import setups_of
 
 ROOT = Path(__file__).resolve().parents[3]
 HEADER = "A description.\n\n--- a/src/m.py\n+++ b/src/m.py\n"
@@ -51,6 +52,8 @@ def test_a_patch_tolerates_moved_lines_and_changed_context(tmp_path, patch, befo
         (REPLACE.replace("m.py", "../m.py"), "abc", "only existing files in src/"),
         (REPLACE.removesuffix(" c\n"), "abc", "shorter than its header"),
         (REPLACE + "+d\n", "abc", "longer than its header"),
+        ("Runs: typo --seeds 2\n" + REPLACE, "abc", "expected `Runs: SUITE"),
+        ("Runs: cluster --seeds 2 --typo 1\n" + REPLACE, "abc", "unknown option --typo"),
         ("only prose", "abc", "no changes"),
     ],
 )
@@ -68,5 +71,8 @@ def test_recording_replaces_the_runs_and_keeps_the_change(tmp_path):
 
 @pytest.mark.parametrize("name", sorted(each.name for each in ROOT.glob("sim/mutations/*.patch")))
 def test_every_checked_in_patch_applies(name):
-    for path, source in read_patch(ROOT / "sim/mutations" / name, ROOT).sources.items():
+    mutant = read_patch(ROOT / "sim/mutations" / name, ROOT)
+    for path, source in mutant.sources.items():
         compile(source, path, "exec")
+    for run in mutant.runs[:1]:
+        setups_of(run.options)

@@ -3,7 +3,7 @@
 import re
 import sys
 from collections import Counter
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -12,7 +12,7 @@ import pytest
 from sim import campaign, command
 from sim.campaign import Run, ci_runs
 from sim.command import main
-from sim.outcome import BugSearch, Outcome
+from sim.outcome import Outcome
 from sim.suites import SUITES, Suite, seeds
 
 
@@ -31,7 +31,7 @@ def suite(monkeypatch):
             raise ValueError("stale\nread")
         return Outcome(options)
 
-    module = SimpleNamespace(run_seed=run_seed, BUGS={}, ran=[], failing=set())
+    module = SimpleNamespace(run_seed=run_seed, ran=[], failing=set())
     monkeypatch.setitem(sys.modules, "fake_suite", module)
     with patch.dict(SUITES, {"backups": Suite("fake_suite", "", seeds(5))}, clear=True):
         yield module
@@ -53,7 +53,6 @@ def test_ci_has_every_run_once_and_starts_with_every_suite():
         ("ci --max-failures 2", [1, 2, 3, 4], 1),
         ("all --seed 11", [11, 12, 13, 14, 15], 0),
         ("all --seed 11 --minutes 7", [11, 12, 13, 14, 15, 16, 17], 0),
-        ("backups --bugs", [], 2),
     ],
 )
 def test_the_arguments_select_the_runs(suite, monkeypatch, line, ran, code):
@@ -81,16 +80,9 @@ def test_an_endless_loop_fails_even_if_it_catches_exceptions(suite, monkeypatch,
     assert "FAILED: CpuLimitExceeded" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(
-    ("violation", "failing", "code"), [("stale", (), 0), ("lost", (), 1), ("stale", (3,), 1)]
-)
-def test_a_seeded_bug_must_cause_its_expected_violation(suite, violation, failing, code):
-    suite.failing = failing
-    suite.BUGS["bug"] = BugSearch(
-        lambda: patch.object(suite, "failing", {3}), [violation], setup=lambda: nullcontext()
-    )
-    assert main(["backups", "--bug", "bug"]) == code
-    assert main(["backups", "--bug", "unknown"]) == 2
+def test_an_unknown_setup_is_a_usage_error(capsys):
+    assert main(["--setups", "slow-links,typo"]) == 2
+    assert "no such setup: typo" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
