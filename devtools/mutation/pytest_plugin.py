@@ -56,6 +56,7 @@ def run_tests(session: pytest.Session, request: Request) -> None:
     if request.measured:
         coverage = Coverage(data_file=None, config_file=False, include=request.measured)
         coverage.set_option("run:disable_warnings", ["no-data-collected"])
+        coverage.set_option("run:core", "ctrace")  # Python 3.14's default core has no contexts.
         coverage.start()
     with open(root / EVENTS, "a", buffering=1) as events:
         for item, following in zip(items, [*items[1:], None], strict=False):

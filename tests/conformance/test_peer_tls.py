@@ -1,14 +1,13 @@
 """Clusters with peer TLS: three petcd members, and one petcd member with two etcd members."""
 
 import asyncio
-import ssl
 import subprocess
 import urllib.error
 import urllib.request
 from pathlib import Path
 
 import pytest
-from certificates import Authority
+from certificates import Authority, trusting
 from etcdctl_runs import program
 
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
@@ -67,7 +66,7 @@ async def write_and_read_everywhere(members: list[Server]) -> None:
 
 def knock(url: str, authority: Authority, *pair: str) -> str:
     """The response of a peer port to a client with this certificate."""
-    context = ssl.create_default_context(cafile=authority.ca)
+    context = trusting(authority.ca)
     if pair:
         context.load_cert_chain(*pair)
     try:

@@ -27,7 +27,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from certificates import Authority
+from certificates import Authority, trusting
 from released import extract_release
 from secure_members import SecureMember
 
@@ -60,7 +60,7 @@ class Site:
                 self.run(etcdctl, *line.split())
             root = member.root
             tls = petcd.Tls(ca=member.ca, cert=root.cert, key=root.key)
-            self.context = ssl.create_default_context(cafile=member.ca)
+            self.context = trusting(member.ca)
             self.context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             self.context.load_cert_chain(root.cert, root.key)
         self.client = stack.enter_context(petcd.Client(self.url, tls=tls, timeout=60))

@@ -2,6 +2,7 @@
 
 import datetime
 import ipaddress
+import ssl
 from pathlib import Path
 
 from cryptography import x509
@@ -88,3 +89,10 @@ def _builder(name: str, key, first_day: float, last_day: float) -> x509.Certific
     builder = x509.CertificateBuilder().subject_name(_name(name)).public_key(key.public_key())
     builder = builder.serial_number(x509.random_serial_number())
     return builder.not_valid_before(NOW + first_day * DAY).not_valid_after(NOW + last_day * DAY)
+
+
+def trusting(ca: object) -> ssl.SSLContext:
+    """Returns a client context that accepts `Authority`'s certificates, which have no key IDs."""
+    context = ssl.create_default_context(cafile=str(ca))
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the default from Python 3.13 on
+    return context

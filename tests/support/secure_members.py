@@ -12,7 +12,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from certificates import Authority
+from certificates import Authority, trusting
 
 from faults.cycles import FLAGS, Run
 from faults.recording import Session
@@ -61,7 +61,7 @@ class SecureMember(Member):
         self._grpc_context.set_alpn_protocols(["h2"])
 
     def _tls_context(self) -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=self.ca)
+        context = trusting(self.ca)
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         context.load_cert_chain(self.root.cert, self.root.key)
         return context

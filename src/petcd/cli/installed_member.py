@@ -6,7 +6,7 @@ import pwd
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.server.config.flag_texts import ConfigError
-from petcd.storage.volumes import missing_backup_volume, missing_member_volume, mount_advice
+from petcd.storage.volumes import missing_member_volume, missing_volume, mount_advice
 from petcd.tools.cluster_files.installed import (
     InstalledMember,
     Owner,
@@ -39,8 +39,8 @@ def check_data_volumes(member: InstalledMember) -> None:
 
 
 def check_backup_volume(directory: str) -> None:
-    """Raise CommandError if `directory` belongs on a volume that is not mounted."""
-    _reject_missing(missing_backup_volume(directory))
+    """Raise CommandError if `directory` is in a bare mount point, with at best outdated files."""
+    _reject_missing(missing_volume(directory))
 
 
 def _reject_missing(volume: str) -> None:

@@ -121,7 +121,8 @@ class EnumType:
     @classmethod
     def names(cls) -> dict[int, str]:
         """Return {number: name in the .proto file}, in declaration order."""
-        return {n: name for name, n in vars(cls).items() if type(n) is int}
+        members = vars(cls).items()  # From Python 3.13 on, `__firstlineno__` is among them.
+        return {n: name for name, n in members if type(n) is int and name[0] != "_"}
 
 
 class Field:

@@ -2,7 +2,6 @@
 
 import base64
 import json
-import ssl
 from collections.abc import Iterator
 from dataclasses import replace
 from http.client import HTTPConnection, HTTPSConnection
@@ -10,7 +9,7 @@ from http.client import HTTPConnection, HTTPSConnection
 import access_table as table
 import pytest
 from access_table import CERTIFICATE, EXPIRED, FORGED, NOBODY, READER, ROOT, WRITER, HttpRow, Row
-from certificates import Authority
+from certificates import Authority, trusting
 from running_member import FREE_PORT, Running
 
 from petcd.api.json_gateway.shapes import shape_of
@@ -67,7 +66,7 @@ class World:
         self.users, self._store = member.applier.users, member.store
         plain, secure = (f"{host}:{port}" for host, port in self.running.server.client_addresses)
         tls = ClientTls("h2", ca_file=authority.ca, cert_file=client.cert, key_file=client.key)
-        self._https = ssl.create_default_context(cafile=authority.ca)
+        self._https = trusting(authority.ca)
         self._https.load_cert_chain(client.cert, client.key)
         self._plain = Channel(endpoints=[parse_endpoint(plain)])
         self._secure = Channel(endpoints=[parse_endpoint(f"https://{secure}")], io=Io(tls=tls))

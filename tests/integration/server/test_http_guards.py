@@ -2,7 +2,6 @@
 
 import os
 import socket
-import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,7 +11,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from certificates import Authority
+from certificates import Authority, trusting
 from hpack import Decoder, Encoder
 from running_member import Running
 
@@ -218,7 +217,7 @@ def test_a_malformed_url_causes_no_server_error(site, port, caplog) -> None:
 
 def test_the_whitelist_follows_etcds_rules_and_the_console_stays_protected(start, tmp_path) -> None:
     ca = Authority(tmp_path)
-    pair, context = ca.sign("server"), ssl.create_default_context(cafile=ca.ca)
+    pair, context = ca.sign("server"), trusting(ca.ca)
     member = start(
         listen_client_urls=("http://127.0.0.1:0", "https://127.0.0.1:0"),
         client_tls=TlsSettings(cert_file=pair.cert, key_file=pair.key),

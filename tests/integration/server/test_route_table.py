@@ -6,7 +6,6 @@ Authentication and mutual TLS are enabled. `test_access_table` has the details o
 import base64
 import json
 import re
-import ssl
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
@@ -14,7 +13,7 @@ from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
-from certificates import Authority
+from certificates import Authority, trusting
 from running_member import Running
 
 from petcd.server.config.settings import default_config
@@ -102,7 +101,7 @@ class Member:
     def connect(self, port: Port, name: str, ca: str | None) -> HTTPSConnection:
         """Connect with a certificate for `name` from `ca`, or without a certificate."""
         trusted = self._cas["peers" if port is Port.PEER else "clients"]
-        context = ssl.create_default_context(cafile=trusted.ca)
+        context = trusting(trusted.ca)
         if ca is not None:
             pair = self._cas[ca].sign(name)
             context.load_cert_chain(pair.cert, pair.key)
