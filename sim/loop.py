@@ -83,23 +83,34 @@ class Schedule:
 
     def run(self, until_s: float) -> None:
         """Run all events that are due before `until_s`, and advance the time to `until_s`."""
-        ready, timers = self._ready, self._timers
-        while True:
-            if ready:
-                self._run_ready()
-            if not timers or (due_s := timers[0][0]) >= until_s:
-                break
-            if due_s > self.now_s:
-                self.now_s = due_s
-            # All timers that are due at one instant run before the events that they schedule.
-            while timers and timers[0][0] <= self.now_s:
-                ready.append(heappop(timers)[2])
+        self._run_ready()
+        while self._timers and self._timers[0][0] < until_s:
+            self._advance()
+            self._run_ready()
         self.now_s = max(self.now_s, until_s)
 
-    def _run_ready(self) -> None:
-        """Run the events of the current instant."""
+    def step(self) -> None:
+        """Run the next event, which must exist. A timer that is due waits only for its turn."""
+        if self._timers and self._timers[0][0] <= self.now_s:
+            self._advance()
+        last_step = self.steps + 1
+        self._run_ready(last_step)
+        while self.steps < last_step:
+            self._advance()
+            self._run_ready(last_step)
+
+    def _advance(self) -> None:
+        """Go to the next timer. All timers of one instant run before the events they schedule."""
+        timers = self._timers
+        if timers[0][0] > self.now_s:
+            self.now_s = timers[0][0]
+        while timers and timers[0][0] <= self.now_s:
+            self._ready.append(heappop(timers)[2])
+
+    def _run_ready(self, last_step: int = -1) -> None:
+        """Run the events of the current instant, or until `steps` equals `last_step`."""
         ready, now_s, limit = self._ready, self.now_s, self.steps + STEPS_AT_ONCE_MAX
-        while ready:
+        while ready and self.steps != last_step:
             handle = ready.popleft()
             process, callback = handle.process, handle.callback
             if callback is None or process.ended:

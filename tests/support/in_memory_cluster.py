@@ -1,13 +1,13 @@
-"""Members of one cluster in this process: a loop without real time, a network without sockets.
+"""Members of one cluster in this process, on the simulator's loop and network.
 
-The engine is the production one. Time moves from event to event; messages take a millisecond, syncs
-no time unless a member's `slow_sync_s` says so.
+The engine is the production one. Unlike in a simulator run, only the test injects faults: messages
+take a millisecond, and syncs take no time unless a member's `slow_sync_s` says so.
 """
 
-import heapq
-import itertools
+import math
 import random
-from concurrent.futures import Future
+from collections import Counter
+from itertools import permutations
 
 from petcd.core.cluster import MemberInfo, cluster_id, member_id
 from petcd.core.member.meta import load_applied
@@ -20,117 +20,38 @@ from petcd.server.start.opening import Opening
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.store import settle_memory
 from petcd.storage.wal.memory import MemoryWal
-from petcd.version import ETCD_VERSION
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest
+from sim.loop import Executor, Process, Schedule
+from sim.network import LinkQuality, Port, Wires, assume_same_version
 
 DELAY_S = 0.001
+SNAPSHOT_S = 1.0
 PUT = 4
 
 
-class Handle:
-    def __init__(self):
-        self.cancelled = False
-
-    def cancel(self):
-        self.cancelled = True
-
-
-class Clockwork:
-    """A loop whose time jumps to the next event."""
+class Loop(Schedule):
+    """A schedule with the event loop methods of a process that never ends."""
 
     def __init__(self):
-        self.now_s = 0.0
-        self._order = itertools.count()
-        self._events = []
-
-    def time(self):
-        return self.now_s
-
-    def call_at(self, time_s, callback, *args):
-        handle = Handle()
-        event = (max(time_s, self.now_s), next(self._order), handle, callback, args)
-        heapq.heappush(self._events, event)
-        return handle
-
-    def call_later(self, delay_s, callback, *args):
-        return self.call_at(self.now_s + delay_s, callback, *args)
-
-    def call_soon(self, callback, *args):
-        return self.call_at(self.now_s, callback, *args)
-
-    call_soon_threadsafe = call_soon
-
-    def step(self):
-        self.now_s, _, handle, callback, args = heapq.heappop(self._events)
-        if not handle.cancelled:
-            callback(*args)
+        super().__init__()
+        process = Process(self, 0)
+        self.time, self.call_at = process.time, process.call_at
+        self.call_later = process.call_later
+        self.call_soon = self.call_soon_threadsafe = process.call_soon
 
 
-class View:
-    """One member process's view of the loop. No callback runs after the process ends."""
-
-    def __init__(self, clockwork):
-        self._clockwork = clockwork
-        self._held = None
-        self.ended = False
-        self.time = clockwork.time
-
-    def call_at(self, time_s, callback, *args):
-        return self._clockwork.call_at(time_s, self._run, callback, args)
-
-    def call_later(self, delay_s, callback, *args):
-        return self.call_at(self._clockwork.now_s + delay_s, callback, *args)
-
-    def call_soon(self, callback, *args):
-        return self.call_at(self._clockwork.now_s, callback, *args)
-
-    call_soon_threadsafe = call_soon
-
-    def _run(self, callback, args):
-        if self._held is not None:
-            self._held.append((callback, args))
-        elif not self.ended:
-            callback(*args)
-
-    def pause(self):
-        """Nothing is called until `resume`, as after SIGSTOP."""
-        self._held = []
-
-    def resume(self):
-        held, self._held = self._held, None
-        for callback, args in held:
-            self.call_soon(callback, *args)
-
-
-class Worker:
-    """Runs a job immediately, and reports its completion after a delay."""
-
-    def __init__(self, view, delay_s):
-        self._view = view
-        self._delay_s = delay_s
-
-    def submit(self, work, /, *args):
-        future = Future()
-        self._view.call_later(self._delay_s(), self._finish, future, work, args)
-        return future
-
-    @staticmethod
-    def _finish(future, work, args):
-        try:
-            result = work(*args)
-        except Exception as error:
-            future.set_exception(error)
-        else:
-            future.set_result(result)
+def worker(process, delay_s):
+    """Return worker threads on which each job takes `delay_s()`."""
+    return Executor(process, random.Random(1), 8, delay_s)
 
 
 class WalWorker:
     """Runs a WAL job immediately if its delay is within the wait, and otherwise after the delay."""
 
-    def __init__(self, view, delay_s):
-        self._worker = Worker(view, delay_s)
+    def __init__(self, process, delay_s):
+        self._worker = worker(process, delay_s)
         self._delay_s = delay_s
 
     def run(self, job, wait_s, ended):
@@ -142,13 +63,21 @@ class WalWorker:
 
 
 class Net:
-    """Delivers messages to the member that runs under an ID, unless it is partitioned."""
+    """Controls the simulator's `Wires` by member name.
 
-    def __init__(self, clockwork):
-        self._clockwork = clockwork
+    A test intercepts traffic by replacing `post`, `ask`, `post_snapshot` or `deliver_snapshot`.
+    """
+
+    def __init__(self, loop):
+        self._loop = loop
+        self.wires = Wires(random.Random(1))
+        self.wires.rounds_arrivals = False
+        # A request to a partitioned member fails immediately instead of timing out.
+        self.wires.route = lambda *link: 0 if link in self.wires.cut else link[1]
         self.nodes = {}
+        self.ports = {}  # of the latest process with each name
         self._cut = set()
-        self._sent = {}
+        self._sent = Counter()
         self.delay_s = DELAY_S
         self.extra_delay_s = lambda sender, receiver: 0.0  # of one direction of one link
         self.doubles = False
@@ -156,61 +85,55 @@ class Net:
 
     def cut(self, name):
         self._cut.add(name)
+        self.update_links()
 
     def heal(self):
         self._cut.clear()
+        self.update_links()
+
+    def update_links(self):
+        """Cut exactly the links of the members that are partitioned or do not run."""
+        down = {
+            id_ for id_, node in self.nodes.items() if node.name in self._cut or not node.running
+        }
+        links = {link for link in permutations(self.nodes, 2) if down.intersection(link)}
+        self.wires.cut_links(links, self._loop.now_s)
 
     def sent_of(self, name):
-        return self._sent.get(name, 0)
+        return self._sent[name]
 
     def post(self, sender, message):
-        self._sent[sender] = self.sent_of(sender) + 1
-        if message.type in self.dropped_kinds:
-            return
-        for _ in range(2 if self.doubles else 1):
-            node = self.nodes.get(message.to)
-            delay_s = self.delay_s + self.extra_delay_s(sender, node and node.name)
-            self._clockwork.call_later(delay_s, self._deliver, sender, message)
+        self._sent[sender] += 1
+        if message.type not in self.dropped_kinds:
+            self._set_delay(self.ports[sender].id, message.to)
+            self.wires.transport(self.ports[sender], message)
 
     def ask(self, sender, member_id, target, body, done):
-        node = self.nodes.get(member_id)
-        if not node or not node.running or {sender, node.name} & self._cut:
-            self._clockwork.call_later(self.delay_s, done, 0, b"")
-            return
-
-        def respond(status, body):
-            delay_s = self.delay_s + self.extra_delay_s(node.name, sender)
-            self._clockwork.call_later(delay_s, done, status, body)
-
-        handle = node.engine.peer_requests.handle
-        delay_s = self.delay_s + self.extra_delay_s(sender, node.name)
-        self._clockwork.call_later(delay_s, handle, target, body, respond)
+        port = self.ports[sender]
+        self._set_delay(port.id, member_id)
+        self._set_delay(member_id, port.id)
+        Port.ask(port, member_id, target, body, math.inf, done)
 
     def post_snapshot(self, sender, message, body):
-        """Transfer the body in one second, and report the outcome to both sides."""
-        self._clockwork.call_later(1.0, self._deliver_snapshot, sender, message, body)
+        self._loop.call_later(SNAPSHOT_S, self.deliver_snapshot, sender, message, body)
 
-    def _deliver_snapshot(self, sender, message, body):
-        source, node = self.nodes[message.from_], self.nodes.get(message.to)
-        arrives = node and node.running and not {sender, node.name} & self._cut
-        if arrives:
-            node.engine.replication.mailbox.snapshot_received(message, body)
-        if source.running:
-            source.engine.replication.mailbox.snapshot_sent(message.to, bool(arrives))
+    def deliver_snapshot(self, sender, message, body):
+        if self.nodes[message.from_].running:
+            self.ports[sender].finish_snapshot(message, body, self._loop.now_s)
 
-    def _deliver(self, sender, message):
-        node = self.nodes.get(message.to)
-        if node and node.running and not {sender, node.name} & self._cut:
-            node.engine.replication.mailbox.received(message)
+    def _set_delay(self, *link):
+        self.wires.quality = LinkQuality(self.delay_s, 0.0, doubled=self.doubles, reordered=True)
+        if all(member_id in self.nodes for member_id in link):
+            self.wires.delays_s[link] = self.extra_delay_s(*(self.nodes[i].name for i in link))
 
 
-class Port:
-    """One member's side of the net."""
+class InterceptedPort(Port):
+    """A port that sends through the replaceable methods of `Net`."""
 
-    def __init__(self, net, name):
-        self._net = net
-        self._name = name
-        self.peers = {}
+    def __init__(self, net, node):
+        super().__init__(net.wires, node.id, node.process)
+        self._net, self._name = net, node.name
+        net.ports[node.name] = self
 
     def send(self, messages):
         for message in messages:
@@ -221,31 +144,7 @@ class Port:
         self._net.post_snapshot(self._name, message, snapshot)
 
     def ask(self, member_id, target, body, timeout_s, done, token=b""):
-        """A request to the peer port, there and back."""
         self._net.ask(self._name, member_id, target, body, done)
-
-    async def ask_versions(self, members):
-        return {member.id: ETCD_VERSION for member in members}
-
-    async def ask_hash(self, member, own):
-        node = self._net.nodes.get(member.id)
-        if not node or not node.running or node.member.store.revision < own.revision:
-            return None
-        found, revision = node.member.store.hash_kv(own.revision)
-        return PeerHash(revision, found.hash, found.compact_revision)
-
-    def add(self, member_id, peer_urls):
-        self.peers[member_id] = tuple(peer_urls)
-
-    update = add
-
-    def remove(self, member_id):
-        self.peers.pop(member_id, None)
-
-    def active_since_s(self, member_id):
-        node = self._net.nodes.get(member_id)
-        reachable = node and node.running and not {node.name, self._name} & self._net._cut
-        return node.started_s if reachable else None
 
 
 class Node:
@@ -265,7 +164,6 @@ class Node:
         self.told_of_removal = False
         self.slow_sync_s = 0.0
         self.work_s = lambda: 0.0  # added to the stopwatch, so that steps can take time
-        self.started_s = 0.0
 
     @property
     def member(self):
@@ -273,7 +171,7 @@ class Node:
 
     def start(self, hosts=()):
         cluster = self.cluster
-        self._view = view = View(cluster.loop)
+        self.process = process = Process(cluster.loop, 1, started_s=cluster.loop.now_s)
         opening = Opening(self.config, cluster.random.randrange)
         settle_memory(
             self.store,
@@ -294,15 +192,15 @@ class Node:
                 self.wal, replay, self.wal.start, backend, lambda _: self.founders
             )
         environment = Environment(
-            view,
-            WalWorker(view, lambda: self.slow_sync_s),
-            Worker(view, lambda: 0.002),
-            (Worker(view, lambda: 0.06),),
-            lambda: view.time() + self.work_s(),
+            process,
+            WalWorker(process, lambda: self.slow_sync_s),
+            worker(process, lambda: 0.002),
+            (worker(process, lambda: 0.06),),
+            lambda: process.time() + self.work_s(),
             lambda: int(cluster.loop.now_s * 1e9) + cluster.wall_start_ns,
             cluster.random.randrange,
         )
-        self.port = Port(cluster.net, self.name)
+        self.port = InterceptedPort(cluster.net, self)
         self.engine = Engine(
             opened=opened,
             network=self.port,
@@ -312,12 +210,25 @@ class Node:
             die=self.deaths.append,
             removed=self._removed,
             calls=self.port,
-            ask_versions=self.port.ask_versions,
+            ask_versions=assume_same_version,
             ask_hash=self.port.ask_hash,
         )
-        self.running, self.published = True, False
-        self.started_s = cluster.loop.now_s
+        self.port.events = self.engine.replication.mailbox
+        self.port.answer = lambda *request: self.engine.peer_requests.handle(*request)
+        self.port.hash_kv = self._hash_kv
+        self.published = False
+        self._set_running(True)
         self.engine.start(self._publish, hosts)
+
+    def _hash_kv(self, revision):
+        if self.member.store.revision < revision:
+            return None
+        found, revision = self.member.store.hash_kv(revision)
+        return PeerHash(revision, found.hash, found.compact_revision)
+
+    def _set_running(self, is_running):
+        self.running = is_running
+        self.cluster.net.update_links()
 
     def _removed(self):
         self.told_of_removal = True
@@ -327,16 +238,16 @@ class Node:
 
     def pause(self):
         """As by SIGSTOP; what is sent to the member meanwhile is lost."""
-        self.running = False
-        self._view.pause()
+        self._set_running(False)
+        self.process.pause(math.inf)
 
     def resume(self):
-        self.running = True
-        self._view.resume()
+        self._set_running(True)
+        self.process.resume()
 
     def end(self):
-        self.running = False
-        self._view.ended = True
+        self._set_running(False)
+        self.process.end()
 
 
 class Cluster:
@@ -344,7 +255,7 @@ class Cluster:
 
     def __init__(self, names, directory, **settings):
         self.settings = settings
-        self.loop = Clockwork()
+        self.loop = Loop()
         self.net = Net(self.loop)
         self.random = random.Random(1)
         self.log = Logger(level="fatal", style="json", outputs=())

@@ -164,8 +164,8 @@ def test_a_write_that_timed_out_without_a_leader_is_not_proposed_later(trio):
 def test_a_partitioned_leader_serves_no_stale_read(trio):
     old = trio.leader()
     trio.net.cut(old)
-    other = trio.followers()[0]
-    done = trio.put(other, b"k", b"new")
+    trio.run_until(lambda: trio.leader(besides=old), 10.0)
+    done = trio.put(trio.leader(besides=old), b"k", b"new")
     trio.run_until(lambda: done, 10.0)
     read = trio.read(old, b"k")
     trio.run(2.0)

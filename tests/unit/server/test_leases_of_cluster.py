@@ -121,15 +121,15 @@ def renew(cluster, name, answers):
 
 def kept_in_the_socket(trio, name, monkeypatch):
     """What others send to a member from now on; it gets none of it until `monkeypatch.undo`."""
-    kept, deliver = [], trio.net._deliver
+    kept, post = [], trio.net.post
 
-    def keep_or_deliver(sender, message):
+    def keep_or_post(sender, message):
         if message.to == trio[name].id:
             kept.append(message)
         else:
-            deliver(sender, message)
+            post(sender, message)
 
-    monkeypatch.setattr(trio.net, "_deliver", keep_or_deliver)
+    monkeypatch.setattr(trio.net, "post", keep_or_post)
     return kept
 
 

@@ -164,9 +164,8 @@ def test_a_stalled_process_is_not_a_slow_disk():
     for _ in range(20):
         cluster.put(leader.name, b"k", b"v")
         cluster.run(0.001)
-        leader._view.pause()
+        leader.process.pause(0.4)
         cluster.run(0.4)
-        leader._view.resume()
         cluster.run(0.001)
     assert cluster.term == term
 

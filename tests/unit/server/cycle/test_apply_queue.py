@@ -47,7 +47,7 @@ class LongEntry:
         def run_later():
             if self.node.member.is_entry_unfinished:
                 trigger._started += 1
-                self.node._view.call_later(0.005, run_now)
+                self.node.process.call_later(0.005, run_now)
             else:
                 run_now()
 
@@ -133,7 +133,7 @@ def test_a_member_does_not_campaign_with_an_unapplied_membership_change(trio):
 def test_a_snapshot_waits_for_the_apply_queue(trio):
     name = trio.followers()[0]
     entry = LongEntry(trio, name)
-    trio.net._cut.add(name)
+    trio.net.cut(name)
     put_many(trio, 100)
     trio.run(1.0)
     trio.net.heal()

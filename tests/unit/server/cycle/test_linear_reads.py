@@ -10,7 +10,7 @@ from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member.errors import TimedOut
 from petcd.server.cycle.linear_reads import ASKING_MAX, RETRY_S, SPACING_S, LinearReads
 from petcd.server.cycle.read_serving import ReadServing
-from tests.support.in_memory_cluster import Clockwork
+from tests.support.in_memory_cluster import Loop
 
 
 class FakeNode:
@@ -52,7 +52,7 @@ class Rig:
     def __init__(self):
         self.slow_requests = FakeSlowRequests()
         self.member = FakeMember()
-        self.loop = Clockwork()
+        self.loop = Loop()
         self.scheduler = Scheduler(self.loop, self.loop.time)
         self.queue = LinearReads(
             loop=self.loop,

@@ -22,14 +22,14 @@ from petcd.server.cycle.proposal_queue import (
 )
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
-from tests.support.in_memory_cluster import Clockwork
+from tests.support.in_memory_cluster import Loop
 
 A_PUT = internal_request(1, PUT, PutRequest(key=b"k").encode())
 
 
 class Rig:
     def __init__(self):
-        self.loop, self.memory = Clockwork(), Account("requests")
+        self.loop, self.memory = Loop(), Account("requests")
         self.memory.limit_bytes = 1 << 30
         self.outcomes, self.given_up, self._ids = {}, [], itertools.count(1)
         self.pending = PendingRequests(

@@ -22,7 +22,8 @@ def cluster(in_memory_cluster):
 def start_slow_commit(cluster, commit_s=COMMIT_S):
     engine = cluster["a"].engine
     delays_s = [commit_s]
-    engine.context.environment.backend_worker._delay_s = lambda: delays_s.pop() if delays_s else 0
+    worker = engine.context.environment.backend_worker
+    worker._duration_s = lambda: delays_s.pop() if delays_s else 0
     cluster.put("a", b"first", b"")
     cluster.run_until(lambda: engine.storage.committer.is_running)
     return engine

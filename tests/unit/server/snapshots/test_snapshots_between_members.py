@@ -252,14 +252,14 @@ def test_a_disconnected_snapshot_receiver_does_not_retain_the_log_indefinitely(t
     name = lose_one(trio)
     sender = trio[trio.leader()].engine.snapshots.sender
     delivered = []
-    plain = trio.net._deliver_snapshot
+    plain = trio.net.deliver_snapshot
 
     def deliver(*arguments: Any) -> None:
         plain(*arguments)
         delivered.append(arguments)
         trio.net.cut(name)
 
-    trio.net._deliver_snapshot = deliver
+    trio.net.deliver_snapshot = deliver
     trio.net.heal()
     trio.run_until(lambda: delivered)
     trio.run(CATCH_UP_S - 1.0)

@@ -71,8 +71,8 @@ class Trio:
         receiver.engine.snapshots.receiver._store = self.at_receiver
         self.sent: list[tuple[float, Any]] = []
         self.refuses = False
-        self._deliver = cluster.net._deliver_snapshot
-        cluster.net._deliver_snapshot = self._arrive
+        self._deliver = cluster.net.deliver_snapshot
+        cluster.net.deliver_snapshot = self._arrive
 
     def _arrive(self, sender: str, message: Message, body: Any) -> None:
         self.sent.append((self.cluster.loop.now_s, body))
