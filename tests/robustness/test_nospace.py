@@ -267,6 +267,7 @@ def test_a_limit_that_the_disk_does_not_show_raises_the_alarm(tmp_path: Path, li
     """The limit holds the quota in pages and the WAL, but not the pages of a full quota of data."""
     quota_bytes, wal_bytes = (16_000_000, 0) if limit == "file size limit" else (120 << 20, 3 << 26)
     flags = (f"--quota-backend-bytes={quota_bytes}", "--auto-compaction-retention=0")
+    flags += ("--backend-batch-limit=50",)  # The quota learns of new pages only at a commit.
     with ExitStack() as stack:
         member = Server("petcd", *flags, folder=tmp_path)
         set_limit = partial(_limit_file_size, member)
@@ -285,7 +286,8 @@ def test_a_limit_that_the_disk_does_not_show_raises_the_alarm(tmp_path: Path, li
         written = _fill(site, put)
         wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"), member.log)
         status = site.client.maintenance.status()
-        assert 0.45 * quota_bytes < status.quota_bytes < 0.8 * quota_bytes
+        # The writes during a slow commit take more pages, which lower the quota further.
+        assert status.quota_bytes < 0.8 * quota_bytes < 1.8 * status.database_bytes_in_use
         set_limit(20 * quota_bytes)
         site.client.maintenance.defragment()
         site.run(etcdctl, "alarm", "disarm")
