@@ -136,8 +136,8 @@ class Target:
         before_s = self._cpu_s()
         result = json.loads(await self._finish(process))
         if result["failures"]:
-            kind = self._cluster.members[0].kind
-            raise ServerFailed(f"{result['failures']} operations failed on {kind}")
+            kind, error = self._cluster.members[0].kind, result["last_error"]
+            raise ServerFailed(f"{result['failures']} operations failed on {kind}: {error}")
         count = result["operations"]
         cpu_s = (self._cpu_s() - before_s) / count
         return Figures(count / result["seconds"], result["median"], result["p99"], cpu_s)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -20,6 +21,8 @@ import (
 )
 
 const callTimeout = 30 * time.Second
+
+var lastError atomic.Value
 
 var pause = flag.Duration("pause", 0, "the average random pause before each operation")
 
@@ -30,6 +33,7 @@ type result struct {
 	Seconds    float64 `json:"seconds"`
 	Median     float64 `json:"median"`
 	P99        float64 `json:"p99"`
+	LastError  any     `json:"last_error"`
 }
 
 // tally is what one caller has measured.
@@ -86,10 +90,11 @@ func repeat(run operation, deadline time.Time) (measured tally) {
 		time.Sleep(rand.N(2**pause + 1))
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
-		if run(ctx) == nil {
+		if err := run(ctx); err == nil {
 			measured.latencies = append(measured.latencies, time.Since(began))
 		} else {
 			measured.failures++
+			lastError.Store(err.Error())
 		}
 		cancel()
 	}
@@ -113,7 +118,7 @@ func measure(operations []operation, duration time.Duration) result {
 	}
 	slices.Sort(total.latencies)
 	median, p99 := total.latencies[count/2], total.latencies[count*99/100]
-	return result{count, total.failures, seconds, median.Seconds(), p99.Seconds()}
+	return result{count, total.failures, seconds, median.Seconds(), p99.Seconds(), lastError.Load()}
 }
 
 // announce prints a line, at which the benchmark reads the servers' CPU time.
