@@ -2,7 +2,7 @@
 
     GET, HEAD             reads local state; with quorum=true, after a linearizable read barrier
     GET wait=true         sends headers immediately, then one event (all events with stream=true)
-    PUT, POST, DELETE     proposes one Raft entry (for POST, see `in_order`)
+    PUT, POST, DELETE     proposes one Raft entry
 
 The two most common requests have a fast path: a GET of a file (a v2 key that is not a directory)
 without parameters, and a PUT whose only parameter is `value`. The `keys_request` module parses all
@@ -37,7 +37,6 @@ from petcd.api.v2.form import (
     unescape,
 )
 from petcd.api.v2.go_json import LONG_BYTES, event_json, event_steps, file_json, is_long
-from petcd.api.v2.in_order import InOrderPosts
 from petcd.api.v2.keys_request import PARAMETERS, KeysRequest
 from petcd.api.v2.listing import Listing
 from petcd.api.v2.listings import Listings
@@ -75,7 +74,6 @@ AMPERSAND: Final = 0x26
 # bodies are cached until the next write.
 BODIES_MAX: Final = 256
 CACHED_BODY_BYTES_MAX: Final = 4096
-_POST: Final = re.compile(rb"\x08[\x80-\xff]*[\0-\x7f]\x12\x04POST")  # a Request's ID and method
 _DONE: Final = (nodes.SET, nodes.CREATE, nodes.UPDATE, nodes.COMPARE_AND_SWAP)
 
 
@@ -142,7 +140,6 @@ class KeysHandler:
         self._store = host.member.store
         self._stats = self._view.stats
         self._responses = Responses(host)
-        self._posts = InOrderPosts(host)
         self._watching = Watching(
             watchers=watchers,
             store=self._store,
@@ -398,10 +395,6 @@ class KeysHandler:
             self._fail(context[0], NoSpace(), context[1])
             return
         signed = context[3]
-        if _POST.match(body):
-            who = None if signed is None else signed.who
-            self._posts.propose(body, who, partial(self._finish_write, context), context[0])
-            return
         if signed is None:
             data = internal_request(request_id, V2, body)
         else:

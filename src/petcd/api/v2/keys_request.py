@@ -22,6 +22,7 @@ from petcd.api.v2.errors import (
 )
 from petcd.api.v2.form import Form, form_of
 from petcd.base.go_text.numbers import FALSE, INT64_MAX, TRUE, UINT64_MAX
+from petcd.core.member.v2.in_order import nameable_post
 from petcd.core.member.v2.paths import LOG_PREFIX, PARTS_MAX
 from petcd.transport.http import HttpRequest
 from petcd.wire.v2request import Request
@@ -103,7 +104,7 @@ class KeysRequest:
             expiration_ns = now_ns + self.ttl_s * _NS_PER_S
             if expiration_ns > INT64_MAX:
                 expiration_ns = 0  # does not fit in an int64, so the key never expires
-        return Request(
+        request = Request(
             ID=request_id,
             Method=method,
             Path=LOG_PREFIX + (_text(self.path) if self.path != b"/" else ""),
@@ -117,6 +118,7 @@ class KeysRequest:
             Time=now_ns if expiration_ns else 0,
             Refresh=self.refresh,
         )
+        return nameable_post(request) if method == "POST" else request
 
 
 def _text(raw: bytes) -> str:

@@ -19,7 +19,9 @@ HOT: dict[str, tuple[str, ...]] = {
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
     "core/auth": ("access", "key_ranges", "permissions", "simple_tokens"),
     "core/member": ("apply", "member", "meta", "quota"),
-    "core/member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
+    "core/member/v2": (
+        "view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch", "in_order",
+    ),
     "core/mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",

@@ -327,8 +327,8 @@ class V2View:
         """Return the path that a POST to `path` would create, named after the next revision.
 
         Revisions only increase, so no two POSTs create the same name. If another kind of write or
-        an import has taken the name, the entry fails instead of overwriting that node, and
-        `petcd.api.v2.in_order` chooses another name.
+        an import has taken the name, the entry fails instead of overwriting that node. The leader
+        prevents that by choosing the name itself (see `in_order`).
         """
         return paths.below(path) + b"%020d" % (self.store.revision + 1)
 
