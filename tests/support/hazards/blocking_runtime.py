@@ -28,7 +28,9 @@ __all__ = [
 WAITING_CALLS = ("poll", "select", "recv", "recv_into")
 INTERRUPTS = 12
 """Interrupts per operation, at random times."""
-SWEPT_FUNCTIONS = re.compile(os.environ.get("PETCD_HAZARD_FUNCTIONS", r"__(enter|exit|get)__"))
+SWEPT_FUNCTIONS = re.compile(
+    os.environ.get("PETCD_HAZARD_FUNCTIONS", r"__(enter|exit|get)__|Cache\.close|Pool\.take")
+)
 """The functions in which `interrupted_at_new_point` tries every point."""
 POINT_DEPTH = 4
 """Two points are the same if they have this many innermost frames in common."""

@@ -80,6 +80,7 @@ class Pool:
             self._forget()
         if connection in self._open:
             connection.close()
+        connection.sock.close()
         self._open.discard(connection)
 
     def dial(
@@ -96,7 +97,8 @@ class Pool:
         """Close all connections.
 
         If another thread is using a connection, its socket is only shut down, which makes that
-        thread's request fail. That thread then closes the connection.
+        thread's request fail. That thread then closes the connection. If a signal has interrupted
+        `take`, no thread has the connection, and the garbage collector closes the socket.
         """
         self.generation += 1
         self.take()  # Drops the idle connections, because they belong to an earlier generation.
@@ -105,3 +107,4 @@ class Pool:
                 self.drop(connection)
             else:
                 connection.abort()
+                self._open.discard(connection)

@@ -134,15 +134,16 @@ class Registry:
         try:
             wait.persist(cache.start)
             with suppress(e.ClientClosed):
-                while True:
-                    changes = cache.changes
-                    services = services_of(self.prefix, name, cache._copy.contents.pairs())
-                    if services != seen:
-                        seen = services
-                        yield services
-                    cache.changed(changes)
+                with cache:  # Unlike `finally`, this survives a signal during the cleanup.
+                    while True:
+                        changes = cache.changes
+                        services = services_of(self.prefix, name, cache._copy.contents.pairs())
+                        if services != seen:
+                            seen = services
+                            yield services
+                        cache.changed(changes)
         finally:
-            cache.close()
+            cache._copy.end()  # for a signal between the start and the `with` statement
 
     def balancer(self, name: str, policy: Policy = "round robin") -> Balancer:
         """Create a client-side load balancer for a service.
