@@ -189,7 +189,7 @@ class _Exchange:
             fault = await self._response(connection)
             if fault is None:
                 return None
-            connection.close()
+            connection.cancel(self)
             if kept and may_repeat:
                 continue  # A member may close an idle connection just as the proxy reuses it.
             self._note_failure(url, fault)
@@ -225,7 +225,7 @@ class _Exchange:
         task.cancel()
         self._stop_timer()
         if self._connection is not None:
-            self._connection.close()
+            self._connection.cancel(self)
 
     # -- the response ------------------------------------------------------------------------------
 
@@ -233,6 +233,8 @@ class _Exchange:
         """Receive the response headers, and either start buffering or start streaming."""
         forwarding = self._forwarding
         if self._began.done():  # The wait for these headers has already timed out.
+            assert self._connection is not None
+            self._connection.cancel(self)
             return
         self._began.set_result(None)
         self._head = head
@@ -308,7 +310,7 @@ class _Exchange:
 
     def _too_slow(self) -> None:
         if self._connection is not None:
-            self._connection.close()
+            self._connection.cancel(self)
         self.failed(TimeoutError("timed out reading from the member"))
 
 

@@ -60,3 +60,41 @@ def test_a_race_returns_or_closes_its_winner(iterations, monkeypatch):
         assert winner.close.call_count == int(race.cancelled())
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("library", [asyncio, uvloop])
+@pytest.mark.parametrize("kind", ["post", "stream"])
+def test_closing_a_finished_request_does_not_abort_the_next_request(library, kind):
+    async def pieces():
+        yield b""
+
+    async def run():
+        client, has_request = HttpClient(30), asyncio.Event()
+
+        class Server(asyncio.Protocol):
+            def connection_made(self, transport):
+                self.transport = transport
+
+            def data_received(self, data):
+                has_request.set()
+                if b"/next" in data:
+                    self.transport.write(RESPONSE)
+
+        server = await client.loop.create_server(Server, "127.0.0.1", 0)
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        if kind == "post":
+            first = asyncio.create_task(client.post(url, "/", (), 0, pieces(), 30, 30))
+        else:
+            first = client.open(url, "/", (), Mock())
+        try:
+            await has_request.wait()
+            next(iter(client._addresses)).data_received(RESPONSE)
+            if kind == "stream":
+                client.loop.call_soon(first.close)
+            assert (await client.fetch(url, "GET", "/next", timeout_s=10)).status == 204
+        finally:
+            await client.close()
+            server.close()
+            await asyncio.sleep(0.01)
+
+    library.run(run())

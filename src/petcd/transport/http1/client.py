@@ -162,7 +162,7 @@ class HttpClient:
         """
         address = address_of(url)
         pooled = self._take_idle(address)
-        connection = pooled or await self.connect(address)
+        connection = pooled or await self.connect(address, is_pooled=True)
         connection.begin(request, sink, bodiless)
         return connection, pooled is not None
 
@@ -187,15 +187,15 @@ class HttpClient:
         try:
             async with asyncio.timeout(timeout_s):
                 address = address_of(url)
-                connection = self._take_idle(address) or await self.connect(address)
+                connection = self._take_idle(address) or await self.connect(address, is_pooled=True)
                 began = perf_counter()  # `loop.time()` may not advance within an iteration
                 connection.begin(request, sink)
                 head, answer = await sink.done
         except TimeoutError:
             raise Unreachable(f"no response from {url} within {timeout_s:g} s") from None
         finally:
-            if connection is not None and connection.serves(sink):
-                connection.close()
+            if connection is not None:
+                connection.cancel(sink)
             del sink  # A failure in `sink.done` refers to this frame, which would form a cycle.
         return Response(head, answer, perf_counter() - began)
 
@@ -253,8 +253,12 @@ class HttpClient:
 
     # -- connections -------------------------------------------------------------------------------
 
-    async def connect(self, address: Address) -> Connection:
+    async def connect(self, address: Address, *, is_pooled: bool = False) -> Connection:
         """Open a new connection.
+
+        With `is_pooled`, another request can take the connection as soon as a response has ended,
+        so the caller must use `Connection.cancel` instead of `close`. Otherwise, the connection
+        closes after its first response.
 
         Raises `OSError` if connecting fails, and `TlsFailed` if the TLS handshake or a certificate
         check fails. Raises `Unreachable` if connecting times out, or if the address needs TLS and
@@ -266,7 +270,7 @@ class HttpClient:
             raise Unreachable(f"{shown} without TLS settings")
         try:
             async with asyncio.timeout(self._dial_timeout_s):
-                transport, connection = await self._connect(address)
+                transport, connection = await self._connect(address, is_pooled)
         except TimeoutError:
             where = f"tcp {host}:{port}" if port else f"unix {host}"
             raise Unreachable(f"dial {where}: i/o timeout") from None
@@ -283,11 +287,14 @@ class HttpClient:
         self._addresses[connection] = address
         return connection
 
-    async def _connect(self, address: Address) -> tuple[asyncio.Transport, Connection]:
+    async def _connect(
+        self, address: Address, is_pooled: bool
+    ) -> tuple[asyncio.Transport, Connection]:
         host, port, secure = address
+        on_idle = self._add_to_pool if is_pooled else Connection.close
 
         def make() -> Connection:
-            return Connection(on_idle=self._add_to_pool, on_gone=self._forget)
+            return Connection(on_idle=on_idle, on_gone=self._forget)
 
         context = self._context() if secure else None
         if not port:

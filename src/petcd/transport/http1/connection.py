@@ -82,9 +82,10 @@ class Connection(asyncio.Protocol):
         self._head_delivered = False
         self._transport.write(request)
 
-    def serves(self, sink: ResponseSink) -> bool:
-        """Whether `sink` still awaits its response. Afterwards, the connection may be reused."""
-        return self._sink is sink
+    def cancel(self, sink: ResponseSink) -> None:
+        """Close the connection, unless the response to `sink` has ended and freed it for reuse."""
+        if self._sink is sink:
+            self.close()
 
     def write(self, data: bytes) -> None:
         """Send the next chunk of the request body."""
