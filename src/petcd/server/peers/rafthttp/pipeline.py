@@ -2,6 +2,11 @@
 
 As in etcd, at most `IN_FLIGHT_MAX` requests are in flight and at most `QUEUED_MAX` messages are
 queued. Further messages are dropped.
+
+The leader sends a heartbeat for each round of reads. Unlike etcd, it opens no connection for these
+heartbeats while the peer's port refuses connections, because hundreds of failed dials per second
+would slow down the cluster while a member is down. Raft tolerates the loss, and a returning peer is
+not delayed: it opens its own streams, and this member's next stream dial clears the refusal.
 """
 
 from __future__ import annotations
@@ -42,6 +47,9 @@ class Pipeline:
 
     def send(self, message: Message) -> bool:
         """Queue a message for sending. Return False if the queue is full."""
+        if message.type == MessageType.HEARTBEAT and message.context and self._picker.is_refused:
+            self._counters.sent_failures += 1
+            return True
         if len(self._queue) >= QUEUED_MAX:
             return False
         self._queue.append(message)

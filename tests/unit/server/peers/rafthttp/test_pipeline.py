@@ -105,6 +105,27 @@ def test_a_peer_that_is_down_is_reported_for_each_message(bench: Bench) -> None:
     run(bench, scenario)
 
 
+def test_reads_cause_no_dial_while_every_url_of_the_peer_refuses(bench: Bench) -> None:
+    plain = Message(MessageType.HEARTBEAT, REMOTE_ID, LOCAL_ID, 1)
+    for_read = Message(MessageType.HEARTBEAT, REMOTE_ID, LOCAL_ID, 1, context=b"read")
+    vote = Message(MessageType.VOTE, REMOTE_ID, LOCAL_ID, 1, context=b"CampaignTransfer")
+
+    async def scenario(rig: Rig) -> None:
+        async def posted_after_dial(host: str, is_refused: bool) -> list[Message]:
+            bench.client.posts.clear()
+            rig.picker.dialed(f"http://{host}:2380", is_refused=is_refused)
+            assert all(map(rig.pipeline.send, (plain, for_read, vote)))
+            await turns()
+            return [decode_message(body) for _, _, body in bench.client.posts]
+
+        assert await posted_after_dial("one", True) == [plain, for_read, vote]
+        assert await posted_after_dial("two", True) == [plain, vote]
+        assert await posted_after_dial("one", False) == [plain, for_read, vote]
+        assert bench.counters.of(REMOTE_ID).sent_failures == 1
+
+    run(bench, scenario)
+
+
 def test_a_stopped_pipeline_sends_nothing_more(bench: Bench) -> None:
     async def scenario(rig: Rig) -> None:
         bench.client.gate = asyncio.Event()
