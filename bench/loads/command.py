@@ -102,7 +102,8 @@ async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str],
             for number in range(rounds):
                 first = number % len(turns)
                 for turn in turns[first:] + turns[:first]:
-                    found = await asyncio.gather(*(t.run(LOADS[name], duration_s) for t in turn))
+                    load, start = LOADS[name], asyncio.Barrier(len(turn))
+                    found = await asyncio.gather(*(t.run(load, duration_s, start) for t in turn))
                     for target, figures in zip(turn, found, strict=True):
                         runs[target].append(figures)
             rows[name] = [Figures(*map(median, zip(*r, strict=True))) for r in runs.values()]

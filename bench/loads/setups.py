@@ -121,8 +121,10 @@ class Target:
         """Write the keys, and create the users. Raises ServerFailed."""
         await self._finish(await self._start((0,), "-workload=prepare"))
 
-    async def run(self, load: Load, duration_s: float) -> Figures:
-        """Run a load. Raises ServerFailed if any operation fails."""
+    async def run(
+        self, load: Load, duration_s: float, start: asyncio.Barrier | None = None
+    ) -> Figures:
+        """Connect, wait for `start`, and run a load. Raises ServerFailed if any operation fails."""
         process = await self._start(
             load.members,
             f"-workload={load.workload}",
@@ -133,6 +135,8 @@ class Target:
         )
         assert process.stdout is not None
         await process.stdout.readline()  # all clients have connected
+        if start is not None:
+            await start.wait()
         before_s = self._cpu_s()
         result = json.loads(await self._finish(process))
         if result["failures"]:
@@ -174,10 +178,12 @@ class Target:
         urls = ",".join(self._urls[(leader + each) % len(self._urls)] for each in members)
         pipe = asyncio.subprocess.PIPE
         return await asyncio.create_subprocess_exec(
-            *self._command, f"-endpoints={urls}", *flags, stdout=pipe, stderr=pipe
+            *self._command, f"-endpoints={urls}", *flags, stdin=pipe, stdout=pipe, stderr=pipe
         )
 
     async def _finish(self, process: asyncio.subprocess.Process) -> bytes:
+        assert process.stdin is not None
+        process.stdin.close()  # starts a load
         output, errors = await process.communicate()
         if process.returncode:
             raise ServerFailed(f"the Go client failed: {errors.decode().strip()[-300:]}")

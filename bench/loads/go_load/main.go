@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"flag"
+	"io"
 	"log"
 	"math/rand/v2"
 	"os"
@@ -165,5 +166,7 @@ func main() {
 		time.Sleep(min(*duration, 1500*time.Millisecond))
 	}
 	announce("connected")
+	_, err := io.Copy(io.Discard, os.Stdin) // The benchmark closes the input to start the load.
+	check(err)
 	check(json.NewEncoder(os.Stdout).Encode(measure(operations, *duration)))
 }
