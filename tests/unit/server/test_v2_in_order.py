@@ -139,6 +139,27 @@ def test_the_name_of_a_deleted_key_is_not_reused(queue) -> None:
     queue.check()
 
 
+@pytest.mark.parametrize("is_imported", [False, True])
+def test_posts_keep_their_order_when_a_sentinel_is_deleted(queue, is_imported) -> None:
+    older = [queue.node(queue.load(IMPORTED))] if is_imported else []
+    sentinel = queue.node(queue.load(10**15 - 1))
+    older.append(queue.node(queue.send(queue.leader, "POST")))
+    queue.node(queue.send(queue.leader, "DELETE", sentinel["key"]))
+    keys = [node["key"] for node in (*older, queue.node(queue.send(queue.leader, "POST")))]
+    assert keys == sorted(keys)
+
+
+def test_naming_a_post_reads_few_keys(queue, monkeypatch) -> None:
+    """Each key is costly while a large write is half applied."""
+    queue.node(queue.load(IMPORTED))
+    store, limits = type(queue.cluster[queue.leader].member.store), []
+    read = store.keys_from
+    monkeypatch.setattr(store, "keys_from", lambda *given: limits.append(given[3]) or read(*given))
+    for path in ("/ordinary", "/q"):
+        queue.node(queue.send(queue.leader, "POST", path))
+    assert max(limits) == 1
+
+
 def test_posts_keep_their_order_across_leadership_transfers(queue) -> None:
     cluster = queue.cluster
     queue.node(queue.load(IMPORTED))

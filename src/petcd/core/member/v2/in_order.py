@@ -121,19 +121,25 @@ class InOrderNames:
         request = _request_of(data)
         if not request.Sorted:
             return data
-        number = _name_above(max(taken, revision + _STRIDE), index)
-        while taken := self._stored_from(prefix, number):
-            number = _name_above(taken, index)
+        number, taken = 0, max(taken, revision + _STRIDE)
+        while taken and (above := _name_above(taken, index)) < _NUMBER_END:
+            number, taken = above, self._stored_from(prefix, above)
+        if not number:  # Later searches would not find a higher name.
+            return data
         request.Method, request.Path = "PUT", f"{request.Path}/{number:020d}"
         return _with_request(data, request)
 
     def _stored_from(self, prefix: bytes, number: int) -> int:
         """Return a directory's lowest stored name that is at least `number`, or 0."""
         start, end = prefix + b"%020d" % number, prefix + b"%020d" % _NUMBER_END
-        for key in self._store.keys_from(start, end, _SEARCHED_KEYS_MAX):
-            name = _NAME.match(key, len(prefix))
+        for _ in range(_SEARCHED_KEYS_MAX):
+            keys = self._store.keys_from(start, end, 1)
+            if not keys:
+                break
+            name = _NAME.match(keys[0], len(prefix))
             if name is not None:
                 return int(name[1])
+            start = keys[0] + b"\0"
         return 0
 
     def _examine_log(self) -> None:
