@@ -130,11 +130,11 @@ class Registry:
             The full list of instances: once immediately, then after each change.
         """
         cache, wait = self.cache(name), Wait(self._context)
-        seen: list[Service] | None = None
         try:
             await wait.persist(cache.start)
-            with suppress(e.ClientClosed):
-                async with cache:  # Unlike `finally`, this survives a signal during the cleanup.
+            async with cache:  # Unlike `finally`, this survives a signal during the cleanup.
+                seen: list[Service] | None = None
+                with suppress(e.ClientClosed):
                     while True:
                         changes = cache.changes
                         services = services_of(self.prefix, name, cache._copy.contents.pairs())
