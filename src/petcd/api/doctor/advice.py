@@ -91,14 +91,13 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
     **dict.fromkeys(("member_data_outdated", "quota_lowered"), lambda m, _: [_df(m)]),
     **dict.fromkeys(("slow_disk", "disk_corruption"), lambda m, _: [_KERNEL_LOG, _df(m)]),
     **dict.fromkeys(
-        ("backup_key_mismatch", "security_setting_invalid", "settings_differ", "setting_ignored"),
+        ("backup_key_mismatch", "security_setting_invalid", "client_url_local", "setting_ignored"),
         lambda m, _: [_edit(m), RESTART],
     ),
     **dict.fromkeys(
         ("backup_unavailable", "backup_failing"),
         lambda m, _: [f"ls -ld {_value(m, 'backup-dir')}", _df(m, "backup-dir")],
     ),
-    "client_url_local": lambda m, _: [_edit(m), RESTART],
     "member_tls_failed": lambda m, _: [LOG, "ss -ltnp", *_list(m, "cert-file")],
     "member_repaired": lambda m, _: [_KERNEL_LOG, f"rm -f {_value(m, 'data-dir')}/{REPAIRS_FILE}"],
     "peer_tls_failed": lambda m, _: [LOG, *_list(m, "peer-cert-file")],
@@ -142,13 +141,12 @@ class Adviser:
             dates = Step(command=f"openssl x509 -noout -issuer -dates -in {quote(pair)}")
             return [dates, *_on(about, LOG, *_list(about[0], "trusted-ca-file"))]
         if found.code in _ON_EACH_HOST:
-            about = (
-                about[:1] if found.code == "settings_differ" else about
-            )  # One restart at a time.
             return [step for m in about for step in _on([m], *_ON_EACH_HOST[found.code](m, found))]
         match found.code:
             case "member_unreachable" | "cluster_unreachable":
                 return [step for each in about for step in self._revive(each)]
+            case "settings_differ":
+                return _on(about[:1], _edit(about[0]), RESTART)  # One restart at a time.
             case "quorum_lost":
                 return self._start_unlisted() or _on(about, LOG)
             case "member_data_missing" if "for its volume" in about[0].state.reason:
@@ -217,8 +215,8 @@ class Adviser:
                 return Fallback("If the member was added by mistake", steps)
             case "backup_not_restorable" | "backup_verification_failed" if copies.is_best_served:
                 return self._restart_backup(about[0])
-            case "alarm_nospace":
-                return self._compact()
+            case "alarm_nospace" if at := self._serving_voter():
+                return self._compact(at)
             case "member_failing" if self._survey.count_voters(HEALTHY) >= self._survey.quorum:
                 return Fallback("If the log shows no cause", _on(about, RESTART))
             case "member_exited" | "file_unusable" if self._is_installed:
@@ -229,14 +227,11 @@ class Adviser:
                 return Fallback(condition, [Step(command=command)])
         return Fallback()
 
-    def _compact(self) -> Fallback:
+    def _compact(self, at: Surveyed) -> Fallback:
         """Discard the key history, which no other command frees.
 
         The command looks the revision up itself, to include the keys deleted since this survey.
         """
-        at = self._serving_voter()
-        if at is None:
-            return Fallback()
         (status,) = self._call(at, "etcdctl endpoint status -w fields")
         revision = f"$({status.command} | awk '/^\"Revision\"/ {{print $3}}')"
         compaction = f'compaction --physical "{revision}"  # continue if it is already compacted'
@@ -415,9 +410,7 @@ class Adviser:
         timeline = f" --timeline={quote(backup.history.label)}" if backup else ""
         if self._is_installed:
             return "petcd recover" + timeline
-        return (
-            "env -u ETCD_CONFIG_FILE petcd recover" + flags + timeline
-        )  # The file would conflict.
+        return f"env -u ETCD_CONFIG_FILE petcd recover{flags}{timeline}"  # The file would conflict.
 
     def _restore(self, backup: Backup) -> list[Step]:
         each, timeline = backup.holder, f"--timeline={quote(backup.history.label)}"
@@ -437,11 +430,8 @@ class Adviser:
         """Rename the foreign timelines, or else the member's own, to start a new backup."""
         own, directory = self._copies.own_backup(each), _value(each, "backup-dir")
         found = [one for one in self._copies.backups if one.holder is each]
-        moved = {
-            one.history.label.partition("@")[0]
-            for one in found
-            if one is not own or len(found) == 1
-        }
+        foreign = [one for one in found if one is not own]
+        moved = {one.history.label.partition("@")[0] for one in foreign or found}
         moves = [
             f"mv {directory}/{quote(name)} {directory}/{quote(f'{name}.old-{self._stamp}')}"
             for name in sorted(moved)

@@ -1,20 +1,20 @@
 """The checks of whether the members serve, and whether they serve the right data. No I/O."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import combinations, permutations
 
 from petcd.api.doctor.copies import Copies, has_data
 from petcd.api.doctor.data_faults import Fault
 from petcd.api.doctor.findings import (
     CRITICAL,
+    SETUP,
     WARNING,
     Options,
     Results,
     finding,
     gaps,
     names,
-    setup,
     unchecked,
 )
 from petcd.api.doctor.survey import (
@@ -24,6 +24,7 @@ from petcd.api.doctor.survey import (
     NOT_STARTED,
     UNKNOWN,
     WAITING,
+    Pair,
     Survey,
     Surveyed,
 )
@@ -53,7 +54,7 @@ def check_quorum(survey: Survey, _: Options) -> Results:
         if not survey.is_listed:
             yield unchecked("no_member_list")
         elif healthy == voters < 3:
-            yield setup("no_failure_tolerance", healthy=healthy, voters=voters)
+            yield finding("no_failure_tolerance", SETUP, healthy=healthy, voters=voters)
         elif survey.count_voters(UNKNOWN):
             yield unchecked("not_probed", (m for m in survey.voters if survey.health(m) == UNKNOWN))
         elif healthy < survey.quorum and _is_stalled(survey):
@@ -149,11 +150,8 @@ def _evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
             yield f"it cannot reach {peer.name} ({error})"
 
 
-def pair_findings(
-    code: str, members: list[Surveyed], failure: Callable[[Surveyed, Surveyed], str | bool]
-) -> Results:
-    """Name the member that the most failures have in common. `failure` is False or the details."""
-    found = {pair: why for pair in permutations(members, 2) if (why := failure(*pair)) is not False}
+def pair_findings(code: str, members: list[Surveyed], found: dict[Pair, str]) -> Results:
+    """Name the member that the most failures have in common. `found` has their details."""
     while found:
         pairs = dict.fromkeys(tuple(sorted(pair, key=members.index)) for pair in found)
         (each, count), *_ = Counter(one for pair in pairs for one in pair).most_common()
@@ -166,14 +164,13 @@ def pair_findings(
 
 def _check_links(survey: Survey) -> Results:
     running = [each for each in survey.members if each.runs_raft and each.member.ID]
-    pairs = list(combinations(running, 2))
     listening = [each for each in survey.members if each in running or survey.fails_peer_tls(each)]
-    yield from pair_findings(
-        "peer_tls_failed", listening, lambda a, b: a.link(b).has_tls_error and a.link(b).error
-    )
+    links = {(a, b): a.link(b) for a, b in permutations(listening, 2)}
+    errors = {pair: link.error for pair, link in links.items() if link.has_tls_error}
+    yield from pair_findings("peer_tls_failed", listening, errors)
     for each in survey.undialed:
         yield finding("peer_url_unreachable", WARNING, each)
-    for a, b in pairs:
+    for a, b in combinations(running, 2):
         if not (a.member.isLearner or b.member.isLearner) and a.is_cut_off_from(b):
             details = a.link(b).error or b.link(a).error
             yield finding("link_broken", WARNING, a, b, peer=b.name, details=details)

@@ -7,14 +7,13 @@ that yields nothing has passed.
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from itertools import chain
 
 from petcd.api.doctor.availability import check_history, check_members, check_quorum, pair_findings
 from petcd.api.doctor.findings import (
     CRITICAL,
+    SETUP,
     WARNING,
     Found,
     Options,
@@ -22,7 +21,6 @@ from petcd.api.doctor.findings import (
     finding,
     gaps,
     names,
-    setup,
     unchecked,
 )
 from petcd.api.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, volumes_of
@@ -69,12 +67,8 @@ def _check_conditions(survey: Survey, _: Options) -> Results:
                 texts = {"message": one.message, "advice": one.advice, "details": details}
                 yield finding(one.code, one.severity, each, *peers, path=one.path, **texts)
     for code in ("clock_drift", "link_drops_packets"):
-        yield from pair_findings(code, survey.members, partial(_detail_of, code))
+        yield from pair_findings(code, survey.members, survey.link_conditions(code))
     yield from gaps(survey.members, lambda each, facts: facts.has_conditions)
-
-
-def _detail_of(code: str, each: Surveyed, peer: Surveyed) -> str | bool:
-    return next((one.detail for one in each.conditions_about(peer, code)), False)
 
 
 def _check_settings(survey: Survey, _: Options) -> Results:
@@ -92,12 +86,13 @@ def _check_settings(survey: Survey, _: Options) -> Results:
             differences[tuple(odd)][f"--{name}"] = f"--{name} is {found}"
     for some, texts in differences.items():
         params = {"settings": ", ".join(texts), "details": "; ".join(texts.values())}
-        yield finding("settings_differ", WARNING, *some, members=names(some), **params)
+        yield finding("settings_differ", WARNING, *some, **params)
     local = {
         m: all(map(_LOOPBACK.match, urls)) for m in survey.members if (urls := m.member.clientURLs)
     }
     if not all(local.values()):
-        yield from (setup("client_url_local", m, url=m.client_url) for m in local if local[m])
+        for each in filter(local.get, local):
+            yield finding("client_url_local", SETUP, each, url=each.client_url)
     yield from gaps(survey.members, lambda each, facts: facts.shared)
 
 
@@ -144,26 +139,23 @@ def _time_left(full_in_s: int) -> str:
     return _duration(full_in_s) if full_in_s else "unknown"
 
 
-def _space_values(volume: Volume) -> dict[str, str]:
-    return {
-        "free": format_size(volume.free_bytes),
-        "size": format_size(volume.total_bytes),
-        "left": _time_left(volume.full_in_s),
-    }
+def _space_finding(code: str, volume: Volume, *about: Surveyed, **values: str) -> Found:
+    free, size = format_size(volume.free_bytes), format_size(volume.total_bytes)
+    left = _time_left(volume.full_in_s)
+    return finding(code, _space_severity(volume), *about, **values, free=free, size=size, left=left)
 
 
 def _check_space(survey: Survey, _: Options) -> Results:
     shared: dict[tuple[str, int], dict[Surveyed, Volume]] = defaultdict(dict)
     for each, facts in survey.responding:
         for one in filter(_space_severity, volumes_of(facts)):
-            severity = _space_severity(one)
             if one.use == "backup":  # Members usually share this volume.
-                shared[severity, one.total_bytes][each] = one
+                shared[_space_severity(one), one.total_bytes][each] = one
             else:
-                yield finding("disk_nearly_full", severity, each, use=one.use, **_space_values(one))
-    for (severity, _size), some in shared.items():
-        values = _space_values(min(some.values(), key=lambda one: one.free_bytes))
-        yield finding("backup_disk_nearly_full", severity, *some, members=names(some), **values)
+                yield _space_finding("disk_nearly_full", one, each, use=one.use)
+    for some in shared.values():
+        fullest = min(some.values(), key=lambda one: one.free_bytes)
+        yield _space_finding("backup_disk_nearly_full", fullest, *some)
     yield from gaps(survey.members, lambda each, facts: each.disks.volumes)
 
 
@@ -176,7 +168,7 @@ def _check_repairs(survey: Survey, options: Options) -> Results:
                 "member_repaired", WARNING, each, fault=fault, date=date, count=len(repairs)
             )
         if each.disks.set_aside:
-            yield setup("data_set_aside", each, paths=", ".join(each.disks.set_aside))
+            yield finding("data_set_aside", SETUP, each, paths=", ".join(each.disks.set_aside))
     yield from gaps(survey.members, lambda each, facts: facts.disks)
 
 
@@ -258,9 +250,7 @@ def _check_hashes(survey: Survey, _: Options) -> Results:
         trusted = largest if len(largest) >= survey.quorum else []
         suspects = [each for each in hashes if each not in trusted]
         revision = next(iter(hashes.values())).revision
-        yield finding(
-            "hash_mismatch", CRITICAL, *suspects, members=names(suspects), revision=revision
-        )
+        yield finding("hash_mismatch", CRITICAL, *suspects, revision=revision)
     yield from gaps(
         survey.voters,
         lambda each, facts: each in hashes or not (hashes or each.is_waiting),
@@ -296,12 +286,12 @@ def _check_auth(survey: Survey, _: Options) -> Results:
     if survey.has_auth is None:
         yield unchecked("failed" if survey.has_quorum else "no_leader")
     elif not survey.has_auth:
-        yield setup("auth_disabled")
+        yield finding("auth_disabled", SETUP)
     for each, facts in survey.responding:
         for name in facts.invalid_settings:
             yield finding("security_setting_invalid", WARNING, each, setting=f"--{name}")
     if found := [each for each, facts in survey.responding if _has_open_peer_port(survey, facts)]:
-        yield setup("peer_auth_disabled", *found, members=names(found))
+        yield finding("peer_auth_disabled", SETUP, *found)
 
 
 def _check_tls(survey: Survey, _: Options) -> Results:
@@ -309,9 +299,9 @@ def _check_tls(survey: Survey, _: Options) -> Results:
         return any(url.startswith("http:") for url in urls)
 
     if exposed := [each for each in survey.members if is_exposed(each.member.clientURLs)]:
-        yield setup("client_tls_disabled", *exposed, members=names(exposed))
+        yield finding("client_tls_disabled", SETUP, *exposed)
     if exposed := [each for each in survey.members if is_exposed(each.member.peerURLs)]:
-        yield setup("peer_tls_disabled", *exposed, members=names(exposed))
+        yield finding("peer_tls_disabled", SETUP, *exposed)
 
 
 def _has_open_peer_port(survey: Survey, facts: MemberFacts) -> bool:
@@ -331,7 +321,7 @@ def _check_versions(survey: Survey, _: Options) -> Results:
             by_version[f"etcd {facts.etcd_version}"].append(each)
     if len(by_version) > 1:
         versions = "; ".join(f"{name} ({names(some)})" for name, some in by_version.items())
-        yield setup("version_skew", versions=versions)
+        yield finding("version_skew", SETUP, versions=versions)
     affected = [each for name in _SWAPPING_RELEASES for each in by_version.get(name, ())]
     for ending in sorted({each.member.ID & 0xFFFF for each in affected if each.member.ID}):
         similar = [each for each in survey.members if ending == each.member.ID & 0xFFFF]
@@ -360,7 +350,7 @@ def _check_backups(survey: Survey, options: Options) -> Results:
     yield from unknown
     is_configured = backups or any("backup-dir" in each.settings for each in survey.members)
     if survey.is_listed and not is_configured and not unknown:
-        yield setup("backup_missing")
+        yield finding("backup_missing", SETUP)
 
 
 def _check_backup_directories(survey: Survey) -> Results:
@@ -371,20 +361,18 @@ def _check_backup_directories(survey: Survey) -> Results:
     for each in by_problem["key"]:
         yield finding("backup_key_mismatch", WARNING, each)
     if some := by_problem["unavailable"]:
-        yield finding("backup_unavailable", WARNING, *some, members=names(some))
+        yield finding("backup_unavailable", WARNING, *some)
     for problem, reason in BACKUP_PROBLEMS.items():
         if some := by_problem[problem]:
             severity = WARNING if problem == "gap" else CRITICAL
-            yield finding(
-                "backup_not_restorable", severity, *some, members=names(some), reason=reason
-            )
+            yield finding("backup_not_restorable", severity, *some, reason=reason)
 
 
 def _check_scrub(survey: Survey, options: Options) -> Results:
     for each, facts in survey.responding:
         if facts.scrub and facts.scrub.age_s > facts.scrub.interval_s + options.scrub_delay_max_s:
-            found = finding("scrub_overdue", WARNING, each, age=_duration(facts.scrub.age_s))
-            yield replace(found, is_setup=not facts.scrub.interval_s)
+            severity = WARNING if facts.scrub.interval_s else SETUP
+            yield finding("scrub_overdue", severity, each, age=_duration(facts.scrub.age_s))
     yield from gaps(survey.members, lambda each, facts: facts.scrub)
 
 

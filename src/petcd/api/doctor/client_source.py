@@ -159,9 +159,7 @@ class ClientSource:
         if members := self._members or self._stored_members():
             listed = await asyncio.gather(*map(self._investigated, members))
             survey = Survey(listed + self._applicants(listed, clusters), clusters=clusters)
-            taken = {parse_endpoint(url).address for each in members for url in each.clientURLs}
-            others = (each for address, each in self._contacts.items() if address not in taken)
-            survey.strays = [_unlisted(each) for each in others if each.facts is None]
+            survey.strays = [_unlisted(each) for each in self._strays(members)]
         else:
             found = [_unlisted(each) for each in self._contacts.values()]
             survey = Survey(found, is_listed=False, clusters=clusters)
@@ -225,15 +223,14 @@ class ClientSource:
 
     def _silent_urls_on_host_of(self, member: Member) -> list[str]:
         """Return the endpoints that may belong to a member that has published no client URL."""
-        taken = {parse_endpoint(url).address for each in self._members for url in each.clientURLs}
         hosts = {parse_endpoint(url).address.rpartition(":")[0] for url in member.peerURLs}
-        return [
-            contact.url
-            for address, contact in self._contacts.items()
-            if contact.facts is None
-            and address not in taken
-            and address.rpartition(":")[0] in hosts
-        ]
+        strays = self._strays(self._members)
+        return [one.url for one in strays if one.endpoint.address.rpartition(":")[0] in hosts]
+
+    def _strays(self, members: Sequence[Member]) -> list[Contact]:
+        """Return the contacts that neither respond nor are a member's client URL."""
+        taken = {parse_endpoint(url).address for each in members for url in each.clientURLs}
+        return [one for at, one in self._contacts.items() if one.facts is None and at not in taken]
 
     def contact_of(self, member_id: int) -> Contact | None:
         """Return where a member responds. Advertised URLs precede possible load balancers."""
@@ -428,7 +425,7 @@ class ClientSource:
         page = await pages.fetch(contact.endpoint, self._page_tls, pages.READYZ, timeout_s)
         if page.error == "timed out":
             return pages.timed_out(timeout_s)
-        if probe := pages.probe_in(page.text or page.failure):
+        if probe := pages.probe_in(page.text):
             late = "its large responses time out, although small responses arrive"
             return probe._replace(failure=probe.failure or late * contact.are_facts_late)
         try:

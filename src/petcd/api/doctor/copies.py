@@ -43,9 +43,9 @@ class Copies:
         self.unread = [each for each in survey.members if holders and self._is_unread(each)]
         self.backups = [
             Backup(each, history)
-            for each in survey.members
-            if each.facts and each.facts.backup_directory
-            for history in each.facts.backup_directory.histories
+            for each, facts in survey.responding
+            if facts.backup_directory
+            for history in facts.backup_directory.histories
         ]
 
     def _is_unread(self, each: Surveyed) -> bool:

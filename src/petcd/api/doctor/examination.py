@@ -65,24 +65,18 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
     for round_ in range(CATCH_UP_ROUNDS_MAX if survey.is_listed else 0):
         healths = {survey.health(each) for each in survey.members}
         if LAGGING in healths or (not round_ and (NO_LEADER in healths or not survey.leader)):
-            await asyncio.sleep(CATCH_UP_S)
-            await _refresh(source, survey.members)
+            await _refresh(source, survey)
     await observe(source.probe, survey)
     if survey.count_voters(HEALTHY) < survey.quorum and survey.has_quorum:
-        await asyncio.sleep(CATCH_UP_S)
-        await _refresh(source, survey.members)  # shows whether the leader still commits
-    complete = [
-        each.facts
-        for each in survey.members
-        if each.facts and each.facts.is_complete and (each.status or has_data(each))
-    ]
+        await _refresh(source, survey)  # shows whether the leader still commits
+    complete = [f for m, f in survey.responding if f.is_complete and (m.status or has_data(m))]
     if complete:
         survey.has_auth = all(facts.has_auth for facts in complete)
     elif survey.has_quorum and "auth" not in options.skipped:
         survey.has_auth = await source.has_auth()
     if options.compares_hashes and survey.is_listed and "hashes" not in options.skipped:
         try:
-            survey.hashes = await _hashes_keeping_statuses(source, survey)
+            survey.hashes = await compare_hashes(source, survey.voters)
         except NotCheckable as error:
             survey.hashes = str(error)
     return report_of(survey, options)
@@ -102,24 +96,14 @@ async def observe(probe: Callable[[Surveyed], Awaitable[Probe | None]], survey: 
         survey.is_quorum_confirmed = True
 
 
-async def _hashes_keeping_statuses(source: Source, survey: Survey) -> dict[Surveyed, KeyHash]:
-    """Hashing refreshes the statuses, which would hide a lag."""
-    statuses = [(facts, facts.status) for _, facts in survey.responding]
-    try:
-        return await compare_hashes(source, survey.voters)
-    finally:
-        for facts, status in statuses:
-            facts.status = status
+async def _refresh(source: Source, survey: Survey) -> None:
+    """Pause, and replace each status. A member that fails keeps its old status."""
 
+    async def refresh(each: Surveyed, facts: MemberFacts) -> None:
+        facts.status = await source.status(each) or facts.status
 
-async def _refresh(source: Source, members: Sequence[Surveyed]) -> None:
-    """Replace the status of each member that has one. A member that fails keeps its old status."""
-
-    async def refresh(each: Surveyed) -> None:
-        if each.facts is not None and each.status is not None:
-            each.facts.status = await source.status(each) or each.status
-
-    await asyncio.gather(*map(refresh, members))
+    await asyncio.sleep(CATCH_UP_S)
+    await asyncio.gather(*(refresh(m, facts) for m, facts in survey.responding if facts.status))
 
 
 async def compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Surveyed, KeyHash]:
@@ -132,8 +116,9 @@ async def compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Surveye
         return {}
     best: dict[Surveyed, KeyHash] = {}
     has_differed = False
+    statuses = {each: each.status for each in responding if each.status}
     for round_ in range(HASH_ROUNDS_MAX):
-        revision = _revision_for(round_, responding)
+        revision = _revision_for(round_, statuses.values())
         group = await _hash_round(source, responding, revision)
         if _differ(group):
             has_differed = True
@@ -142,7 +127,9 @@ async def compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Surveye
         if len(group) == len(responding):
             return group
         best = max(best, group, key=len)
-        await _refresh(source, responding)
+        # The survey keeps the older statuses, because these would hide a lag.
+        latest = await asyncio.gather(*map(source.status, statuses))
+        statuses |= {each: new for each, new in zip(statuses, latest, strict=True) if new}
     if has_differed or len(best) < 2:
         raise NotCheckable("no_common_revision")
     return best
@@ -152,10 +139,9 @@ def _differ(group: dict[Surveyed, KeyHash]) -> bool:
     return len(set(group.values())) > 1
 
 
-def _revision_for(round_: int, members: Sequence[Surveyed]) -> int:
+def _revision_for(round_: int, statuses: Iterable[StatusResponse]) -> int:
     """Return the revision to hash at: usually the newest revision that all members have."""
-    headers = [each.status.header for each in members if each.status is not None]
-    revisions = sorted(header.revision for header in headers if header is not None)
+    revisions = sorted(status.header.revision for status in statuses if status.header)
     # An idle cluster that was compacted at its current revision accepts only revision 0.
     if not revisions or round_ % 2:
         return 0

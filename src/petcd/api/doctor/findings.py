@@ -120,15 +120,15 @@ Results = Iterator[Found | Unchecked]
 
 
 def finding(code: str, severity: str, *about: Surveyed, **values: object) -> Found:
-    """Return an incident. Unless there is a value `members`, `member` names the first member."""
-    params = {"member": about[0].name} if about and "members" not in values else {}
+    """Return a finding. The severity SETUP is for a cluster that works as it was configured.
+
+    By default, `members` names all of `about`. In other texts, `member` names the first member.
+    """
+    params = {"member": about[0].name} if about else {}
+    if "{members}" in FINDINGS.get(code, CONDITION)[0]:
+        params = {"members": names(about)}
     params |= {name: str(v) for name, v in values.items() if v or name not in ("details", "path")}
     return Found(code, WARNING if severity == SETUP else severity, about, params, severity == SETUP)
-
-
-def setup(code: str, *about: Surveyed, **values: object) -> Found:
-    """Return advice about a cluster that works as it was configured."""
-    return finding(code, SETUP, *about, **values)
 
 
 def names(members: Iterable[Surveyed]) -> str:

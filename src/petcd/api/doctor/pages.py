@@ -57,13 +57,11 @@ _MEMBER_ID = re.compile(r"[0-9a-f]{1,16}")
 
 
 class Page(NamedTuple):
-    """The body of a successful response, and the DER certificate that the server presented."""
+    """The body of a response with status 200 or 503, and the server's DER certificate."""
 
     text: str = ""
     certificate: bytes | None = None
     error: str = ""
-    failure: str = ""
-    """The body of a response with status 503."""
 
 
 class Metrics:
@@ -117,7 +115,10 @@ class Metrics:
 async def fetch(
     endpoint: Endpoint, tls: ClientTls | None, path: str, timeout_s: float, token: bytes = b""
 ) -> Page:
-    """Send `GET path`. Return an empty page with an `error` if the request fails or times out."""
+    """Send `GET path`. Return an empty page with an `error` if the request fails or times out.
+
+    `HttpClient` could neither verify another server name, nor return the server's certificate.
+    """
     try:
         async with asyncio.timeout(timeout_s):
             reader, writer = await _connect(endpoint, tls if endpoint.tls else None)
@@ -133,7 +134,7 @@ async def fetch(
             finally:
                 writer.transport.abort()
         status, text = response[9:12], response.partition(b"\r\n\r\n")[2].decode(errors="replace")
-        return Page(text * (status == b"200"), certificate, failure=text * (status == b"503"))
+        return Page(text if bytes(status) in (b"200", b"503") else "", certificate)
     except (OSError, AddressError, ValueError, OverflowError) as error:
         return Page(error=str(error) or "timed out")
 

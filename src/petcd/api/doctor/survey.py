@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol
 
 from petcd.api.doctor.data_faults import fault_in
 from petcd.wire.cluster import Member
-from petcd.wire.doctor import ConditionFacts, DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
+from petcd.wire.doctor import DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
 from petcd.wire.maintenance import StatusResponse
 
 LAG_ENTRIES_MAX = 1000
@@ -133,16 +133,15 @@ class Surveyed:
         """Return what this member knows about `peer`. The ID is 0 if it knows nothing."""
         return next((one for one in self.state.peers if one.ID == peer.member.ID), PeerFacts())
 
-    def conditions_about(self, peer: "Surveyed", code: str) -> list[ConditionFacts]:
-        """Return this member's conditions with `code` that concern `peer`."""
-        return [c for c in self.known.conditions if (c.code, c.peer) == (code, peer.member.ID)]
-
     def is_cut_off_from(self, peer: "Surveyed") -> bool:
         """Return whether either member reports its peer connections, and has none to the other."""
         return any(
             a.facts and a.facts.connected and b.member.ID not in a.facts.connected.IDs
             for a, b in ((self, peer), (peer, self))
         )
+
+
+Pair = tuple[Surveyed, Surveyed]
 
 
 class KeyHash(NamedTuple):
@@ -217,12 +216,17 @@ class Survey:
         following = self.count_voters(HEALTHY, LAGGING, UNKNOWN)
         return self.is_quorum_confirmed or (self.leader is not None and following >= self.quorum)
 
+    def link_conditions(self, code: str) -> dict[Pair, str]:
+        """Return the details of the condition `code`, by the reporting member and its peer."""
+        found = ((a, b, c) for a, b in permutations(self.members, 2) for c in a.known.conditions)
+        return {(a, b): c.detail for a, b, c in found if (c.code, c.peer) == (code, b.member.ID)}
+
     @property
-    def broken_links(self) -> list[tuple[Surveyed, Surveyed]]:
+    def broken_links(self) -> list[Pair]:
         """The pairs of healthy voters in which either voter cannot send entries to the other."""
         pairs = permutations([each for each in self.voters if self.health(each) == HEALTHY], 2)
-        drops = "link_drops_packets"
-        return [(a, b) for a, b in pairs if a.is_cut_off_from(b) or a.conditions_about(b, drops)]
+        drops = self.link_conditions("link_drops_packets")
+        return [(a, b) for a, b in pairs if a.is_cut_off_from(b) or (a, b) in drops]
 
     @property
     def undialed(self) -> list[Surveyed]:

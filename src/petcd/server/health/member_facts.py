@@ -53,7 +53,7 @@ FACTS_PATH = "/petcd/facts"
 
 
 def _settings(config: ServerConfig, files: list[CertificateFile]) -> dict[str, str]:
-    """Return the flags that advice needs. Only their presence matters from `join` on."""
+    """Return the flags that advice needs."""
     paths = {
         **{file.use: file.path for file in files},
         "config-file": config.config_file,
@@ -64,22 +64,21 @@ def _settings(config: ServerConfig, files: list[CertificateFile]) -> dict[str, s
         "backup-dir": config.backup.directory if config.backup else "",
         "backup-key-file": config.backup.key_file if config.backup else "",
     }
+    switches = {
+        "join": config.join.urls,
+        "join-user": config.join.user or config.initial_root_password,
+        "join-cert-file": config.join.tls.cert_file != config.client_tls.cert_file,
+        "discovery": config.discovery.is_enabled,
+        "statefulset": config.statefulset_credentials_dir,
+        "installed": os.path.isdir(f"{os.path.dirname(config.config_file)}/{INSTALLED}"),
+        "peer-auto-tls": config.peer_auto_tls,
+    }
     values = {
+        **{name: "true" for name, is_set in switches.items() if is_set},
         **{name: os.path.abspath(path) for name, path in paths.items() if path},
         "name": config.name,
         "initial-advertise-peer-urls": next(iter(config.initial_advertise_peer_urls), ""),
         "listen-client-urls": ",".join(config.listen_client_urls),
-        "join": "true" if config.join.urls else "",
-        "join-user": "true" if config.join.user or config.initial_root_password else "",
-        "join-cert-file": "true"
-        if config.join.tls.cert_file != config.client_tls.cert_file
-        else "",
-        "discovery": "true" if config.discovery.is_enabled else "",
-        "statefulset": "true" if config.statefulset_credentials_dir else "",
-        "installed": "true"
-        if os.path.isdir(f"{os.path.dirname(config.config_file)}/{INSTALLED}")
-        else "",
-        "peer-auto-tls": "true" if config.peer_auto_tls else "",
     }
     return {name: printable(value) for name, value in values.items() if value}
 
