@@ -100,7 +100,7 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
     ),
     "member_tls_failed": lambda m, _: [LOG, "ss -ltnp", *_list(m, "cert-file")],
     "member_repaired": lambda m, _: [_KERNEL_LOG, f"rm -f {_value(m, 'data-dir')}/{REPAIRS_FILE}"],
-    "peer_tls_failed": lambda m, _: [LOG, *_list(m, "peer-cert-file")],
+    "peer_tls_failed": lambda m, _: [LOG, *_repair_peer_tls(m)],
     "peer_url_unreachable": lambda m, _: ["ss -ltnp", _edit(m), RESTART],
     "link_drops_packets": lambda m, _: ["ip link"],
     "slow_process": lambda m, _: ["top -b -n 1 | head -n 20", "systemctl cat etcd"],
@@ -122,6 +122,15 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
 
 def _list(each: Surveyed, flag: str) -> list[str]:
     return [f"ls -l {quote(path)}"] if (path := each.settings.get(flag)) else []
+
+
+def _repair_peer_tls(each: Surveyed) -> list[str]:
+    """A member reloads its certificates by itself, but its listen URLs only at a restart."""
+    urls = each.settings.get("listen-peer-urls", "").split(",")
+    is_plain = all(url.startswith("http:") for url in urls)
+    if is_plain and any(url.startswith("https:") for url in each.member.peerURLs):
+        return [f"{_edit(each)}  # use https:// in listen-peer-urls", RESTART]
+    return _list(each, "peer-cert-file")
 
 
 class Adviser:

@@ -79,8 +79,8 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "peer_tls_failed": (
         "The TLS handshake between member {member} and {peer} fails.",
-        "Correct --peer-cert-file, --peer-key-file or --peer-trusted-ca-file. The members' logs "
-        "name the rejected certificate.",
+        "Correct --listen-peer-urls, --peer-cert-file, --peer-key-file or --peer-trusted-ca-file. "
+        "The members' logs name any rejected certificate.",
     ),
     "peer_url_unreachable": (
         "Member {member} reaches the other members, but none of them reaches its peer URL.",

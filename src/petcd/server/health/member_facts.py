@@ -79,6 +79,7 @@ def _settings(config: ServerConfig, files: list[CertificateFile]) -> dict[str, s
         "name": config.name,
         "initial-advertise-peer-urls": next(iter(config.initial_advertise_peer_urls), ""),
         "listen-client-urls": ",".join(config.listen_client_urls),
+        "listen-peer-urls": ",".join(config.listen_peer_urls),
     }
     return {name: printable(value) for name, value in values.items() if value}
 

@@ -294,6 +294,18 @@ def test_the_member_that_all_peer_failures_have_in_common_is_named() -> None:
     assert (first.code, first.member_id) == ("peer_tls_failed", 3)
 
 
+@pytest.mark.parametrize(
+    ("urls", "restarted"), [("http://a:1", ["m3"]), ("http://a:1,https://a:2", []), ("", [])]
+)
+def test_only_a_peer_port_without_tls_needs_a_restart(urls: str, restarted: list[str]) -> None:
+    members = up(1), up(2), up(3)
+    members[0].state.peers[2].has_tls_error = True
+    members[2].member.peerURLs = ["https://m3:2380"]
+    for each in members:
+        each.state.settings.append(d.Setting(name="listen-peer-urls", value=urls))
+    assert hosts(incidents(*members)[0].commands, "restart") == restarted
+
+
 def test_a_path_stays_one_word_in_a_command() -> None:
     survivor, path = up(3, leader=0), "/it's $(here); {x}"
     survivor.state.settings[0].value = path

@@ -51,7 +51,7 @@ export const FINDINGS = {
   member_data_displaced: ["成员 {member} 因数据被删除、移动或被挂载覆盖而退出。", "该成员的日志给出了路径。请将该成员的数据挂载或移回原位,然后启动该成员。如果数据已被删除,该成员必须以新的 ID 加入。"],
   member_disk_failed: ["成员 {member} 因磁盘写入失败而退出。", "请检查磁盘及其可用空间,然后启动该成员。"],
   member_tls_failed: ["与成员 {member} 的 TLS 握手失败({reason})。", "请检查占用该成员客户端端口的进程、该成员的证书,以及本客户端的证书和 CA。成员无需重启即可重新加载证书。"],
-  peer_tls_failed: ["成员 {member} 与 {peer} 之间的 TLS 握手失败。", "请更正 --peer-cert-file、--peer-key-file 或 --peer-trusted-ca-file。成员的日志会指出被拒绝的证书。"],
+  peer_tls_failed: ["成员 {member} 与 {peer} 之间的 TLS 握手失败。", "请更正 --listen-peer-urls、--peer-cert-file、--peer-key-file 或 --peer-trusted-ca-file。成员的日志会指出被拒绝的证书。"],
   peer_url_unreachable: ["成员 {member} 能访问其他成员,但其他成员都无法访问它的成员间地址。", "请使该成员的 --listen-peer-urls 和防火墙规则与其通告的成员间地址一致。"],
   member_repaired: ["成员 {member} 于 {date} 自行替换了自己的数据(原因:{fault};自我修复次数:{count})。", "请检查该成员的磁盘、内存和 --data-dir,并确认数据卷已挂载。然后删除修复记录,或等待此项在一天后过期。"],
   member_cannot_copy: ["成员 {member} 需要一份数据副本,但无法连接 {peer}。", "请检查这些成员的地址、防火墙规则和成员间证书。之后该成员会自动继续。"],
