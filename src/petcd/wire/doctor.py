@@ -21,6 +21,8 @@ from petcd.wire.codec import (
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
+RECENT_STOPS_S = 600
+
 
 class RoundTrip(Message):
     """The network round-trip time to the member with this ID."""
@@ -67,7 +69,8 @@ class PeerFacts(Message):
     ``is_dialed`` is true if a connection that the member opened to the peer's URL works.
     ``is_one_way`` is true if that URL refuses connections while the peer's own connection works.
     ``exit_fault`` is the `Fault` that the peer announced when it exited, with ``exit_error``.
-    ``error`` says why the last probe of the peer has failed.
+    ``error`` says why the last probe of the peer has failed. ``recent_stops`` counts how often
+    the peer has closed its streams and its port within `RECENT_STOPS_S`.
     """
 
     ID: int = field(1, UINT64)
@@ -82,6 +85,7 @@ class PeerFacts(Message):
     is_one_way: bool = field(10, BOOL)
     exit_error: str = field(11, STRING)
     error: str = field(12, STRING)
+    recent_stops: int = field(13, UINT32)
 
 
 class Setting(Message):

@@ -28,7 +28,9 @@ from petcd.api.doctor.survey import (
     Survey,
     Surveyed,
 )
+from petcd.wire.doctor import RECENT_STOPS_S
 
+CRASH_LOOP_STOPS_MIN = 3
 _FAULT_CODES: dict[str, str] = {
     Fault.MISSING: "member_data_missing",
     Fault.CORRUPT: "member_data_corrupt",
@@ -140,6 +142,9 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
 
 def _evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
     """Yield what is known about the connections of a member that has reported no cause."""
+    if (stops := max(m.link(each).recent_stops for m in survey.members)) >= CRASH_LOOP_STOPS_MIN:
+        period = f"{RECENT_STOPS_S // 60} minutes"
+        yield f"its peer port has closed {stops} times in {period}, as in a crash loop"
     if each.relayed:
         urls = each.settings.get("listen-client-urls", "its client URLs")
         yield f"its peers reach it, but its client port fails from here; it listens on {urls}"

@@ -275,6 +275,7 @@ def _peer(info: MemberInfo, running: Running | None) -> PeerFacts:
         network = running.network
         peer.is_dialed = any(network.is_streaming_from(info.id, url) for url in info.peer_urls)
         peer.is_one_way = network.is_one_way(info.id)
+        peer.recent_stops = network.recent_stops(info.id)
         error, peer.has_tls_error = network.probe_error(info.id)
         peer.error = shareable(error)
         peer.exit_fault, peer.exit_error, *_ = running.notices.by_id.get(info.id, Notice())

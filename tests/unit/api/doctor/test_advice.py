@@ -306,6 +306,14 @@ def test_only_a_peer_port_without_tls_needs_a_restart(urls: str, restarted: list
     assert hosts(incidents(*members)[0].commands, "restart") == restarted
 
 
+@pytest.mark.parametrize("stops", [2, 3])
+def test_repeated_stops_are_evidence_but_no_finding(stops: int) -> None:
+    witness = up(1)
+    witness.state.peers[2].recent_stops = stops
+    assert ("crash loop" in incidents(witness, up(2), down(3))[0].problem) == (stops == 3)
+    assert not incidents(witness, up(2), up(3))
+
+
 def test_a_path_stays_one_word_in_a_command() -> None:
     survivor, path = up(3, leader=0), "/it's $(here); {x}"
     survivor.state.settings[0].value = path

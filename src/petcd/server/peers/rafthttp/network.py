@@ -193,6 +193,11 @@ class PeerNetwork:
         peer = self._peers.get(member_id)
         return peer is not None and peer.is_one_way
 
+    def recent_stops(self, member_id: int) -> int:
+        """Return how often the peer has recently closed its streams and its port."""
+        peer = self._peers.get(member_id)
+        return 0 if peer is None else peer.recent_stops
+
     def is_streaming_from(self, member_id: int, url: str) -> bool:
         """Return whether this member is reading a Raft message stream from the peer over a
         connection that this member opened to `url`."""

@@ -14,6 +14,7 @@ etcd, a MsgApp uses the message stream if the append stream is not open.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 
@@ -27,8 +28,11 @@ from petcd.server.peers.rafthttp.stream_reader import StreamReader
 from petcd.server.peers.rafthttp.stream_writer import StreamWriter
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http import HttpResponder
+from petcd.wire.doctor import RECENT_STOPS_S
 
 _APP = MessageType.APP
+STOPS_MAX = 100
+"""The most stops that are remembered for a peer, which is plenty to show a crash loop."""
 
 
 class Peer:
@@ -46,6 +50,8 @@ class Peer:
         self.member_id = member_id
         self._context = context
         self._was_streaming_at_refusal = False
+        self._has_attached_since_stop = False
+        self._stops_s: deque[float] = deque(maxlen=STOPS_MAX)
         self.counters = context.counters.of(member_id)
         self.counters.known = True
         self.picker = UrlPicker(urls)
@@ -94,6 +100,7 @@ class Peer:
         """Start sending Raft messages through `respond`, the HTTP response to a stream request that
         the peer has made to this member. `claim` is the timeline in that request."""
         (self._appends if kind is APPEND else self._messages).attach(respond, claim)
+        self._has_attached_since_stop = True
 
     @property
     def streaming(self) -> bool:
@@ -105,6 +112,12 @@ class Peer:
         """Whether the peer's URLs have refused a connection while its own stream was open. A slow
         dial does not count, and neither does a refusal from before the peer started."""
         return self._was_streaming_at_refusal and self.streaming and self.picker.is_refused
+
+    @property
+    def recent_stops(self) -> int:
+        """How often the peer has closed its streams and its port within `RECENT_STOPS_S`."""
+        since_s = self._context.clock.time() - RECENT_STOPS_S
+        return sum(stop_s > since_s for stop_s in self._stops_s)
 
     def is_streaming_from(self, url: str) -> bool:
         """Return whether this member is reading a Raft message stream from the peer over a
@@ -154,6 +167,9 @@ class Peer:
         is_reading = any(reader.reading for reader in self._readers)
         is_writing = self._appends.working or self._messages.working
         if self.picker.is_refused and not is_reading and not is_writing:
+            if self._has_attached_since_stop:
+                self._has_attached_since_stop = False
+                self._stops_s.append(self._context.clock.time())
             self._context.events.refused(self.member_id)
 
     def _drop(self, message: Message) -> None:

@@ -16,6 +16,7 @@ from petcd.server.peers.rafthttp.peer import Peer
 from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S, REDIAL_FIRST_S
 from petcd.transport.http1.client import Unreachable
+from petcd.wire.doctor import RECENT_STOPS_S
 
 
 class Rig:
@@ -92,6 +93,19 @@ def test_connection_refused_is_reported_only_once_the_outgoing_streams_are_close
     response.on_close()
     rig.fail(ConnectionRefusedError())
     assert rig.is_reported
+
+
+def test_each_stop_of_a_peer_counts_once_until_it_is_old(make_rig: MakeRig) -> None:
+    rig = make_rig()
+    for stops in range(3):
+        for _ in range(3):
+            rig.fail(ConnectionRefusedError(), DIAL_EVERY_S)
+        assert rig.peer.recent_stops == stops
+        response: Any = FakeResponder()
+        rig.peer.attach(MESSAGE, response)
+        response.on_close()
+    rig.bench.clock.pass_by(RECENT_STOPS_S)
+    assert rig.peer.recent_stops == 0
 
 
 def test_a_link_is_one_way_only_after_a_refusal_by_a_connected_peer(make_rig: MakeRig) -> None:
