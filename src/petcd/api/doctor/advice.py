@@ -335,11 +335,12 @@ class Adviser:
         return Fallback(f"If the data of {names(members)} is lost or unwanted", steps)
 
     def _choose_history(self) -> Fallback:
-        copies, rivals = self._copies, self._copies.rivals
+        copies, rivals = self._copies, self._copies.rivals + self._copies.unread
         if copies.is_best_served:
             return self._replace(rivals)
         # A member that has never run in the serving cluster may have the only real data.
-        if copies.is_best_led and all(map(self._survey.has_started, rivals)):
+        have_run = all(map(self._survey.has_started, rivals))
+        if copies.is_best_led and have_run and all(map(self._is_stopped, copies.unread)):
             condition = f"If you have compared the histories, and give up that of {names(rivals)}"
             steps = self._replace(rivals).steps
             return Fallback(condition, steps) if steps else Fallback()

@@ -55,6 +55,15 @@ class Copies:
         is_corrupt = fault == Fault.CORRUPT and not each.state.set_aside_for
         return fault == Fault.OTHER_HISTORY or (is_corrupt and is_new)
 
+    def _is_separate(self, each: Surveyed) -> bool:
+        """Whether unread data is a separate cluster's, and the backup has the serving history.
+
+        Data that contradicts its own leader is different: the majority may have lost those writes.
+        """
+        is_backed_up = any(has_writes(m) and self.own_backup(m) for m in self.holders)
+        error = self._survey.exit_notice(each).exit_error
+        return is_backed_up and not self.rivals and "bootstrapped or restored separately" in error
+
     def own_backup(self, member: Surveyed) -> Backup | None:
         """Return the history in a member's backup directory that has the member's timeline."""
         own = (one for one in self.backups if one.holder is member and _is_of(one, member))
@@ -88,13 +97,14 @@ class Copies:
     @property
     def is_best_served(self) -> bool:
         """Whether a quorum serves the better history, and no other history has writes."""
-        return self.is_best_led and set(self.rivals) <= set(self.empty)
+        return self.is_best_led and not self.unread and set(self.rivals) <= set(self.empty)
 
     @property
     def is_best_led(self) -> bool:
-        """Whether the history with the highest revision of all copies has a quorum."""
+        """Whether the history with the highest known revision has a quorum, and is not in doubt."""
         survey = self._survey
-        is_doubtful = self.unread or self.foreign_backup or len(survey.clusters) > 1
+        is_unknown = not all(map(self._is_separate, self.unread))
+        is_doubtful = is_unknown or self.foreign_backup or len(survey.clusters) > 1
         is_led = any(each.has_leader for each in self.holders if each not in self.rivals)
         return survey.has_quorum and is_led and not is_doubtful
 

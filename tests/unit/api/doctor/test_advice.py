@@ -214,6 +214,27 @@ def test_a_history_with_writes_is_never_given_up_silently() -> None:
     assert not beside(60).fallback and not hosts(beside(40).commands, "stop")
 
 
+@pytest.mark.parametrize(
+    "doubt", ["", "contradicted", "no backup", "other backup", "empty", "never ran", "silent"]
+)
+def test_a_separately_restored_member_is_replaced_only_without_a_doubt(doubt: str) -> None:
+    revision, timeline = 1 if doubt == "empty" else 50, NEW if doubt == "other backup" else REAL
+    serving = [up(n, revision=revision, timeline=timeline) for n in (1, 2)]
+    restored, notice = down(3), serving[0].state.peers[2]
+    notice.exit_fault = "other_history"
+    if doubt != "contradicted":
+        notice.exit_error = "the data was bootstrapped or restored separately"
+    if doubt != "no backup":
+        with_backup(serving[0], revision)
+    if doubt == "never ran":
+        restored.member.clientURLs = []
+    if doubt == "silent":
+        restored.error = "no response"
+    first = incidents(*serving, restored)[0]
+    assert ("m3" in hosts(first.fallback, "set-aside")) == (not doubt)
+    assert ("give up that of m3" in first.fallback_if) == (not doubt)
+
+
 def test_a_history_with_only_users_or_leases_is_not_empty() -> None:
     new = [up(n, revision=1, timeline=NEW) for n in (1, 2)]
     assert "give up" not in incidents(*new, up(3, leader=0))[0].fallback_if
