@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from petcd.api.doctor.data_faults import Fault
 from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.core.cluster.startup import SEPARATE_DATA
 from petcd.core.member.timeline import are_conflicting
 from petcd.wire.doctor import BackupHistory
 
@@ -62,7 +63,7 @@ class Copies:
         """
         is_backed_up = any(has_writes(m) and self.own_backup(m) for m in self.holders)
         error = self._survey.exit_notice(each).exit_error
-        return is_backed_up and not self.rivals and "bootstrapped or restored separately" in error
+        return is_backed_up and not self.rivals and SEPARATE_DATA in error
 
     def own_backup(self, member: Surveyed) -> Backup | None:
         """Return the history in a member's backup directory that has the member's timeline."""

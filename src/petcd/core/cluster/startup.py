@@ -32,6 +32,9 @@ from petcd.core.cluster.join_rules import Applicant, is_joining
 from petcd.core.cluster.membership import MemberInfo, Membership
 from petcd.core.cluster.quorum_check import quorum, voters_of
 
+# The reason for an exit, which reaches `petcd doctor` through the member's peers.
+SEPARATE_DATA = "the data was bootstrapped or restored separately"
+
 
 class Action(StrEnum):
     """The next step of a starting member."""
@@ -291,8 +294,8 @@ def decide_identity(
         return Decision(
             Action.REFUSE,
             "the data directory has another history than the cluster at the --join URLs, which "
-            "lists this member's peer URL: the data was bootstrapped or restored separately. Move "
-            "the data directory away to join that cluster, or stop that cluster to keep this data",
+            f"lists this member's peer URL: {SEPARATE_DATA}. Move the data directory away to join "
+            "that cluster, or stop that cluster to keep this data",
         )
     has_older = any(report.is_ready and not report.cluster_id for report in reports)
     if {stored.standing, *(r.standing for r in ours)} == {Standing.UNKNOWN} and not has_older:
