@@ -28,6 +28,7 @@ from petcd.wire.kv import (
     RequestOp,
     TxnRequest,
 )
+from petcd.wire.range_pages import RangePages
 from petcd.wire.ranges import prefix_end
 from petcd.wire.watch import WatchCreateRequest
 
@@ -53,18 +54,14 @@ class Mirror:
     def copy_all(self, source: Channel) -> int:
         """Copy all keys as of one revision, and return that revision."""
         key, end = self._range
-        revision = 0
-        while True:
-            request = RangeRequest(key=key, range_end=end, limit=PAGE_KEYS, revision=revision)
-            found = RangeResponse.decode(
-                source.unary(methods.RANGE, request.encode(), repeatable=True)
-            )
-            assert found.header is not None
-            revision = revision or found.header.revision
-            self._write(self._operation(Event(kv=pair)) for pair in found.kvs)
-            if not found.more:
-                return revision
-            key = found.kvs[-1].key + b"\0"
+        first = RangeRequest(key=key, range_end=end, limit=PAGE_KEYS)
+        pages = RangePages(first, pins_revision=True)
+        while not pages.is_done:
+            body = source.unary(methods.RANGE, pages.request.encode(), repeatable=True)
+            page = RangeResponse.decode(body)
+            self._write(self._operation(Event(kv=pair)) for pair in page.kvs)
+            pages.received(page)
+        return pages.request.revision
 
     def follow(self, source: Channel, revision: int) -> None:
         """Mirror all changes from `revision` on. Raises ToolError if the watch is canceled."""

@@ -11,6 +11,7 @@ from typing import Final
 from petcd.api.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, Greatest, Tally, as_key, bounded
 from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.maintenance import StatusResponse
+from petcd.wire.range_pages import RangePages
 from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.usage import Stored, UsageRequest, UsageResponse
 
@@ -25,16 +26,22 @@ class RangeWalk:
     """Send `wanted` and pass its response to `received`, until `wanted` is None."""
 
     def __init__(self, request: UsageRequest) -> None:
-        self.wanted: RangeRequest | None = RangeRequest(
+        first = RangeRequest(
             key=request.prefix or FROM_KEY,
             range_end=prefix_end(request.prefix),
             limit=PAGE_KEYS_MIN,
             serializable=True,
         )
+        self._pages = RangePages(first, pins_revision=False)
         self.keys_total = 0
         self._limit = bounded(request.limit, LIMIT_DEFAULT, LIMIT_MAX)
         self._tally = Tally(request)
         self._rewritten = Greatest()
+
+    @property
+    def wanted(self) -> RangeRequest | None:
+        """The request for the next page, or None after the last page."""
+        return None if self._pages.is_done else self._pages.request
 
     @property
     def keys_read(self) -> int:
@@ -52,10 +59,9 @@ class RangeWalk:
             self._tally.add(kv.key, size_bytes, True, False)
             if kv.version - 1 > self._rewritten.floor:
                 self._rewritten.offer(kv.version - 1, kv.key)
-        if not page.more or not page.kvs:
-            self.wanted = None
+        self._pages.received(page)
+        if self._pages.is_done:
             return
-        wanted.key = page.kvs[-1].key + b"\0"
         fitting = PAGE_BYTES * len(page.kvs) // page_bytes
         wanted.limit = max(PAGE_KEYS_MIN, min(fitting, 8 * wanted.limit, PAGE_KEYS_MAX))
 

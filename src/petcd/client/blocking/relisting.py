@@ -13,6 +13,7 @@ from petcd.client.backoff import Backoff
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.watcher import OPEN_MIN_S, OPEN_S
 from petcd.wire.kv import KeyValue, RangeRequest, RangeResponse
+from petcd.wire.range_pages import RangePages
 from petcd.wire.watch import WatchCreateRequest
 
 PAGE_KEYS = 1000
@@ -26,12 +27,21 @@ class Listing:
 
     def __init__(self, channel: Channel, watched: WatchCreateRequest) -> None:
         self.pairs: list[KeyValue] = []
-        self.revision = 0
         self._channel = channel
         self._watched = watched
+        self._pages = self._first_page()
         self._backoff = Backoff(channel.io)
         self._page_s = OPEN_S
         """The time limit for a page, which doubles after each timeout."""
+
+    @property
+    def revision(self) -> int:
+        """The revision of `pairs`, or 0 before the first page."""
+        return self._pages.request.revision
+
+    def _first_page(self) -> RangePages:
+        key, end = self._watched.key, self._watched.range_end
+        return RangePages(RangeRequest(key=key, range_end=end, limit=PAGE_KEYS), pins_revision=True)
 
     def read(self, until: float, wanted: Callable[[], bool]) -> bool:
         """Read the remaining pages. Return False at the deadline, or once `wanted()` is false."""
@@ -41,7 +51,7 @@ class Listing:
                 if self._read_page(max(until, io.now() + OPEN_MIN_S), wanted):
                     return True
             except e.Compacted:  # A compaction removed the revision being listed: start over.
-                self.pairs, self.revision = [], 0
+                self.pairs, self._pages = [], self._first_page()
             except e.DeadlineExceeded:
                 self._page_s = min(2 * self._page_s, PAGE_MAX_S)
             except (e.Unavailable, e.Cancelled, e.Overloaded):
@@ -54,21 +64,15 @@ class Listing:
     def _read_page(self, until: float, wanted: Callable[[], bool]) -> bool:
         """Read the next page, and return whether it was the last."""
         self._channel.connect(None if until == inf else until, wanted)
-        page = RangeRequest(
-            key=self.pairs[-1].key + b"\0" if self.pairs else self._watched.key,
-            range_end=self._watched.range_end,
-            limit=PAGE_KEYS,
-            revision=self.revision,
-        )
+        page = self._pages.request
         timeout_s = min(self._page_s, until - self._channel.io.now())
         body = self._channel.unary(
             methods.RANGE, page.encode(), timeout_s, methods.REQUIRE_LEADER, repeatable=True
         )
         response = RangeResponse.decode(body)
-        if not self.revision and response.header is not None:
-            self.revision = response.header.revision
         self.pairs += response.kvs
-        return not response.more or not response.kvs
+        self._pages.received(response)
+        return self._pages.is_done
 
 
 def current_revision(channel: Channel, key: bytes, until: float) -> int:

@@ -11,6 +11,7 @@ from petcd.client.requests.kv import range_message, read_page, shown
 from petcd.client.requests.view import View
 from petcd.client.results import Page
 from petcd.client.transactions import Get
+from petcd.wire.range_pages import RangePages
 
 V = TypeVar("V")
 
@@ -31,24 +32,24 @@ class Scan(Generic[V]):
 
     def __init__(self, view: View[V], wanted: Get) -> None:
         self._view = view
-        self._message = range_message(view, wanted)
-        self._message.limit = FIRST_KEYS
+        self._pages = RangePages(range_message(view, wanted), pins_revision=True)
+        self._pages.request.limit = FIRST_KEYS
         self._what = f"scan {shown(wanted)}"
         self.call: Call[Page[V]] | None = self._next()
 
     def _next(self) -> Call[Page[V]]:
-        request = self._message.encode()
-        decode, leaderless = partial(read_page, self._view), self._message.serializable
+        request = self._pages.request.encode()
+        decode, leaderless = partial(read_page, self._view), self._pages.request.serializable
         return Call(methods.RANGE, request, decode, True, self._what, leaderless)
 
     def received(self, page: Page[V]) -> None:
         """Prepare the request for the next page, sizing it from this page."""
-        if not page.more or not len(page):
+        last_key = self._view.namespace + page[-1].raw_key if len(page) else None
+        self._pages.advance(last_key, page.revision, has_more=page.more)
+        if self._pages.is_done:
             self.call = None
             return
-        message = self._message
-        message.key = self._view.namespace + page[-1].raw_key + b"\0"
-        message.revision = message.revision or page.revision
         page_bytes = sum(len(kv.raw_key) + len(kv.raw_value) for kv in page)
-        message.limit = min(max(len(page) * PAGE_BYTES // (page_bytes or 1), 1), KEYS_MAX)
+        fitting = len(page) * PAGE_BYTES // (page_bytes or 1)
+        self._pages.request.limit = min(max(fitting, 1), KEYS_MAX)
         self.call = self._next()
