@@ -8,9 +8,9 @@ from __future__ import annotations
 import hashlib
 import os
 from os import PathLike
-from typing import BinaryIO, Self
+from typing import Self
 
-from petcd.base.output_file import OutputFile
+from petcd.base.output_file import OutputFile, Staging
 
 DIGEST_BYTES = 32
 
@@ -28,18 +28,15 @@ class SnapshotFile:
 
     def __init__(self, path: str | PathLike[str], *, direct: bool = False) -> None:
         """Create the temporary file. Raises OSError, also if `path` already has a writer."""
-        self._output = None if direct else OutputFile(os.fspath(path))
-        self.part = self._output.part if self._output else os.fspath(path)
-        self._file: BinaryIO = (
-            self._output.file if self._output else open(path, "wb", opener=_private)  # noqa: SIM115
-        )
+        self._output = OutputFile(os.fspath(path), Staging.NONE if direct else Staging.FIXED)
+        self.part = self._output.part
         self._digest = hashlib.sha256()
         self._last = b""
         self.size = 0
 
     def write(self, piece: bytes) -> None:
         """Append a chunk of the snapshot."""
-        self._file.write(piece)
+        self._output.file.write(piece)
         self.size += len(piece)
         held = self._last + piece
         self._digest.update(held[:-DIGEST_BYTES])
@@ -52,17 +49,11 @@ class SnapshotFile:
         """
         if self.size <= DIGEST_BYTES or self._digest.digest() != self._last:
             raise SnapshotCorrupt(f"checksum mismatch after {self.size} bytes; try again")
-        self._file.flush()
-        if self._output:
-            self._output.publish()
+        self._output.publish()
         return self.size
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        (self._output or self._file).__exit__(None, None, None)
-
-
-def _private(path: str, flags: int) -> int:
-    return os.open(path, flags, 0o600)
+        self._output.__exit__()

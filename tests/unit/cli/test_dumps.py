@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from petcd.cli.keys.tree import Branch, grow
-from petcd.tools.keys.file import Dump, InvalidDump, NewFile
+from petcd.tools.keys.file import Dump, InvalidDump, create_dump
 from petcd.tools.keys.lines import End, Head, InvalidLine, Lease, Line, Node, Pair, read, written
 from petcd.tools.keys.sorting import sorted_rows
 from petcd.tools.keys.sources import Difference, differences
@@ -109,13 +109,13 @@ def test_a_pipe_is_read_twice_as_well() -> None:
 
 def test_a_file_appears_atomically_and_overwrites_only_on_request(tmp_path: Path) -> None:
     path = tmp_path / "a"
-    with NewFile(str(path), False) as new:
+    with create_dump(str(path), replace=False) as new:
         new.file.write(b"1")
         assert not path.exists()
-        new.finish()
+        new.publish()
     with pytest.raises(FileExistsError):
-        NewFile(str(path), False)
-    with pytest.raises(KeyboardInterrupt), NewFile(str(path), True) as new:
+        create_dump(str(path), replace=False)
+    with pytest.raises(KeyboardInterrupt), create_dump(str(path), replace=True) as new:
         new.file.write(b"2")
         raise KeyboardInterrupt
     assert path.read_bytes() == b"1"
@@ -124,9 +124,9 @@ def test_a_file_appears_atomically_and_overwrites_only_on_request(tmp_path: Path
 
 def test_a_file_that_came_meanwhile_is_not_replaced(tmp_path: Path) -> None:
     path = tmp_path / "a"
-    with pytest.raises(FileExistsError), NewFile(str(path), False) as new:
+    with pytest.raises(FileExistsError), create_dump(str(path), replace=False) as new:
         path.write_bytes(b"theirs")
-        new.finish()
+        new.publish()
     assert path.read_bytes() == b"theirs"
 
 
@@ -138,13 +138,13 @@ def test_file_systems_without_hard_links_get_the_file_too(
 
     monkeypatch.setattr(os, "link", refuse)
     path = tmp_path / "a"
-    with NewFile(str(path), False) as new:
+    with create_dump(str(path), replace=False) as new:
         new.file.write(b"1")
-        new.finish()
+        new.publish()
     path.unlink()
-    with pytest.raises(FileExistsError), NewFile(str(path), False) as new:
+    with pytest.raises(FileExistsError), create_dump(str(path), replace=False) as new:
         path.write_bytes(b"theirs")
-        new.finish()
+        new.publish()
     assert path.read_bytes() == b"theirs" and list(tmp_path.iterdir()) == [path]
 
 
@@ -152,9 +152,9 @@ def test_a_pipe_is_written_to_and_stays_one(tmp_path: Path) -> None:
     path = tmp_path / "pipe"
     os.mkfifo(path)
     reading = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-    with open(reading, "rb") as pipe, NewFile(str(path), True) as new:
+    with open(reading, "rb") as pipe, create_dump(str(path), replace=True) as new:
         new.file.write(b"1")
-        new.finish()
+        new.publish()
         assert pipe.read(1) == b"1"
     assert path.is_fifo()
 

@@ -17,7 +17,7 @@ from petcd.client.errors import Compacted, OutOfRange
 from petcd.client.results import Page
 from petcd.client.v2.errors import V2Failure
 from petcd.tools.keys.cluster import Cluster
-from petcd.tools.keys.file import NewFile
+from petcd.tools.keys.file import create_dump
 from petcd.tools.keys.lines import End, Head, Line, Node, Pair, written
 from petcd.tools.keys.v2_tree import (
     nodes_below,
@@ -36,13 +36,13 @@ def run(session: Session) -> None:
             session.console.write(written(line))
         return
     try:
-        with NewFile(path, session.flags.boolean("overwrite")) as new:
+        with create_dump(path, replace=session.flags.boolean("overwrite")) as new:
             keys, revision = 0, 0
             for line in _lines(session):
                 new.file.write(written(line))
                 keys += isinstance(line, Pair | Node)
                 revision = line.revision if isinstance(line, Head) else revision
-            new.finish()
+            new.publish()
     except FileExistsError:
         raise CommandError(
             IO_ERROR, f"{path} already exists; pass --overwrite to replace it"

@@ -17,6 +17,7 @@ Source: etcd's snapshots, and etcdutl 3.5 for the status and hash rules.
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 from collections.abc import Callable, Iterator
 from typing import BinaryIO, Final, NamedTuple
@@ -89,11 +90,12 @@ def save_buckets(buckets: Iterator[Bucket], path: str, *, replace: bool = True) 
     `buckets` must be sorted by name, and include all of etcd's buckets. Raises OSError, without
     `replace` also if `path` exists.
     """
-    with OutputFile(path) as output:
+    with OutputFile(path, replace=replace) as output:
         size = write_bolt(output.file, buckets)
+        assert isinstance(output.file, io.BufferedRandom), output.file
         output.file.seek(0)
         output.file.write(hashlib.file_digest(output.file, "sha256").digest())
-        output.publish(replace=replace)
+        output.publish()
     return size + DIGEST_BYTES
 
 

@@ -9,14 +9,12 @@ from __future__ import annotations
 
 import codecs
 import io
-import os
 import shutil
 import tempfile
 from collections.abc import Iterator
-from contextlib import suppress
-from typing import BinaryIO, Final, Self
+from typing import BinaryIO, Final
 
-from petcd.storage.files import sync_directory
+from petcd.base.output_file import OutputFile, Staging
 from petcd.tools.keys.lines import End, Head, InvalidLine, Lease, Line, Node, Pair, read
 from petcd.tools.special_files import is_stream
 
@@ -29,65 +27,10 @@ class InvalidDump(Exception):
     """The file is not a usable dump. The message gives the cause and the line numbers."""
 
 
-class NewFile:
-    """A context manager that writes a temporary file, which `finish` moves to `path`.
-
-    The temporary file is in the directory of `path`, and is deleted on exit. If `path` is a device
-    or a pipe, it is written directly.
-    """
-
-    def __init__(self, path: str, replaces: bool) -> None:
-        """Open the file. Raises OSError on failure, or if `path` exists and `replaces` is False."""
-        self._path = path
-        self._replaces = replaces
-        self._part = ""
-        if is_stream(path):
-            self.file: BinaryIO = open(path, "wb", 1 << 20)  # noqa: SIM115
-            return
-        self._reject_existing()
-        directory, name = os.path.split(path)
-        fd, self._part = tempfile.mkstemp(prefix=f".{name}.", suffix=".part", dir=directory or ".")
-        self.file = os.fdopen(fd, "wb", 1 << 20)
-
-    def _reject_existing(self) -> None:
-        if not self._replaces and os.path.lexists(self._path):
-            raise FileExistsError(17, "file exists", self._path)
-
-    def finish(self) -> None:
-        """Sync the file and move it to its final path.
-
-        Raises OSError. The error is FileExistsError if `replaces` is False and another process has
-        created the final path since this file was opened.
-        """
-        self.file.flush()
-        if not self._part:
-            return
-        os.fsync(self.file.fileno())
-        if self._replaces:
-            os.replace(self._part, self._path)
-        else:
-            self._link()
-        sync_directory(os.path.dirname(self._path))
-
-    def _link(self) -> None:
-        """Hard-link the temporary file to the final path. Unlike a rename, a link never overwrites
-        an existing file. If the file system does not support links, rename the file instead."""
-        try:
-            os.link(self._part, self._path)
-        except FileExistsError:
-            raise
-        except OSError:
-            self._reject_existing()
-            os.replace(self._part, self._path)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.file.close()
-        if self._part:
-            with suppress(FileNotFoundError):
-                os.unlink(self._part)
+def create_dump(path: str, *, replace: bool) -> OutputFile:
+    """Open a new dump. Raises OSError, without `replace` also if `path` is an existing file."""
+    staging = Staging.NONE if is_stream(path) else Staging.UNIQUE
+    return OutputFile(path, staging, replace=replace, buffer_bytes=1 << 20)
 
 
 class Dump:

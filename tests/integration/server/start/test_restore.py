@@ -371,7 +371,7 @@ def test_a_failed_flush_leaves_no_partial_snapshot(tmp_path) -> None:
         open(tmp_path / "readable") as readable,
     ):
         file.write(b"buffered")
-        os.dup2(readable.fileno(), file._file.fileno())
+        os.dup2(readable.fileno(), file._output.file.fileno())
     assert not (tmp_path / "db.part").exists()
 
 
