@@ -1,6 +1,6 @@
 """The console's method that reports the findings of `petcd doctor`.
 
-`petcd console` examines the cluster through the client URLs (`remote_doctor`). A member examines
+`petcd console` examines the cluster through the client URLs (`standalone`). A member examines
 the cluster through the peer ports instead (`petcd.server.health.doctor`).
 """
 

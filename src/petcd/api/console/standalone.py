@@ -13,15 +13,20 @@ from __future__ import annotations
 import asyncio
 import hmac
 import secrets
+import time
 from collections.abc import Sequence
+from contextlib import aclosing
 from ipaddress import ip_address
 from typing import Any, Final, NoReturn
 from urllib.parse import urlsplit
 
+from petcd.api.console.doctor import MEMBER_TIMEOUT_S, Examinations
 from petcd.api.console.files import PROTECTION
 from petcd.api.console.forwarding import forwarded
-from petcd.api.console.remote_doctor import remote_doctor
 from petcd.api.console.routes import PREFIX, ConsoleRoutes
+from petcd.api.doctor.client_source import ClientSource, Timeouts
+from petcd.api.doctor.examination import examine
+from petcd.api.doctor.findings import Options
 from petcd.api.interceptors import intercepted
 from petcd.api.json_gateway.calls import json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
@@ -31,7 +36,7 @@ from petcd.api.json_gateway.responses import JSON, error_body, send_status
 from petcd.api.tasks import Tasks
 from petcd.client.endpoint import Endpoint
 from petcd.client.tls import ClientTls
-from petcd.proxy.grpc.forwarding import GrpcForwarding
+from petcd.proxy.grpc.forwarding import GrpcForwarding, metadata_of
 from petcd.proxy.log import Log
 from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.upstreams import Upstreams
@@ -41,6 +46,7 @@ from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire import rpcs
+from petcd.wire.doctor import DoctorResponse
 from petcd.wire.rpcs import READ, RPCS
 
 KEY_HEADER: Final = b"x-console-key"
@@ -52,6 +58,8 @@ DIAL_TIMEOUT_S: Final = 3.0
 FAILURE_WAIT_S: Final = 1.0
 STOP_GRACE_S: Final = 0.2
 NO_KEY: Final = "the access key is missing or wrong; open the URL that petcd console printed"
+AUTH_CACHE_S: Final = 10.0
+"""etcd appends a Raft entry for each AuthStatus request, so the response is cached."""
 
 
 class Standalone:
@@ -182,3 +190,33 @@ def reading_only(method: Method) -> Method:
     if rpc.effect is READ:
         return method
     return method.with_handler(lambda call: call.finish(PERMISSION_DENIED, READ_ONLY_MESSAGE))
+
+
+def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None) -> Examinations:
+    """Return the handler of the Doctor method in `petcd console`.
+
+    The method examines the cluster through the client URLs, with the token of the page's user.
+    """
+    page_tls = None if tls is None else tls.with_protocol("http/1.1")
+    auth: bool | None = None
+    auth_until_s = 0.0
+
+    class Source(ClientSource):
+        async def has_auth(self) -> bool | None:
+            nonlocal auth, auth_until_s
+            if auth is None or time.monotonic() > auth_until_s:
+                auth, auth_until_s = await super().has_auth(), time.monotonic() + AUTH_CACHE_S
+            return auth
+
+    async def examine_for(call: Any, options: Options) -> DoctorResponse:
+        source = Source(
+            endpoints=endpoints,
+            tls=tls,
+            page_tls=page_tls,
+            timeouts=Timeouts(MEMBER_TIMEOUT_S, MEMBER_TIMEOUT_S),
+            metadata=tuple(metadata_of(call.head.fields)),
+        )
+        async with aclosing(source):
+            return await examine(source, options)
+
+    return Examinations(examine_for)

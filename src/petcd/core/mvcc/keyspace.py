@@ -24,6 +24,8 @@ The callers check requests and implement transactions.
 
 from __future__ import annotations
 
+from array import array
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from heapq import merge
 from typing import Final
@@ -32,7 +34,6 @@ from petcd.base.buckets import Buckets
 from petcd.base.steps import STEP_ROWS
 from petcd.core.mvcc.entry import Entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.hidden_rows import HiddenRows
-from petcd.core.mvcc.history_length import HistoryLength
 from petcd.core.mvcc.index import KeyIndex
 from petcd.core.mvcc.key_map import KeyMap
 from petcd.core.mvcc.lease_book import LeaseBook
@@ -52,6 +53,38 @@ from petcd.wire.fast.hot_puts import PairEncoder
 
 # Watchers get the changes of a revision as a list if they amount to at most this many steps.
 LISTED_STEPS: Final = 6
+# One in this many extra rows is recorded.
+SAMPLE_ROWS: Final = 64
+
+
+class HistoryLength:
+    """Estimates the rows since a revision, so that a watch can choose between a scan and a search.
+
+    Each revision has one row, and transactions and range deletes have extra rows, whose
+    revisions are sampled. The estimate only affects the cost of a watch, never its events.
+    """
+
+    __slots__ = ("_revisions", "_unsampled")
+
+    def __init__(self) -> None:
+        self._revisions = array("Q")
+        self._unsampled = 0
+
+    def add(self, revision: int, extra_rows: int) -> None:
+        """Record extra rows at the newest revision."""
+        self._unsampled += extra_rows
+        while self._unsampled >= SAMPLE_ROWS:
+            self._unsampled -= SAMPLE_ROWS
+            self._revisions.append(revision)
+
+    def forget(self, revision: int) -> None:
+        """Drop the records below the compact revision `revision`."""
+        del self._revisions[: bisect_left(self._revisions, revision)]
+
+    def rows(self, first: int, newest: int) -> int:
+        """Return the approximate number of rows in the revisions [first, newest]."""
+        samples = len(self._revisions) - bisect_left(self._revisions, first)
+        return newest + 1 - first + SAMPLE_ROWS * samples
 
 
 class Counts:

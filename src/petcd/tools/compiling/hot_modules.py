@@ -25,7 +25,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "core/mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
-        "delete", "entry", "key_map", "key_queue", "txn_plan", "walk", "row_sums", "history_length",
+        "delete", "entry", "key_map", "key_queue", "txn_plan", "walk", "row_sums",
     ),
     "core/mvcc/watch": ("events", "groups", "hub", "ranges", "stream", "delivery", "output"),
     "core/raft": (

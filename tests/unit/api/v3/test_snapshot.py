@@ -1,7 +1,7 @@
 """The sender of a snapshot, with a client that breaks the rules."""
 
 from petcd.api.export_reader import QUEUE_BYTES
-from petcd.api.v3.snapshot import SnapshotSender
+from petcd.api.v3.maintenance import SnapshotSender
 from petcd.wire.maintenance import SnapshotRequest
 
 
