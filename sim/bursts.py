@@ -21,15 +21,13 @@ from petcd.core.lease.lessor import REVOKE_RATE
 from petcd.core.member import Member
 from petcd.server.config.settings import default_config
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES
-from petcd.server.start.first_start import FirstStart
 from petcd.wire import kv, lease
 from petcd.wire.codec import Message
-from petcd.wire.internal import Metadata
-from sim.check.invariants import Invariants, InvariantViolation
+from sim.check.invariants import InvariantViolation
 from sim.cluster import Run, Slot, leader_of
-from sim.convergence.state import CORRECT, State
 from sim.options import Options
 from sim.outcome import Outcome
+from sim.static_cluster import StaticCluster
 
 ROUNDS = 3
 PUTS, READS, RENEWALS = 1_200, 300, 300
@@ -40,22 +38,19 @@ FAULTS = ("kill", "power cut", "isolation", "slow disk")
 _CONFIG = default_config("/", auto_compaction_mode="periodic", auto_compaction_retention="5s")
 
 
-class Bursts(State):
+class Bursts(StaticCluster):
     """The run of one seed."""
 
     def __init__(self, seed: int) -> None:
-        super().__init__(seed)
-        self.invariants = Invariants(None, 3)
-        self.wires.observe = self.invariants.sent
-        members = tuple(MemberInfo(n, (f"http://m{n}:{CORRECT}",), f"m{n}") for n in (1, 2, 3))
+        super().__init__(seed, size=3)
+        members = tuple(MemberInfo(n, (f"http://m{n}:2380",), f"m{n}") for n in (1, 2, 3))
         self._lease_ids = range(1, LEASES[seed % len(LEASES)] + 1)
         self._open: dict[int, Run] = {}  # the requests without a response
         self._put_revisions: dict[bytes, int] = {}  # 0 unless the put was acknowledged
         self._promised_s: dict[int, float] = {}  # until when each lease must exist
         for each in members:
             config = replace(_CONFIG, name=each.name, initial_advertise_peer_urls=each.peer_urls)
-            identity = Metadata(NodeID=each.id, ClusterID=1)
-            self.create(config, FirstStart(identity, members, ())).start()
+            self.create(config, each, 1, members).start()
 
     def run(self) -> None:
         """Raises InvariantViolation."""

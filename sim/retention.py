@@ -18,14 +18,12 @@ from petcd.client.errors import ResourceExhausted
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import default_config
 from petcd.server.durability.auto_compaction import FLOOR_S, URGENT_FLOOR_S
-from petcd.server.start.first_start import FirstStart
 from petcd.wire import kv
-from petcd.wire.internal import Metadata
-from sim.check.invariants import Invariants, InvariantViolation
+from sim.check.invariants import InvariantViolation
 from sim.cluster import Slot
-from sim.convergence.state import CORRECT, State
 from sim.options import Options
 from sim.outcome import Outcome
+from sim.static_cluster import StaticCluster
 
 DURATION_S, STEP_S, FAULT_S = 520, 2, 40
 RETENTION_S = 200
@@ -37,17 +35,15 @@ REJECTED = "a write is rejected for lack of space"
 _CONFIG = default_config("/", heartbeat_ms=1000, election_ms=5000, backend_batch_interval_s=1.0)
 
 
-class History(State):
+class History(StaticCluster):
     """The run of one seed."""
 
     def __init__(self, seed: int) -> None:
-        super().__init__(seed)
-        self.invariants = Invariants(None, 3)
-        self.wires.observe = self.invariants.sent
+        super().__init__(seed, size=3)
         self._is_set = seed % 3 == 0
         self._compacted = 0
         self._sent_s: dict[int, float] = {}  # for the revision of each acknowledged put
-        members = tuple(MemberInfo(n, (f"http://m{n}:{CORRECT}",), f"m{n}") for n in (1, 2, 3))
+        members = tuple(MemberInfo(n, (f"http://m{n}:2380",), f"m{n}") for n in (1, 2, 3))
         quotas = self.random.sample((QUOTA_BYTES, 2 * QUOTA_BYTES, -1), 3)
         for each, quota_bytes in zip(members, quotas, strict=True):
             config = replace(_CONFIG, name=each.name, initial_advertise_peer_urls=each.peer_urls)
@@ -56,7 +52,7 @@ class History(State):
                 config = replace(config, auto_compaction_retention=kept, is_retention_given=True)
             else:
                 config = replace(config, quota_backend_bytes=quota_bytes)
-            self.create(config, FirstStart(Metadata(NodeID=each.id, ClusterID=1), members, ()))
+            self.create(config, each, 1, members)
 
     def run(self) -> None:
         """Raises InvariantViolation."""

@@ -73,8 +73,8 @@ SUITES = {
     ),
     "convergence": Suite(
         "sim.convergence.suite",
-        "machines bootstrap, join and replace members without an operator",
-        ci=seeds(20),
+        "whole servers bootstrap, join and replace members without an operator",
+        ci=seeds(9),  # the staged scenarios, and two random runs
         options=("history",),
     ),
     "startup": Suite(
@@ -90,7 +90,7 @@ SUITES = {
         options=("history",),
     ),
     "initial-auth": Suite(
-        "sim.convergence.initial_auth_suite",
+        "sim.initial_auth",
         "a cluster with an initial root password always requires authentication",
         ci=seeds(20),
     ),

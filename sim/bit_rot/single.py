@@ -47,7 +47,7 @@ _CONFIG = load_config([], {})
 Results = dict[str, object]
 
 
-class _Member:
+class _OpenData:
     """A data directory after a successful start."""
 
     def __init__(self, path: Path) -> None:
@@ -128,7 +128,7 @@ class History:
         identity, position = Metadata(NodeID=1, ClusterID=1), Position(1, 1, ConfState(voters=[1]))
         with DirectoryLock(str(self._intact)) as lock:
             write_member_dir(lock, (), identity, records, position)
-        with closing(_Member(self._intact)) as member:
+        with closing(_OpenData(self._intact)) as member:
             for turn in range(3 + number):
                 member.write(Random(f"history {number} {turn}"))
             if number % 2 == 0:
@@ -139,7 +139,7 @@ class History:
         for segment in self._intact.glob("member/wal/*"):
             os.truncate(segment, 4096)  # The rest is preallocated, and slow to copy.
         shutil.copytree(self._intact, self._copy)
-        with closing(_Member(self._copy)) as member:
+        with closing(_OpenData(self._copy)) as member:
             self._revision = member.store.revision
             self._before: Results = {name: read() for name, read in member.reads()}
             member.write(Random(0))
@@ -163,7 +163,7 @@ class History:
 
     def _stopped(self) -> str:
         try:
-            member = _Member(self._copy)
+            member = _OpenData(self._copy)
         except BackendCorrupt:
             self._check_salvage()
             return "detected"
@@ -171,19 +171,19 @@ class History:
         return "harmless"
 
     def _running(self, random: Random) -> str:
-        member = _Member(self._copy)
+        member = _OpenData(self._copy)
         corrupt(self._copy / DATABASE, random)
         return self._exercise(member)
 
     def _restarted(self) -> str:
         with suppress(BackendCorrupt):
-            member = _Member(self._copy)
+            member = _OpenData(self._copy)
             is_before = member.store.revision == self._revision
             errors = member.count_errors(self._before if is_before else self._after)
             assert not errors, "startup missed the corruption"
         return "passed"
 
-    def _exercise(self, member: _Member) -> str:
+    def _exercise(self, member: _OpenData) -> str:
         errors = member.count_errors(self._before)
         try:
             member.write(Random(0))

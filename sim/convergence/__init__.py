@@ -1,7 +1,7 @@
-"""Checks that a cluster repairs its own membership once faults stop.
+"""Checks that the servers of `sim.startup` repair their own membership once faults stop.
 
-state     the network, the volumes, and the invariants that hold at all times
-machine   one host: its supervisor, and the production startup decisions and join steps
-faults    what happens to the machines; a quorum always keeps its data
-checks    one run, and the state that it must reach
+cluster     hosts that come and go, their wrong URLs, and the state that they must reach
+faults      what happens to the hosts; a quorum always keeps its data
+scenarios   overlapping random faults, and staged sequences that chance rarely produces
+suite       one run
 """

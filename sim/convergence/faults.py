@@ -3,34 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from copy import copy
 
 from petcd.client import methods
 from petcd.core.cluster.join_rules import is_meant_to_vote
 from petcd.core.cluster.quorum_check import quorum, voters_of
 from petcd.wire.cluster import MemberAddRequest
-from sim.cluster import Slot
-from sim.convergence.machine import Machine
-from sim.convergence.state import CLOSED, CORRECT, OUTBOUND_BLOCKED, State
-from sim.network import HEALTHY, LinkQuality
+from sim.convergence.cluster import ElasticCluster, Port, port_of, set_port
+from sim.loop import Process
+from sim.startup.faults import SYNCS_MAX
+from sim.startup.host import Host
 
 # The durations of faults: shorter and longer than the leader waits before it removes a member.
 DURATIONS_S = (0.0, 2.0, 8.0, 12.0)
-EXTRA_MACHINES_MAX = 2
+EXTRA_HOSTS_MAX = 2
 INTERRUPTION_S = 3.0  # long enough for a leader to step down
+CRASH_CHANCE = 0.3  # of a host that starts without data
+LOSSY_LATENCY_S = 0.07
+RESET_INTERVAL_S = 0.2
 
 
 class Faults:
-    """Injects faults into `machines`, and adds and removes machines."""
+    """Injects faults into a cluster, and adds and removes hosts.
 
-    def __init__(self, state: State, machines: list[Machine]) -> None:
-        self._state, self._machines, self._random = state, machines, state.random
-        self._named = len(machines)
-        self.standby_urls: set[str] = set()
+    Attributes:
+        interruptions: How many more leaders are isolated as they propose a membership change.
+    """
+
+    def __init__(self, cluster: ElasticCluster) -> None:
+        self._cluster, self._hosts, self._random = cluster, cluster.hosts, cluster.random
+        self._network, self._latency_s = cluster.network, cluster.network.latency_s
+        self._timers = Process(cluster.network.schedule, 0)
         self._never_voting: set[tuple[str, ...]] = set()
-        self._unmounted: set[Machine] = set()
+        self._unmounted: set[Host] = set()
         self._repairs: list[Callable[[], object]] = []
-        self.kinds: dict[str, Callable[[Machine], bool]] = {
+        self.kinds: dict[str, Callable[[Host], bool]] = {
             "deaths": self._die,
             "wipes": self._wipe,
             "late volumes": self._unmount,
@@ -42,25 +48,23 @@ class Faults:
             "outages": self._stop,
             "lossy networks": self._lose_messages,
         }
-        self._interruptions = self._random.choice((0, 2, 3, 4))
-        state.on_change = self._interrupt_change
+        self.interruptions = 0
+        cluster.evidence.on_change = self._interrupt_change
 
     def inject(self, kinds: list[str]) -> None:
         """Inject one of `kinds`, if any is possible."""
         for kind in self._random.sample(kinds, len(kinds)):
-            victim = self._random.choice(self._machines)
+            victim = self._random.choice(self._hosts)
             if self.kinds[kind](victim):
-                self._state.counts[kind] += 1
-                self._state.log.info(kind, victim=victim.name, isolated=self._state.isolated)
+                self._cluster.evidence.counts[kind] += 1
+                self._cluster.log.info(kind, victim=victim.name, isolated=self._network.isolated)
                 return
 
     def heal(self) -> None:
-        """End all faults, except that some machines keep their wrong URL."""
-        self._state.is_healed = True
+        """End all faults, except that some hosts keep their wrong URL."""
         while self._repairs:
             self._repairs.pop(0)()
-        for machine in self._machines:
-            machine.down_until_s = 0.0
+        self._cluster.heal()
 
     def _later(self, repair: Callable[[], object]) -> None:
         def once() -> None:
@@ -69,146 +73,151 @@ class Faults:
                 repair()
 
         self._repairs.append(repair)
-        self._state.process.call_later(1.0 + self._random.choice(DURATIONS_S), once)
+        self._timers.call_later(1.0 + self._random.choice(DURATIONS_S), once)
+
+    def may_crash(self, host: Host) -> None:
+        """Perhaps cut the power of an empty host while it bootstraps or joins."""
+        if self._random.random() < CRASH_CHANCE:
+            host.crash_in = self._random.randint(1, SYNCS_MAX)
 
     # -- lost data ----------------------------------------------------------------------------
 
-    def _may_lose(self, victim: Machine) -> bool:
-        is_busy = victim in self._unmounted or victim.abandons_join or victim.port != CORRECT
-        return not is_busy and self._is_dispensable(victim)
+    def _may_lose(self, victim: Host) -> bool:
+        is_busy = victim in self._unmounted or victim in self._cluster.abandoning
+        return not is_busy and port_of(victim) == Port.CORRECT and self._is_dispensable(victim)
 
-    def _is_dispensable(self, victim: Machine) -> bool:
+    def _is_dispensable(self, victim: Host) -> bool:
         """Whether a quorum keeps its data without `victim`, whichever pending change commits."""
-        volumes = [machine.volume for machine in self._machines if machine is not victim]
-        kept = {volume.slot.id for volume in volumes if volume.slot and volume.is_trusted}
+        ids = {host: host.volume.facts.member_id for host in self._hosts if host is not victim}
+        kept = {ids[host] for host in ids if ids[host] == self._cluster.served.get(host)}
         found = [len(voters & kept) >= quorum(len(voters)) for voters in self._voter_sets(kept)]
-        return all(found) if found else not self._state.slots
+        return all(found) if found else not self._cluster.evidence.has_bootstrapped
 
     def _voter_sets(self, viewers: set[int]) -> Iterator[set[int]]:
         """Yield the voters as each of `viewers` knows them, and after each possible next change."""
-        for members in (self._state.views[viewer] for viewer in viewers):
+        for members in (self._cluster.views[viewer] for viewer in viewers):
             voters = {voter.id for voter in voters_of(members)}
             yield voters
             for member in filter(is_meant_to_vote, members):
                 if member.is_learner and member.peer_urls not in self._never_voting:
                     yield voters | {member.id}
-                elif self._state.removes_dead and len(voters) > self._state.size:
+                elif self._cluster.removes_dead and len(voters) > self._cluster.size:
                     yield voters - {member.id}
 
-    def _die(self, victim: Machine) -> bool:
-        if not (self._state.removes_dead and self._state.slots and self._may_lose(victim)):
+    def _die(self, victim: Host) -> bool:
+        if not (self._cluster.removes_dead and self._cluster.served and self._may_lose(victim)):
             return False
-        victim.kill()
-        self._machines.remove(victim)
+        self._cluster.remove_host(victim)
         return self._stop(self._add())
 
-    def _wipe(self, victim: Machine) -> bool:
+    def _wipe(self, victim: Host) -> bool:
         if not self._may_lose(victim):
             return False
-        victim.kill()
-        victim.volume = self._state.new_volume()
+        victim.wipe()
+        victim.down_until_s = 0.0
+        self._cluster.served.pop(victim, None)
+        self.may_crash(victim)
         return True
 
-    def _unmount(self, victim: Machine) -> bool:
-        """Boot `victim` on the empty mount point, and mount its volume later."""
-        volume = victim.volume
+    def _unmount(self, victim: Host) -> bool:
+        """Boot `victim` on an empty volume, and mount its own volume later."""
+        volume = victim.volume.copy()
         if not self._wipe(victim):
             return False
         self._unmounted.add(victim)
 
         def mount() -> None:
-            if victim.volume.slot and not self._is_dispensable(victim):
-                return  # a quorum now needs the data in the mount point
-            victim.kill()
-            victim.volume, volume.is_trusted = volume, False
+            if not self._is_dispensable(victim) and not volume.facts.member_id:
+                return  # the bootstrap includes the other volume
+            if not self._is_dispensable(victim) and victim.volume.segments():
+                return  # a quorum now needs the data on the other volume
+            victim.wipe()
+            victim.volume, victim.down_until_s = volume, 0.0
             self._unmounted.remove(victim)
-            self._state.log.info("mounted", victim=victim.name)
+            self._cluster.log.info("mounted", victim=victim.name)
 
         self._later(mount)
         return True
 
-    # -- new machines -------------------------------------------------------------------------
+    # -- new hosts ----------------------------------------------------------------------------
 
-    def _may_add_machine(self) -> bool:
-        state = self._state
-        is_formed = any(machine.volume.is_trusted for machine in self._machines)
-        return is_formed and len(self._machines) < state.size + EXTRA_MACHINES_MAX
+    def _may_add_host(self) -> bool:
+        cluster = self._cluster
+        return bool(cluster.served) and len(self._hosts) < cluster.size + EXTRA_HOSTS_MAX
 
-    def _add(self, port: int = CORRECT) -> Machine:
-        self._named += 1
-        machine = Machine(self._state, self._machines, f"m{self._named}", port)
-        self._machines.append(machine)
-        return machine
+    def _add(self) -> Host:
+        self.may_crash(host := self._cluster.add_host())
+        return host
 
-    def _clone(self, original: Machine) -> bool:
-        """Start a new machine from a copy of a disk."""
-        if not self._may_add_machine() or original.volume.slot is None:
+    def _clone(self, original: Host) -> bool:
+        """Start a new host from a copy of a disk."""
+        if not self._may_add_host() or not original.volume.facts.member_id:
             return False
-        volume = self._add().volume = copy(original.volume)
-        slot = volume.slot = copy(original.volume.slot)
-        slot.run, slot.disk = None, slot.disk.clone()
-        volume.is_copy, volume.is_trusted = True, False
+        volume = self._add().volume = original.volume.copy()
+        volume.facts.is_unsafe = True
         return True
 
-    def _abandon_join(self, _: Machine) -> bool:
-        if not self._may_add_machine():
+    def _abandon_join(self, _: Host) -> bool:
+        if not self._may_add_host():
             return False
-        machine = self._add()
-        machine.abandons_join = True
-        self._never_voting.add(machine.applicant.peer_urls)
+        self._cluster.abandoning.add(host := self._add())
+        self._never_voting.add(host.config.initial_advertise_peer_urls)
         return True
 
-    def _join_with_wrong_url(self, _: Machine) -> bool:
-        if not self._may_add_machine():
+    def _join_with_wrong_url(self, _: Host) -> bool:
+        if not self._may_add_host():
             return False
-        machine = self._add(self._random.randint(CLOSED, OUTBOUND_BLOCKED))
-        self._never_voting.add(machine.applicant.peer_urls)
+        set_port(host := self._add(), self._random.choice(list(Port)[1:]))
+        self._never_voting.add(host.config.initial_advertise_peer_urls)
 
         def correct() -> None:
-            machine.kill()
-            machine.port = CORRECT
+            host.stop(0.0)
+            set_port(host, Port.CORRECT)
+            self._cluster.evidence.moved.add(host.name)
 
         if self._random.random() < 0.3:
             self._later(correct)
         return True
 
-    def _add_standby(self, asked: Machine) -> bool:
+    def _add_standby(self, asked: Host) -> bool:
         """Add a learner as an operator does. It never starts, so it looks like a dead member."""
-        if asked.run is None or not asked.serves:
+        if not asked.serves:
             return False
-        self._named += 1
-        url = f"http://standby{self._named}:{CORRECT}"
-
-        def responded(outcome: object) -> None:
-            if isinstance(outcome, bytes):
-                self.standby_urls.add(url)
-
+        name = f"standby{len(self._network.hosts)}"
+        self._network.hosts[name], url = name, f"http://{name}:{Port.CORRECT}"
         request = MemberAddRequest(peerURLs=[url], isLearner=True)
-        self._state.call(asked.run, methods.MEMBER_ADD, request.encode(), responded)
+        if self._cluster.call(asked, methods.MEMBER_ADD, request):
+            self._cluster.standby_urls.add(url)
         return True
 
     # -- outages ------------------------------------------------------------------------------
 
-    def _stop(self, victim: Machine) -> bool:
-        victim.kill()
-        victim.down_until_s = victim.now_s() + self._random.choice(DURATIONS_S)
+    def _stop(self, victim: Host) -> bool:
+        victim.stop(self._random.choice(DURATIONS_S), power_lost=self._random.random() < 0.5)
         return True
 
-    def _partition(self, victim: Machine) -> bool:
-        self._state.partition({victim.name, self._random.choice(self._machines).name})
-        self._later(lambda: self._state.partition(set()))
+    def _partition(self, victim: Host) -> bool:
+        self._network.partition({victim.name, self._random.choice(self._hosts).name})
+        self._later(lambda: self._network.partition(set()))
         return True
 
-    def _interrupt_change(self, leader: Slot) -> None:
+    def _interrupt_change(self, leader: str) -> None:
         """Isolate a leader before it can commit its membership change, also after `heal`."""
-        state = self._state
-        if self._interruptions and not state.isolated:
-            self._interruptions -= 1
-            state.counts["interrupted changes"] += 1
-            state.partition({leader.info.name})
-            state.process.call_later(INTERRUPTION_S, state.partition, set())
+        if self.interruptions and not self._network.isolated:
+            self.interruptions -= 1
+            self._cluster.evidence.counts["interrupted changes"] += 1
+            self._network.partition({leader})
+            self._timers.call_later(INTERRUPTION_S, self._network.partition, set())
 
-    def _lose_messages(self, _: Machine) -> bool:
-        self._state.wires.quality = LinkQuality(delay_s=0.02, jitter_s=0.1, lost=0.1, late=0.05)
-        self._later(lambda: setattr(self._state.wires, "quality", HEALTHY))
+    def _lose_messages(self, _: Host) -> bool:
+        """Slow the network down, and keep resetting connections, which drops their data."""
+        self._network.latency_s = LOSSY_LATENCY_S
+        self._later(lambda: setattr(self._network, "latency_s", self._latency_s))
+        self._reset_connection()
         return True
+
+    def _reset_connection(self) -> None:
+        if self._network.latency_s == LOSSY_LATENCY_S:
+            if (process := self._random.choice(self._hosts).process) and process.endpoints:
+                self._random.choice(list(process.endpoints)).abort()
+            self._timers.call_later(RESET_INTERVAL_S, self._reset_connection)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from math import inf
 from pathlib import Path
 from random import Random
+from typing import TypeVar
 
 from petcd.client import methods
 from petcd.client.errors import ClientError
@@ -28,6 +29,7 @@ CALL_TIMEOUT_S = 0.5
 CONVERGENCE_S = 45.0
 COMMIT_S = 0.25  # by then, every member has committed its database
 ELECTION_S = 0.75
+_T = TypeVar("_T")
 _DEFAULTS = default_config(
     "/",
     heartbeat_ms=150,
@@ -45,6 +47,7 @@ class Cluster:
         self, network: Network, root: Path, random: Random, *, size: int, is_static: bool
     ) -> None:
         self.network, self.random, self._root = network, random, root
+        self.convergence_s = CONVERGENCE_S
         self.evidence = Evidence(network, size)
         self.log = RunLog("run", network.schedule)
         self._client = SocketLoop(network, CLIENT)
@@ -93,6 +96,11 @@ class Cluster:
         self._client.end()
         self._client.unwind()
 
+    def poll(self) -> None:
+        """Restart the servers that are due. `wait` calls this every `POLL_S`."""
+        for host in self.hosts:
+            host.supervise()
+
     def wait(self, limit_s: float, until: Callable[[], object] = lambda: False) -> bool:
         """Run for `limit_s`, or until a condition holds. Return whether the condition holds."""
         schedule = self.network.schedule
@@ -100,8 +108,7 @@ class Cluster:
         while not until():
             if schedule.now_s >= deadline_s:
                 return False
-            for host in self.hosts:
-                host.supervise()
+            self.poll()
             schedule.run(schedule.now_s + POLL_S)
             if self.evidence.violation is not None:
                 raise self.evidence.violation
@@ -109,7 +116,7 @@ class Cluster:
 
     def expect(self, what: str, until: Callable[[], object]) -> None:
         """Run until a condition holds. Raises InvariantViolation if that takes too long."""
-        if not self.wait(CONVERGENCE_S, until):
+        if not self.wait(self.convergence_s, until):
             raise InvariantViolation("no convergence", what)
 
     def leader(self) -> Host | None:
@@ -117,34 +124,44 @@ class Cluster:
         terms = {h: m.term for h in self.hosts if h.serves and (m := member_of(h)) and m.is_leader}
         return max(terms, key=terms.__getitem__, default=None)
 
+    async def _request(self, host: Host, path: bytes, request: Message) -> bytes | None:
+        channel = open_channel(replace(_DEFAULTS.join, urls=(f"http://{host.name}:2379",)))
+        try:
+            with suppress(ClientError):
+                return await channel.unary(path, request.encode(), CALL_TIMEOUT_S)
+            return None
+        finally:
+            await channel.close()
+
+    def _result(self, task: asyncio.Task[_T]) -> _T:
+        self.expect("a call must end", task.done)
+        return task.result()
+
     def call(self, host: Host, path: bytes, request: Message) -> bytes | None:
         """Send a gRPC request, and return the response, or None after an error."""
+        return self._result(self._client.create_task(self._request(host, path, request)))
 
-        async def send() -> bytes | None:
-            channel = open_channel(replace(_DEFAULTS.join, urls=(f"http://{host.name}:2379",)))
-            try:
-                with suppress(ClientError):
-                    return await channel.unary(path, request.encode(), CALL_TIMEOUT_S)
-                return None
-            finally:
-                await channel.close()
+    def _new_put(self) -> PutRequest:
+        key = b"k%d" % len(self.evidence.written)
+        value = self.evidence.written[key] = b"value-%016x" % self.random.getrandbits(64)
+        return PutRequest(key=key, value=value)
 
-        task = self._client.create_task(send())
-        self.expect("a call must end", task.done)
-        response: bytes | None = task.result()
-        return response
+    def _start_put(self, host: Host, put: PutRequest) -> asyncio.Task[bool]:
+        async def is_acknowledged() -> bool:
+            response = await self._request(host, methods.PUT, put)
+            if not response or (header := PutResponse.decode(response).header) is None:
+                return False
+            self.evidence.acknowledged[put.key] = header.revision
+            return True
+
+        return self._client.create_task(is_acknowledged())
 
     def write(self, count: int = 1) -> bool:
         """Write new keys through the leader. Return whether all writes were acknowledged."""
-        evidence = self.evidence
         for _ in range(count):
-            key = b"k%d" % len(evidence.written)
-            value = evidence.written[key] = b"value-%016x" % self.random.getrandbits(64)
-            leader = self.leader()
-            response = leader and self.call(leader, methods.PUT, PutRequest(key=key, value=value))
-            if not response or (header := PutResponse.decode(response).header) is None:
+            put, leader = self._new_put(), self.leader()
+            if leader is None or not self._result(self._start_put(leader, put)):
                 return False
-            evidence.acknowledged[key] = header.revision
         return True
 
     def read(self, host: Host) -> bool:
@@ -152,12 +169,15 @@ class Cluster:
 
         Return whether the host responded, and raise InvariantViolation for wrong data.
         """
+        revision = max(self.evidence.acknowledged.values(), default=0)
         response = self.call(host, methods.RANGE, RangeRequest(key=b"k", range_end=b"l"))
-        if response and (key := self.evidence.wrong_key(RangeResponse.decode(response).kvs, inf)):
+        if not response:
+            return False
+        if key := self.evidence.wrong_key(RangeResponse.decode(response).kvs, revision):
             raise InvariantViolation(
                 "a member has wrong data", f"{host.name} serves {key!r} wrongly"
             )
-        return bool(response)
+        return True
 
     def heal(self) -> None:
         """End the partition and the crashes, and start all hosts."""

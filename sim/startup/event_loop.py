@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor, Future
 from contextlib import suppress
 from contextvars import Context
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from sim.loop import Callback, Handle, Process, Schedule
 
@@ -16,6 +16,7 @@ UPTIME_S = 1000.0
 THREAD_JOB_S = 0.002
 # Without this delay, rounding could run a timer just before its time.
 _TIMER_DELAY_S = 1e-9
+_T = TypeVar("_T")
 
 
 class _Numbered:
@@ -65,7 +66,7 @@ class EventLoop:
     def create_future(self) -> asyncio.Future[Any]:
         return _Future(loop=self)
 
-    def create_task(self, steps: Coroutine[Any, Any, Any], **_: object) -> asyncio.Task[Any]:
+    def create_task(self, steps: Coroutine[Any, Any, _T], **_: object) -> asyncio.Task[_T]:
         task = _Task(steps, loop=self)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)

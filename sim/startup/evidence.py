@@ -7,10 +7,11 @@ are called from inside a server, so they record a violation, and `observe` raise
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.startup import Candidate
 from petcd.core.member import Member
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
@@ -51,6 +52,8 @@ class Evidence:
     Attributes:
         members: The most recent member list that any member has applied.
         dismissed: The IDs whose removal the operator has requested.
+        moved: The hosts whose name or peer URL may conflict with the member list.
+        on_change: Receives the host of a leader that has appended an automatic change.
         written: The value of each key that the client has tried to write.
         acknowledged: The revision of each acknowledged write.
     """
@@ -61,6 +64,9 @@ class Evidence:
         self.lives: dict[str, ProcessRecord] = {}
         self.members: list[MemberInfo] = []
         self.dismissed: set[int] = set()
+        self.has_bootstrapped = False
+        self.moved: set[str] = set()
+        self.on_change: Callable[[str], None] = lambda leader: None
         self.written: dict[bytes, bytes] = {}
         self.acknowledged: dict[bytes, int] = {}
         self.counts: Counter[str] = Counter()
@@ -90,8 +96,10 @@ class Evidence:
         elif self.violation is None and (member := life.member) is not None:
             self.raft.observe(member.id, member.node.raft)
             self._commit_index = max(self._commit_index, member.committed_index)
-            promotions = self.automatic.promotions
+            changes, promotions = self.automatic.changes, self.automatic.promotions
             self.automatic.observe(member, life.config)
+            if changes != self.automatic.changes:
+                self.on_change(life.host)
             if promotions != self.automatic.promotions:
                 self._require(not life.facts.has_wrong_rows, "a promotion with another hash", life)
             if member.applied_index > self._applied_index:
@@ -100,6 +108,14 @@ class Evidence:
                 self.members = member.membership.members()
         if self.violation is not None:
             raise self.violation
+
+    def bootstrapping(
+        self, life: ProcessRecord, own: Candidate, initial: tuple[Candidate, ...]
+    ) -> None:
+        """Check a process that has chosen the initial members for --bootstrap-expect."""
+        self.has_bootstrapped = True
+        is_complete = len(initial) == life.config.bootstrap_expect and own in initial
+        self._require(is_complete, "a bootstrap without all members", life, initial)
 
     def ran_after_failure(self, life: ProcessRecord) -> None:
         """Record that a member has completed a Raft cycle after its fatal error."""
@@ -189,7 +205,8 @@ class Evidence:
         first = self._first_flags.get(facts.member_id, config)
         has_moved = first.initial_advertise_peer_urls != config.initial_advertise_peer_urls
         has_cause = facts.is_unsafe or facts.is_outdated or self._is_removed(life)
-        has_cause = has_cause or (has_moved and first.name != config.name)
+        was_joining = any(each.id == facts.member_id and each.is_learner for each in self.members)
+        has_cause = has_cause or (has_moved and (was_joining or first.name != config.name))
         is_allowed = config.join.urls and facts.member_id not in self.dismissed
         self._require(has_cause and is_allowed, "data is set aside without a cause", life)
         has_quorum = self.automatic.quorum_s >= life.started_s
@@ -208,6 +225,7 @@ class Evidence:
             has_cause = facts.is_corrupt
         elif isinstance(error, ConfigError):
             has_cause = life.config.force_new_cluster or facts.has_wrong_flags
+            has_cause = has_cause or life.host in self.moved
         elif "another history" in str(error):
             has_cause = self._foreign_s >= life.started_s
         else:

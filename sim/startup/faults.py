@@ -17,6 +17,7 @@ from petcd.core.member.timeline import TIMELINE_KEY
 from petcd.server.config.settings import ServerConfig
 from petcd.wire.cluster import MemberAddRequest, MemberRemoveRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType, MoveLeaderRequest
+from sim.check.invariants import InvariantViolation
 from sim.startup.cluster import COMMIT_S, ELECTION_S, Cluster, member_of
 from sim.startup.host import Host
 from sim.startup.volume import Volume
@@ -298,6 +299,10 @@ class Faults:
             host.config = without_join(flags) if self._happens() else flags
             host.start()
         self._cluster.wait(self._random.choice((0.1, 2 * ELECTION_S)))
+        own_ids = {host.volume.facts.member_id for host in self._others(*strays)}
+        for host in strays:
+            if (stray := member_of(host)) and stray.leader_id in own_ids:
+                raise InvariantViolation("another history is accepted", f"{host.name} has a leader")
         if self._happens(0.8):
             # A member that has lost its timeline ID trusts a majority.
             self._corrupt(victim, may_lose_timeline=2 * len(strays) <= len(self._hosts))

@@ -20,6 +20,7 @@ from unittest.mock import patch
 
 from petcd.base.memory_budget import MemoryBudget
 from petcd.core.cluster import ids
+from petcd.core.cluster.startup import Action, Candidate, Decision, decide_bootstrap
 from petcd.server.engine import Engine
 from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.start.directory_watch import CHECK_S, find_loss
@@ -162,6 +163,12 @@ def _observers() -> dict[str, object]:
         process.evidence.repaired(process.life, repaired.donor_id)
         return repaired
 
+    def bootstrap(own: Candidate, *args: Any) -> Decision:
+        decision, process = decide_bootstrap(own, *args), _process()
+        if decision.action == Action.BOOTSTRAP:
+            process.evidence.bootstrapping(process.life, own, decision.initial)
+        return decision
+
     def set_aside(data_dir: DataDir) -> None:
         process = _process()
         process.evidence.setting_aside(process.life)
@@ -170,6 +177,7 @@ def _observers() -> dict[str, object]:
 
     return {
         "petcd.server.hosting.peer_port.PeerPort._deliver_to": connect,
+        "petcd.server.start.bootstrap_expect.decide_bootstrap": bootstrap,
         "petcd.server.start.repair.Repair.run": repair,
         "petcd.server.start.data_on_disk.begin_setting_aside": set_aside,
     }

@@ -14,6 +14,7 @@ from sim.startup.event_loop import EventLoop
 
 RETRANSMIT_S = 0.5
 CLIENT = "client"
+Address = tuple[str, int]
 Factory = Callable[[], asyncio.Protocol]
 
 
@@ -24,6 +25,7 @@ class Network:
         hosts: The host that each DNS name leads to.
         powered_off: The hosts that do not even refuse a connection.
         firewalled: The hosts that accept connections, but cannot open any.
+        route: Maps a dialing host and the address that it dials to the address that it reaches.
         changed_s: When the partition last changed.
         triggers: Each callback runs once, right after any process has sent data with this text.
     """
@@ -31,23 +33,24 @@ class Network:
     def __init__(self, schedule: Schedule, latency_s: float) -> None:
         self.schedule, self.latency_s = schedule, latency_s
         self.hosts: dict[str, str] = {}
-        self.listeners: dict[tuple[str, int], tuple[SocketLoop, Factory]] = {}
+        self.listeners: dict[Address, tuple[SocketLoop, Factory]] = {}
         self.powered_off: set[str] = set()
         self.firewalled: set[str] = set()
+        self.route: Callable[[str, Address], Address] = lambda dialer, address: address
         self.changed_s = 0.0
         self.triggers: dict[bytes, Callable[[], object]] = {}
-        self._isolated: set[str] = set()
+        self.isolated: set[str] = set()
 
     def partition(self, isolated: set[str]) -> None:
         """Separate these hosts from all other hosts."""
-        if isolated != self._isolated:
-            self._isolated, self.changed_s = isolated, self.schedule.now_s
+        if isolated != self.isolated:
+            self.isolated, self.changed_s = isolated, self.schedule.now_s
 
     def reaches(self, one: str, other: str) -> bool:
         """Whether packets pass between two hosts."""
         if one in self.powered_off or other in self.powered_off:
             return False
-        return (one in self._isolated) == (other in self._isolated) or CLIENT in (one, other)
+        return (one in self.isolated) == (other in self.isolated) or CLIENT in (one, other)
 
 
 class BoundSocket:
@@ -58,7 +61,7 @@ class BoundSocket:
     def __init__(self, loop: SocketLoop, port: int) -> None:
         self._loop, self._address = loop, (loop.name, port)
 
-    def getsockname(self) -> tuple[str, int]:
+    def getsockname(self) -> Address:
         return self._address
 
     def listen(self, backlog: int) -> None:
@@ -78,6 +81,7 @@ class Endpoint(asyncio.Transport):
         self.loop = loop
         self.peer: Endpoint = peer if isinstance(peer, Endpoint) else Endpoint(peer, self)
         super().__init__({"peername": (self.peer.loop.name, 1)})
+        self.dialed: Address | None = None  # None at the end that accepted the connection
         self._protocol: asyncio.Protocol | None = None
         self._incoming: deque[tuple[float, bytes]] = deque()  # Empty data ends the stream.
         self._is_closed = self._is_paused = self._is_due = False
@@ -170,10 +174,12 @@ class SocketLoop(EventLoop):
             self.name, network.hosts[dns_name]
         ):
             await asyncio.sleep(RETRANSMIT_S)
-        if (listener := network.listeners.get((network.hosts[dns_name], port))) is None:
+        address = network.hosts[dns_name], port
+        if (listener := network.listeners.get(network.route(self.name, address))) is None:
             raise ConnectionRefusedError(errno.ECONNREFUSED, "connection refused")
         loop, factory = listener
         endpoint = Endpoint(self, loop)
+        endpoint.dialed = address
         self.endpoints[endpoint] = loop.endpoints[endpoint.peer] = None
         loop.call_soon(endpoint.peer.attach, factory)
         return endpoint

@@ -14,14 +14,14 @@ from petcd.core.member.user_requests import AUTH_DISABLE
 from petcd.server.config.bcrypt_hashes import matches
 from petcd.server.config.settings import default_config
 from petcd.server.engine import Engine
-from petcd.server.start.first_start import FirstStart
 from petcd.wire.fast.hot import internal_request
-from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest
 from sim.check.invariants import InvariantViolation
 from sim.cluster import Slot
-from sim.convergence.state import CORRECT, State
 from sim.loop import Process
+from sim.options import Options
+from sim.outcome import Outcome
+from sim.static_cluster import StaticCluster
 
 STEP_S = 0.04
 FAULTS_S, CONVERGENCE_S = 3.0, 60.0
@@ -31,16 +31,15 @@ OPERATOR_HASH = b"set by the operator"
 _DEFAULTS = default_config("/", heartbeat_ms=50, election_ms=250, snapshot_catchup_entries=1)
 
 
-class Formation(State):
+class Formation(StaticCluster):
     """The run of one seed."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
+        self._is_healed = False
         self._disables = self.random.random() < 0.3
         names = [f"m{number}" for number in range(self.random.choice((1, self.size, self.size)))]
-        members = tuple(
-            MemberInfo(i, (f"http://{n}:{CORRECT}",), n) for i, n in enumerate(names, 1)
-        )
+        members = tuple(MemberInfo(i, (f"http://{n}:2380",), n) for i, n in enumerate(names, 1))
         cluster_id = initial_cluster_id(members, with_auth=True)
         for member in members:
             config = replace(
@@ -49,8 +48,7 @@ class Formation(State):
                 initial_advertise_peer_urls=member.peer_urls,
                 snapshot_count=self.random.choice((2, 1000)),
             )
-            identity = Metadata(NodeID=member.id, ClusterID=cluster_id)
-            self.create(config, FirstStart(identity, members, ()))
+            self.create(config, member, cluster_id, members)
         self._first_hash = b""
 
     def run(self) -> None:
@@ -58,7 +56,7 @@ class Formation(State):
         while self.schedule.now_s < FAULTS_S:
             self._inject()
             self._step()
-        self.is_healed = True
+        self._is_healed = True
         self.partition(set())
         while not all(map(_has_operator_change, self.slots)):
             if self.schedule.now_s > CONVERGENCE_S:
@@ -86,10 +84,10 @@ class Formation(State):
         self.schedule.run(self.schedule.now_s + STEP_S)
 
     def _start(self, slot: Slot) -> None:
-        has_password = self.is_healed or self.random.random() < 0.8
+        has_password = self._is_healed or self.random.random() < 0.8
         password = slot.info.name if has_password else ""
         slot.config = replace(slot.config, initial_root_password=password)
-        if not self.is_healed and self.random.random() < 0.7:
+        if not self._is_healed and self.random.random() < 0.7:
             slot.disk.crash_in = self.random.randint(1, 20)
         slot.start()
 
@@ -138,3 +136,10 @@ class Formation(State):
 def _has_operator_change(slot: Slot) -> bool:
     engine = slot.engine if slot.run is not None and slot.run.ready else None
     return engine is not None and engine.member.applier.users.revision > UNLOCKED_REVISION
+
+
+def run_seed(options: Options, history_path: str = "") -> Outcome:
+    """Form one cluster under faults."""
+    formation = Formation(options.seed)
+    formation.run()
+    return Outcome(options, counts=formation.counts)
