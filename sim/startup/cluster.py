@@ -14,7 +14,7 @@ from petcd.client import methods
 from petcd.client.errors import ClientError
 from petcd.core.member import Member
 from petcd.server.config.settings import ServerConfig, default_config
-from petcd.server.start.join_io import open_channel
+from petcd.server.start.join_steps import open_channel
 from petcd.wire.codec import Message
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
 from sim.check.invariants import InvariantViolation

@@ -5,7 +5,7 @@ Start reading at `data_on_disk`, which chooses between a restart and a first sta
     restarting         loads existing data, and runs the repair and the identity check
     bootstrap          creates or opens the member's files, also those of a joining member
     first_start        the identity of a new member that has --initial-cluster (initial_cluster)
-    join_steps         the steps of --join, with their I/O in join_io
+    join_steps         the steps of --join, their connections and the join record
     bootstrap_expect   agrees on the initial members with the members at the --join URLs
     identity           checks that the stored member ID is still this member's
     identity_review    repeats that check while the member runs, and handles a removal

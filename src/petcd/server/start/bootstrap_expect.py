@@ -25,7 +25,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.member_reports import Waiting, fetch_reports, join_client, read_candidates
-from petcd.server.start.join_io import read_record
+from petcd.server.start.join_steps import read_record
 from petcd.storage.datadir import DataDir
 from petcd.storage.files import replace_file
 from petcd.storage.old_data import has_old_data

@@ -36,8 +36,7 @@ from petcd.server.start.directory_watch import DirectoryWatch, find_loss
 from petcd.server.start.first_start import FirstStart, first_start
 from petcd.server.start.force_flag import without_used_flag
 from petcd.server.start.identity import MustRejoin
-from petcd.server.start.join_io import join_link, read_record, write_record
-from petcd.server.start.join_steps import Joining, JoinRecord
+from petcd.server.start.join_steps import Joining, JoinRecord, join_link, read_record, write_record
 from petcd.server.start.late_volume import VOLUME_WAIT_S, is_on_own_volume
 from petcd.server.start.opening import Opened
 from petcd.server.start.restarting import Restart, closed_by, in_thread

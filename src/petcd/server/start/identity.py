@@ -42,8 +42,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.member_reports import Waiting, fetch_reports, join_client
-from petcd.server.start.join_io import join_link
-from petcd.server.start.join_steps import Link, explain, list_members
+from petcd.server.start.join_steps import Link, explain, join_link, list_members
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.repair import members_in
 from petcd.transport.http1.client import HttpClient

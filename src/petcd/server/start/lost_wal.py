@@ -17,8 +17,7 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.peers.member_reports import fetch_reports, join_client
 from petcd.server.start.intact_rows import read_hints
-from petcd.server.start.join_io import join_link
-from petcd.server.start.join_steps import list_members
+from petcd.server.start.join_steps import join_link, list_members
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import WalError
 from petcd.storage.wal.reader import read_metadata

@@ -312,7 +312,7 @@ def test_join_suffices_after_a_disk_rollback_and_for_a_repair(machines, tmp_path
     assert c.start(*flags).ready().has_value()
 
     monkeypatch.setattr(repair, "known_urls", lambda config, wal: [])  # as after a WAL truncation
-    monkeypatch.setattr("petcd.server.start.join_io.LIST_TIMEOUT_S", TIMEOUT_S)
+    monkeypatch.setattr("petcd.server.start.join_steps.LIST_TIMEOUT_S", TIMEOUT_S)
     (c.stop().directory / "data/member/snap/db").write_bytes(b"corrupt" * 10_000)
     assert c.start(*flags).ready().has_value()
 
@@ -332,10 +332,10 @@ def test_a_member_with_a_corrupt_wal_rejoins_only_while_the_others_are_a_quorum(
     ]:
         path.write_bytes(path.read_bytes().replace(b"rotten", b"Rotten"))
     with monkeypatch.context() as patch, pytest.raises(StorageError, match="WAL is corrupt"):
-        patch.setattr("petcd.server.start.join_io.LIST_TIMEOUT_S", 0.5)
+        patch.setattr("petcd.server.start.join_steps.LIST_TIMEOUT_S", 0.5)
         c.start(*flags).ready()
     assert not list(data.glob("member.old-*"))
-    monkeypatch.setattr("petcd.server.start.join_io.LIST_TIMEOUT_S", TIMEOUT_S)
+    monkeypatch.setattr("petcd.server.start.join_steps.LIST_TIMEOUT_S", TIMEOUT_S)
     b.start(*flags).ready(), a.put()
     assert c.start(*flags).ready().has_value() and c.state()["member_id"] != old_id
     assert list(data.glob("member.old-*"))

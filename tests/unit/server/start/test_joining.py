@@ -12,8 +12,7 @@ from petcd.core.cluster.join_rules import marked_for_promotion
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config, load_config
 from petcd.server.observability.log import Logger
-from petcd.server.start.join_io import open_channel, read_record
-from petcd.server.start.join_steps import Joining, JoinRecord
+from petcd.server.start.join_steps import Joining, JoinRecord, open_channel, read_record
 from petcd.storage.datadir import DataDir
 from petcd.wire.cluster import Member, MemberAddResponse, MemberListResponse
 from petcd.wire.header import ResponseHeader
