@@ -130,4 +130,5 @@ def bootstrap_members_of(config: ServerConfig, identity: Metadata) -> list[Membe
         return []
     members = bootstrap_members(config)
     possible = [identity_of(config, members, with_auth=each) for each in (False, True)]
-    return members if identity in possible else []
+    ids = Metadata(NodeID=identity.NodeID, ClusterID=identity.ClusterID)  # without the directory ID
+    return members if ids in possible else []

@@ -101,6 +101,7 @@ def test_a_founder_asks_on_when_another_cluster_answers_first(tmp_path):
 def test_only_a_founder_founds_again_what_it_began(tmp_path):
     config = default_config(str(tmp_path), initial_cluster="default=http://localhost:2380")
     identity = identity_of(config, bootstrap_members(config))
+    identity.directory_id = 7  # as in every WAL that `create_member` writes
     assert len(bootstrap_members_of(config, identity)) == 1
     other = default_config(str(tmp_path), initial_cluster_token="other")
     assert bootstrap_members_of(other, identity) == []
