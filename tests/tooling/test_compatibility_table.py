@@ -40,8 +40,8 @@ def cell(text: str) -> str:
 
 def flag_row(flag: Flag) -> str:
     description = cell(flag.help)
-    if flag.note:
-        description += f" {SUPPORT_LABELS[flag.support]} {cell(flag.note)}."
+    if flag.help_note:
+        description += f" {SUPPORT_LABELS[flag.support]} {cell(flag.help_note)}."
     if flag.guard is not None:
         description += " **Security setting.**"
     if flag.yaml_path != (flag.name,):

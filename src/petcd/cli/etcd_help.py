@@ -37,9 +37,9 @@ def flag_help() -> str:
 def _flag_entry(flag: Flag) -> str:
     note = ""
     if flag.support is Support.REFUSED:
-        note = f" (Not supported: {flag.note}.)"
+        note = f" (Not supported: {flag.help_note}.)"
     elif flag.support is Support.NO_EFFECT:
-        note = f" (Accepted and ignored: {flag.note}.)"
-    elif flag.note:
-        note = f" (Note: {flag.note}.)"
+        note = f" (Accepted and ignored: {flag.help_note}.)"
+    elif flag.help_note:
+        note = f" (Note: {flag.help_note}.)"
     return f"  --{flag.name} '{flag.default}'\n    {flag.help}{note}\n"

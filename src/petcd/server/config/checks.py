@@ -6,7 +6,7 @@ from petcd.base.go_text.strings import trim_space
 from petcd.base.memory_budget import BUDGET_BYTES_MIN
 from petcd.server.config.flag import Support
 from petcd.server.config.flag_table import FLAGS
-from petcd.server.config.flag_texts import ConfigError, Settings, read_value
+from petcd.server.config.flag_texts import ConfigError, HarmlessNote, Settings, read_value
 from petcd.server.config.flag_values import check_bindable, read_retention
 from petcd.server.config.overload_flags import LIMIT_FLAGS, read_limits
 from petcd.server.config.tls_checks import check_tls
@@ -27,7 +27,7 @@ def reject_unsupported(settings: Settings) -> list[str]:
 
     Returns warnings about the other unsupported flags.
     """
-    notes = []
+    notes: list[str] = []
     for name in sorted(settings.given):
         flag = FLAGS[name]
         if settings.value(name) == read_value(flag, flag.default):
@@ -35,7 +35,7 @@ def reject_unsupported(settings: Settings) -> list[str]:
         if flag.support is Support.REFUSED:
             raise ConfigError(f"--{name} cannot be used: {flag.note}")
         if flag.support is Support.NO_EFFECT:
-            notes.append(f"--{name} has no effect: {flag.note}")
+            notes.append(HarmlessNote(f"--{name} has no effect: {flag.note}"))
     return notes
 
 

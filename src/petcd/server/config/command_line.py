@@ -8,7 +8,7 @@ from petcd.base.guards import flag_name_in, swallowed_text
 from petcd.base.near_names import nearest
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import FLAGS, IGNORED
-from petcd.server.config.flag_texts import ConfigError, Settings, find_flag
+from petcd.server.config.flag_texts import ConfigError, HarmlessNote, Settings, find_flag
 from petcd.server.config.removed_settings import replacement_of
 
 _QUOTING_ADVICE = "; this word follows a password, so check that the password is quoted"
@@ -16,7 +16,8 @@ _QUOTING_ADVICE = "; this word follows a password, so check that the password is
 
 def parse_arguments(arguments: Sequence[str]) -> tuple[Settings, list[str]]:
     """Return the settings of a command line, and the warnings to log. Raises ConfigError."""
-    settings, notes, words = Settings(), [], list(arguments)
+    settings, words = Settings(), list(arguments)
+    notes: list[str] = []
 
     def is_boolean(name: str) -> bool | None:
         if (flag := find_flag(name)) is not None:
@@ -27,7 +28,7 @@ def parse_arguments(arguments: Sequence[str]) -> tuple[Settings, list[str]]:
     try:
         for name, text in take_flags(words, is_boolean):
             if (flag := find_flag(name)) is None:
-                notes.append(f"--{name} is no longer used and was ignored")
+                notes.append(HarmlessNote(f"--{name} is no longer used and was ignored"))
             else:
                 settings.read(flag, text, f"--{name}")
                 if swallowed := find_flag(flag_name_in(text)):

@@ -13,7 +13,7 @@ from petcd.base.go_text.numbers import NumberFault, parse_bool
 from petcd.base.go_text.quoting import quote
 from petcd.base.go_text.strings import trim_space
 from petcd.server.config.flag_table import FLAGS
-from petcd.server.config.flag_texts import ConfigError, Settings
+from petcd.server.config.flag_texts import ConfigError, HarmlessNote, Settings
 
 FLAG: Final = "feature-gates"
 ALPHA, BETA = "ALPHA", "BETA"
@@ -53,7 +53,7 @@ def apply_gates(settings: Settings) -> list[str]:
         named = _read(text)
     except ValueError as error:
         raise ConfigError(f"invalid value {quote(text)} for flag -{FLAG}: {error}", 2) from None
-    notes = []
+    notes: list[str] = []
     for name in named:
         gate = GATES.get(name)
         if gate is None:
@@ -63,7 +63,7 @@ def apply_gates(settings: Settings) -> list[str]:
                 f"--{gate.flag} and --{FLAG}={name} control the same feature; use only one of them"
             )
         if not gate.flag:
-            notes.append(f"--{FLAG}={name} has no effect: {gate.note}")
+            notes.append(HarmlessNote(f"--{FLAG}={name} has no effect: {gate.note}"))
     for name, is_on in _with_stages(named).items():
         flag = GATES[name].flag
         if flag and flag not in settings.given:

@@ -39,6 +39,12 @@ class Flag(Frozen):
     note: str = ""
     yaml: tuple[str, ...] = ()
     guard: Guard | None = field(kw_only=True)
+    is_petcd_only: bool = False
+
+    @property
+    def help_note(self) -> str:
+        """The note that follows the flag's help, or ""."""
+        return "petcd only" if self.is_petcd_only else self.note
 
     @property
     def is_secret(self) -> bool:
@@ -58,4 +64,4 @@ class Flag(Frozen):
 
 def petcd_only(*flags: Flag) -> tuple[Flag, ...]:
     """Mark a section of flags that etcd does not have."""
-    return tuple(replace(flag, note="petcd only") for flag in flags)
+    return tuple(replace(flag, is_petcd_only=True) for flag in flags)

@@ -207,7 +207,7 @@ MEMBER = (
         B,
         "true",
         "Serve the web console at /console. Requires --enable-grpc-gateway.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=STRICT,
     ),
     Flag(
@@ -288,7 +288,7 @@ CLUSTERING = (
         "1",
         "Leadership returns to the healthy voter with the highest priority. A member with "
         "priority 0 leads only until another voter can.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=None,
     ),
     Flag(
@@ -297,7 +297,7 @@ CLUSTERING = (
         "1m",
         "How long --leader-priority is overridden after 'etcdctl move-leader', or after a leader "
         "stepped down because of its disk or failed repeatedly.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=None,
     ),
     Flag(
@@ -335,7 +335,7 @@ CLUSTERING = (
         "true",
         "Give v2 clients without credentials the permissions of the role 'guest'. The default is "
         "false in a cluster that was migrated from etcd.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=STRICT,
     ),
     Flag(
@@ -420,7 +420,7 @@ OTHER = (
         "false",
         "Convert a stopped etcd 3.4 to 3.7 member's data directory in place. The original is kept "
         "in member.etcd.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=None,
     ),
     Flag(
@@ -429,7 +429,7 @@ OTHER = (
         "3.5",
         "Raise the cluster version to 3.6 or 3.7 as soon as every member can run that version. "
         "This flag never lowers the cluster version.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=None,
     ),
     Flag(

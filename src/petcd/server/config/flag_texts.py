@@ -44,6 +44,10 @@ class UnavailableFile(ConfigError):
     """The settings cannot be loaded without a file or a volume, which may still appear."""
 
 
+class HarmlessNote(str):
+    """A warning about a setting without effect. It is logged, but raises no condition."""
+
+
 class Mistake(NamedTuple):
     """A blank, contradictory or nearly right name or value of a protective flag.
 

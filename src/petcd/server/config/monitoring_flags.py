@@ -61,7 +61,7 @@ MONITORING = (
         "",
         "Path of the audit log, or 'stdout'. Each request adds a JSON line with the user, the "
         "keys and the result.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=STRICT,
     ),
     Flag(
@@ -69,7 +69,7 @@ MONITORING = (
         Kind.BOOL,
         "true",
         "Sample client requests for `petcd top` and the console's list of top clients.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=None,
     ),
     Flag(

@@ -6,7 +6,7 @@ other such setting that petcd lacks.
 
 from petcd.server.config.flag import Flag
 from petcd.server.config.flag_table import FLAGS
-from petcd.server.config.flag_texts import Settings
+from petcd.server.config.flag_texts import HarmlessNote, Settings
 from petcd.server.config.flag_values import is_secure
 
 _REPLACEMENTS = {
@@ -33,7 +33,7 @@ def note_removed(settings: Settings, flag: Flag, source: str, advised: str) -> l
     side = "peer" if flag.name.startswith("peer-") else "client"
     urls = settings.value(f"listen-{side}-urls")
     if settings.has_value(flag.name) or not any(map(is_secure, urls)):
-        return [text]
+        return [HarmlessNote(text)]
     text += f" to require {side} certificates"
     settings.note_mistake(flag, text, etcd_differs=True, is_unset=True)
     return []

@@ -225,7 +225,7 @@ AUTH = (
         "Path to a file with the root password of a new cluster, which then starts with "
         "authentication enabled. Never changes an existing cluster. --join logs in with this "
         "password by default. Alternatives: ETCD_ROOT_PASSWORD and ETCD_ROOT_PASSWORD_FILE.",
-        note="petcd only",
+        is_petcd_only=True,
         guard=STRICT,
     ),
     Flag(

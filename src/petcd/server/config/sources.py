@@ -48,7 +48,7 @@ def _from_file(
     --initial-cluster-state=existing.
     """
     found = variables(environment, "ETCD_")
-    own = [flag for flag in FLAGS.values() if flag.note.startswith("petcd only")]
+    own = [flag for flag in FLAGS.values() if flag.is_petcd_only]
     used = {flag.variable: found.get(flag.variable, "") for flag in own}
     apply_environment(command_line, used)
     texts = {f.name: command_line.text(f.name) for f in own if f.name in command_line.given}

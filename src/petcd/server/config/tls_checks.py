@@ -1,6 +1,6 @@
 """Validates combinations of TLS flags. Peer flags are the client flags prefixed with `peer-`."""
 
-from petcd.server.config.flag_texts import ConfigError, Settings
+from petcd.server.config.flag_texts import ConfigError, HarmlessNote, Settings
 from petcd.server.config.flag_values import is_secure
 from petcd.transport.tls.cipher_suites import warnings_about
 
@@ -57,7 +57,9 @@ def notes_on_tls(settings: Settings) -> list[str]:
         ]
         notes += _notes_without_ca(settings, role)
         if settings.value(f"{role}auto-tls") and not makes_certificates(settings, role):
-            notes.append(f"--{role}auto-tls has no effect: --{role}cert-file is given")
+            notes.append(
+                HarmlessNote(f"--{role}auto-tls has no effect: --{role}cert-file is given")
+            )
     given = [name for name in _DISCOVERY_TLS if settings.text(name)]
     notes += [
         f"{url} is reached without TLS, though --{given[0]} is given"

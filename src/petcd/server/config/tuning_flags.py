@@ -13,7 +13,7 @@ TUNING = (
         Kind.DURATION,
         "6h0m0s",
         "Pause between background scrubs, which verify the database and the WAL (0: disabled).",
-        note="petcd only",
+        is_petcd_only=True,
         guard=None,
     ),
     Flag(

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from petcd.server.config.flag_texts import HarmlessNote
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 
@@ -13,7 +14,7 @@ def report_problems(config: ServerConfig, log: LogLines) -> ServerConfig:
     not begin one.
     """
     for note in config.notes:
-        if "has no effect" in note or "no longer used" in note:
+        if isinstance(note, HarmlessNote):
             log.warn(note, condition=None)
         else:
             log.warn(note, condition="a setting needs attention")

@@ -128,7 +128,7 @@ def plan(source: str, environment_path: str = CONFIG_FILE) -> Plan:
     result.notes += [
         f"kept {flag.variable} in {environment_path}, which overrides {name} in {CONFIGURATION}"
         for name, flag in FLAGS.items()
-        if flag.variable in variables and flag.note.startswith("petcd only") and name in file.values
+        if flag.variable in variables and flag.is_petcd_only and name in file.values
     ]
     urls = dict.fromkeys([*member.config.advertise_client_urls, *member.config.join.urls])
     pair = os.path.join(place, ROOT_CERTIFICATE)
@@ -230,7 +230,7 @@ def _naming(path: str, text: str, environment_path: str) -> str:
     """Return the environment file that starts the member of the configuration file `path`."""
     variables = parse_variables(text)
     for name, flag in FLAGS.items():
-        is_ignored = not flag.note.startswith("petcd only") and flag.variable not in _RENDERED
+        is_ignored = not flag.is_petcd_only and flag.variable not in _RENDERED
         if is_ignored and flag.variable in variables:
             raise InstallError(
                 f"{environment_path} sets {flag.variable}, which the member would ignore; delete "

@@ -152,7 +152,7 @@ def test_what_etcd_accepts_for_its_own_flag_starts(flag):
 
 def test_exactly_the_protective_flags_that_etcd_lacks_are_strict():
     for flag in PROTECTIVE:
-        assert flag.guard.is_strict == flag.note.startswith("petcd only"), flag.name
+        assert flag.guard.is_strict == flag.is_petcd_only, flag.name
 
 
 def test_a_flag_cannot_be_declared_without_a_guard():
