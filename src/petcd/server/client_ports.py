@@ -32,6 +32,7 @@ from petcd.transport.router import Router
 from petcd.transport.server_connection import Offer
 from petcd.transport.tcp_listening import address_text
 from petcd.transport.tls.contexts import ServerTls
+from petcd.transport.tls.handshake_errors import certificate_of
 from petcd.wire.doctor import DoctorResponse
 
 # How long in-flight calls may take to finish during a graceful shutdown.
@@ -130,7 +131,7 @@ class ClientPorts:
 
     def _log_rejection(self, why: str, peer: str, count: int) -> None:
         rejections(self._log.warn)(why, peer, count)
-        if why.startswith("the client's certificate"):  # Port scans and TCP checks present none.
+        if why.startswith(certificate_of("the client")):  # Port scans and TCP checks present none.
             fields: dict[str, object] = {"client": peer, "error": why}
             self._log.conditions.observe("a client's certificate is rejected repeatedly", fields)
 

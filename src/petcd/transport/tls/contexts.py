@@ -16,6 +16,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Generic, TypeVar
 
+from petcd.transport.tls.handshake_errors import certificate_of
 from petcd.transport.tls.settings import VERSIONS, TlsError, TlsSettings
 
 if TYPE_CHECKING:
@@ -68,7 +69,7 @@ class _ReloadingTls(Generic[_Context]):
         settings, other = self.settings, self.other
         # As in etcd, the CRL applies to every presented certificate, not only to the leaf.
         if any(certificate.serial_number in self._revoked for certificate in chain):
-            return f"{other}'s certificate is revoked"
+            return f"{certificate_of(other)} is revoked"
         if not (settings.allowed_cns or settings.allowed_hostnames):
             return None
         if not (chain and is_verified):
@@ -76,10 +77,10 @@ class _ReloadingTls(Generic[_Context]):
         identity = chain[0].identity
         if settings.allowed_cns and identity.common_name not in settings.allowed_cns:
             name = identity.common_name
-            return f'{other}\'s certificate has the CN "{name}", which is not allowed'
+            return f'{certificate_of(other)} has the CN "{name}", which is not allowed'
         hosts = settings.allowed_hostnames
         if hosts and not any(map(identity.is_valid_for, hosts)):
-            return f"{other}'s certificate is for none of the allowed host names"
+            return f"{certificate_of(other)} is for none of the allowed host names"
         return None
 
     def _file_stamps(self) -> list[FileStamp]:

@@ -25,9 +25,14 @@ def reason_of(error: ssl.SSLError, other: str) -> str:
     return describe((error.reason or str(error)).lower().replace("_", " "), other)
 
 
+def certificate_of(other: str) -> str:
+    """Return the start of every reason to reject a certificate, which identifies such a reason."""
+    return f"{other}'s certificate"
+
+
 def describe_rejection(error: ssl.SSLCertVerificationError, other: str) -> str:
     """Describe why the other side's certificate is not trusted."""
-    text = f"{other}'s certificate: {error.verify_message.rstrip('.')}"
+    text = f"{certificate_of(other)}: {error.verify_message.rstrip('.')}"
     return f"{text} (not signed by a trusted CA)" if error.verify_code in _UNTRUSTED else text
 
 

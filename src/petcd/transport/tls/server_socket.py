@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
 from petcd.transport.tcp_listening import address_text
-from petcd.transport.tls.handshake_errors import HandshakeFailed
+from petcd.transport.tls.handshake_errors import HandshakeFailed, certificate_of
 from petcd.transport.tls.source_addresses import hosts_to_resolve
 
 if TYPE_CHECKING:
@@ -229,7 +229,9 @@ class TlsSocket(asyncio.Protocol):
         assert self._socket is not None
         self._socket.resume_reading()
         matches = not lookup.cancelled() and lookup.result()
-        rejection = f"the client's certificate is not for {self._host}, where it connects from"
+        rejection = (
+            f"{certificate_of('the client')} is not for {self._host}, where it connects from"
+        )
         self._open(None if matches else rejection)
 
     def _open(self, rejection: str | None) -> None:
