@@ -17,6 +17,7 @@ client's format: `rpc error: code = ... desc = ...`.
 
 from __future__ import annotations
 
+from petcd.base.reasons import TIMED_OUT
 from petcd.transport.grpc_status import status_text
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
@@ -144,7 +145,7 @@ class DeadlineExceeded(ClientError, TimeoutError):
     def explain(self) -> str:
         """Return a timeout message that includes the last connection error, if there was one."""
         why = timeout_cause(self)
-        return f"timed out: {why}" if why else "timed out"
+        return f"{TIMED_OUT}: {why}" if why else TIMED_OUT
 
     def __str__(self) -> str:
         return CONTEXT_DEADLINE if self.local and not self.call else super().__str__()

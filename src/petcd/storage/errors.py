@@ -7,6 +7,13 @@ because the contents of the page cache are unknown after a failed sync. The othe
 
 from __future__ import annotations
 
+from petcd.base.reasons import (
+    DISPLACED,
+    IS_CORRUPT,
+    STORAGE_FAILED,
+    UNREADABLE_DATABASE,
+    WAL_MISSING,
+)
 from petcd.storage.anchors import real_paths
 from petcd.version import PETCD_VERSION
 
@@ -22,7 +29,7 @@ class StorageFailed(StorageError):
     """A write or sync of `path` failed with the OS error `why`. The process must exit."""
 
     def __init__(self, path: str, why: str) -> None:
-        super().__init__(f"storage failed: {path}: {why}; check the disk and its free space")
+        super().__init__(f"{STORAGE_FAILED}: {path}: {why}; check the disk and its free space")
         self.path = path
         self.why = why
 
@@ -35,7 +42,7 @@ class WalCorrupt(WalError):
     """Previously synced WAL data is corrupt in `file` at byte `offset`."""
 
     def __init__(self, file: str, offset: int, why: str) -> None:
-        super().__init__(f"WAL is corrupt: {file} at offset {offset}: {why}")
+        super().__init__(f"WAL {IS_CORRUPT}: {file} at offset {offset}: {why}")
         self.file = file
         self.offset = offset
         self.why = why
@@ -45,7 +52,7 @@ class WalNotFound(WalError):
     """No WAL segment contains the requested index, or a segment is missing from the sequence."""
 
     def __init__(self, directory: str, why: str) -> None:
-        super().__init__(f"WAL is missing or incomplete: {directory}: {why}")
+        super().__init__(f"{WAL_MISSING}: {directory}: {why}")
         self.directory = directory
         self.why = why
 
@@ -81,7 +88,7 @@ class BackendCorrupt(StorageError):
     """The database file at `path` is corrupt or unreadable."""
 
     def __init__(self, path: str, why: str) -> None:
-        super().__init__(f"cannot read the database: {path}: {why}")
+        super().__init__(f"{UNREADABLE_DATABASE}: {path}: {why}")
         self.path = path
         self.why = why
 
@@ -173,7 +180,7 @@ class DirectoryLost(DataDirError):
     def __init__(self, path: str, why: str) -> None:
         super().__init__(
             path,
-            f"the data in use is no longer at its path: {path} was {why}; start again once the "
+            f"the data in use {DISPLACED}: {path} was {why}; start again once the "
             "member's data is at that path, or replace the member if its data was deleted",
         )
 

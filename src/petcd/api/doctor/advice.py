@@ -22,6 +22,7 @@ from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies, has_writes
 from petcd.api.doctor.data_faults import Fault, fault_in
 from petcd.api.doctor.findings import Found, Options, names
 from petcd.api.doctor.survey import HEALTHY, Survey, Surveyed
+from petcd.base.reasons import WAITS_FOR_VOLUME
 from petcd.wire.doctor import Step
 
 START = "systemctl start --no-block etcd"  # A blocking start would wait for a quorum.
@@ -158,7 +159,7 @@ class Adviser:
                 return _on(about[:1], _edit(about[0]), RESTART)  # One restart at a time.
             case "quorum_lost":
                 return self._start_unlisted() or _on(about, LOG)
-            case "member_data_missing" if "for its volume" in about[0].state.reason:
+            case "member_data_missing" if WAITS_FOR_VOLUME in about[0].state.reason:
                 return _on(about, "mount -a")  # A restart would begin the wait again.
             case "member_data_missing":
                 is_idle = about[0].facts or self._is_stopped(about[0])
@@ -282,9 +283,8 @@ class Adviser:
         """Whether neither this survey nor any member reaches the member."""
         links = [facts.connected for _, facts in self._survey.responding if facts.connected]
         is_connected = any(each.member.ID in one.IDs for one in links)
-        is_unasked = "not tried" in each.error or "another member" in each.error
         is_rejected = each.has_tls_error or self._survey.fails_peer_tls(each)
-        return each.facts is None and not (is_connected or is_unasked or is_rejected)
+        return each.facts is None and not (is_connected or each.is_unasked or is_rejected)
 
     def _is_stopped(self, each: Surveyed) -> bool:
         return self._is_down(each) and "refused" in each.error
@@ -292,7 +292,7 @@ class Adviser:
     def _revive(self, each: Surveyed) -> list[Step]:
         if not self._is_down(each):
             return self._call(each, "etcdctl endpoint health") + _on([each], LOG, "ss -ltnp")
-        if "no response" not in each.error:
+        if not each.is_silent:
             return _on([each], LOG, START)
         if self._survey.has_quorum:
             return _on([each], LOG, RESTART)

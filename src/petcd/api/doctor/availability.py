@@ -28,6 +28,7 @@ from petcd.api.doctor.survey import (
     Survey,
     Surveyed,
 )
+from petcd.base.reasons import DOES_NOT_RESPOND, NO_DONOR_RESPONDS, NO_PEER_RESPONDS, TIMED_OUT
 from petcd.wire.doctor import RECENT_STOPS_S
 
 CRASH_LOOP_STOPS_MIN = 3
@@ -188,12 +189,9 @@ def _check_links(survey: Survey) -> Results:
 def _cannot_reach(each: Surveyed, donor: Surveyed) -> bool:
     """A member that joins or repairs itself has no links, and reports only why it waits."""
     reason = "" if each.state.member_id else each.state.reason
-    if reason.startswith("timed out") or "no member responds at its peer URL" in reason:
+    if reason.startswith(TIMED_OUT) or NO_PEER_RESPONDS in reason:
         return donor.has_leader
-    return (
-        "no other member of this cluster responds" in reason
-        or f"{donor.client_url} does not respond" in reason
-    )
+    return NO_DONOR_RESPONDS in reason or f"{donor.client_url} {DOES_NOT_RESPOND}" in reason
 
 
 def check_history(survey: Survey, _: Options) -> Results:

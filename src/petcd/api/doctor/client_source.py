@@ -9,7 +9,7 @@ all URLs have timed out, or if a peer reaches the member. The source bypasses th
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple, TypeVar
 
 from petcd.api.doctor import pages
@@ -58,10 +58,11 @@ class Contact:
     error: str = ""
     status_error: e.ClientError | None = None
     are_facts_late: bool = False
+    is_silent: bool = False
 
     @property
     def has_timed_out(self) -> bool:
-        return self.facts is None and self.error.startswith("no response")
+        return self.facts is None and self.is_silent
 
     @property
     def member_id(self) -> int:
@@ -76,7 +77,7 @@ class Contact:
 
     def surveyed(self, member: Member) -> Surveyed:
         """Return `member` as it has responded here."""
-        return Surveyed(member, self.facts, self.error, self.url)
+        return Surveyed(member, self.facts, self.error, self.url, is_silent=self.is_silent)
 
     def is_starting_as(self, member: Member) -> bool:
         """Whether a waiting process has the name or a URL of `member`, whatever its data says."""
@@ -212,14 +213,15 @@ class ClientSource:
             each = contact.surveyed(member)
             member.name = member.name or each.settings.get("name") or contact.url
             return each
-        reasons = []
+        each, reasons = Surveyed(member), []
         for url in member.clientURLs or self._silent_urls_on_host_of(member):
-            contact = self._contacts.get(parse_endpoint(url).address)
             reason = "not tried, because only some of the URLs use TLS; add it to --endpoints"
-            if contact is not None:
+            if contact := self._contacts.get(parse_endpoint(url).address):
                 reason = contact.error or "another member responds there"
+                each.is_silent |= contact.is_silent
+            each.is_unasked |= contact is None or not contact.error
             reasons.append(f"{url}: {reason}")
-        return Surveyed(member, error="; ".join(reasons) or "it has no client URL")
+        return replace(each, error="; ".join(reasons) or "it has no client URL")
 
     def _silent_urls_on_host_of(self, member: Member) -> list[str]:
         """Return the endpoints that may belong to a member that has published no client URL."""
@@ -243,12 +245,12 @@ class ClientSource:
             self._visits.append(asyncio.create_task(self._visit(contact)))
 
     async def _connect(self, contact: Contact) -> None:
-        dial_s, contact.error = self._timeouts.dial_s, ""
+        dial_s, contact.error, contact.is_silent = self._timeouts.dial_s, "", False
         try:
             until = self._io.now() + dial_s
             contact.connection = await self._io.connect([contact.endpoint], until, lambda: True)
         except DialTimeout:
-            contact.error = f"no response within {dial_s:g}s"
+            contact.error, contact.is_silent = f"no response within {dial_s:g}s", True
         except DialError as error:
             contact.error = str(error).rpartition(": connect: ")[2]
 
@@ -258,7 +260,7 @@ class ClientSource:
         target = pages.state_target(each.address for each in self._endpoints) + more
         page = await pages.fetch(contact.endpoint, self._page_tls, target, timeout_s, self._token)
         if not more:
-            contact.are_facts_late = page.error == "timed out"
+            contact.are_facts_late = page.has_timed_out
         return pages.facts_in_state(page.text)
 
     @property
@@ -280,7 +282,7 @@ class ClientSource:
             facts = contact.facts = await self._state(contact, self._timeouts.dial_s)
             if facts and facts.state and facts.status is None:
                 connecting.cancel()  # A member accepts gRPC connections only when it is ready.
-                contact.error = f"it is not ready ({facts.state.phase})"
+                contact.error, contact.is_silent = f"it is not ready ({facts.state.phase})", False
         if contact.connection is None:
             return
         try:
@@ -312,9 +314,8 @@ class ClientSource:
             self._login = None
 
     async def _list_members(self, contact: Contact) -> None:
-        listed = await self._call(
-            contact, methods.MEMBER_LIST, MemberListRequest(), MemberListResponse
-        )
+        request = MemberListRequest()
+        listed = await self._call(contact, methods.MEMBER_LIST, request, MemberListResponse)
         self._members = self._members or listed.members
         self._add_members(self._members)
 
@@ -337,8 +338,7 @@ class ClientSource:
         )
         metrics = pages.Metrics(text.text)
         derived = pages.status_of(metrics)
-        status = status or derived
-        if status is None:
+        if (status := status or derived) is None:
             return
         if derived is not None and _id_of(derived) != _id_of(status):  # behind a load balancer
             version, metrics = pages.Page(), pages.Metrics("")
@@ -423,7 +423,7 @@ class ClientSource:
             return None
         timeout_s = max(self._timeouts.request_s, each.probe_timeout_s)
         page = await pages.fetch(contact.endpoint, self._page_tls, pages.READYZ, timeout_s)
-        if page.error == "timed out":
+        if page.has_timed_out:
             return pages.timed_out(timeout_s)
         if probe := pages.probe_in(page.text):
             late = "its large responses time out, although small responses arrive"

@@ -1,9 +1,8 @@
-"""What can be wrong with a member's data, as a word that reveals neither paths nor names.
-
-Faults are recognized by their messages, because a waiting petcd 0.3.0 reports only the message.
-"""
+"""What can be wrong with a member's data, as a word that reveals neither paths nor names."""
 
 from enum import StrEnum
+
+from petcd.base import reasons
 
 
 class Fault(StrEnum):
@@ -19,14 +18,14 @@ class Fault(StrEnum):
     OTHER = "other"
 
 
-_PHRASES = {
-    Fault.DISPLACED: ("is no longer at its path",),
+_PHRASES = {  # etcd and the operating system define the literals.
+    Fault.DISPLACED: (reasons.DISPLACED,),
     Fault.DISK_FULL: ("No space left on device", "Disk quota exceeded"),
-    Fault.OTHER_HISTORY: ("another history",),
-    Fault.CORRUPT: ("is corrupt", "the corrupt database", "cannot read the database"),
-    Fault.OUTDATED: ("is an outdated copy", "Was the raft log corrupted, truncated, or lost?"),
-    Fault.MISSING: ("has already been bootstrapped", "WAL is missing or incomplete"),
-    Fault.DISK_FAILED: ("storage failed",),
+    Fault.OTHER_HISTORY: (reasons.ANOTHER_HISTORY,),
+    Fault.CORRUPT: (reasons.IS_CORRUPT, reasons.CORRUPT_DATABASE, reasons.UNREADABLE_DATABASE),
+    Fault.OUTDATED: (reasons.OUTDATED_COPY, "Was the raft log corrupted, truncated, or lost?"),
+    Fault.MISSING: ("has already been bootstrapped", reasons.WAL_MISSING),
+    Fault.DISK_FAILED: (reasons.STORAGE_FAILED,),
 }
 
 

@@ -62,6 +62,7 @@ class Page(NamedTuple):
     text: str = ""
     certificate: bytes | None = None
     error: str = ""
+    has_timed_out: bool = False
 
 
 class Metrics:
@@ -136,7 +137,7 @@ async def fetch(
         status, text = response[9:12], response.partition(b"\r\n\r\n")[2].decode(errors="replace")
         return Page(text if bytes(status) in (b"200", b"503") else "", certificate)
     except (OSError, AddressError, ValueError, OverflowError) as error:
-        return Page(error=str(error) or "timed out")
+        return Page(error=str(error) or "timed out", has_timed_out=not str(error))
 
 
 async def _connect(

@@ -62,6 +62,8 @@ class Surveyed:
     probe: Probe | None = None
     relayed: MemberFacts | None = None
     resolved: dict[str, list[str]] = field(default_factory=dict)
+    is_silent: bool = False  # A URL gave no response in time.
+    is_unasked: bool = False  # A URL was not tried, or leads to another member.
 
     @property
     def name(self) -> str:

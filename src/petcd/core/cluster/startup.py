@@ -27,6 +27,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
+from petcd.base.reasons import ANOTHER_HISTORY, DOES_NOT_RESPOND, OUTDATED_COPY
 from petcd.core.cluster.ids import format_id
 from petcd.core.cluster.join_rules import Applicant, is_joining
 from petcd.core.cluster.membership import MemberInfo, Membership
@@ -173,7 +174,7 @@ def decide_bootstrap(own: Candidate, expected: int, responses: Responses) -> Dec
 
 def _not_offered(response: Report | Silence) -> str:
     if isinstance(response, Silence):
-        return f"does not respond ({response.why})"
+        return f"{DOES_NOT_RESPOND} ({response.why})"
     if response.cluster_id:
         return f"has data of the cluster {format_id(response.cluster_id)}, and is not ready"
     if not response.is_empty:
@@ -293,7 +294,7 @@ def decide_identity(
     if any(report.has_leader and report.lists_urls for report in rivals):
         return Decision(
             Action.REFUSE,
-            "the data directory has another history than the cluster at the --join URLs, which "
+            f"the data directory has {ANOTHER_HISTORY} than the cluster at the --join URLs, which "
             f"lists this member's peer URL: {SEPARATE_DATA}. Move the data directory away to join "
             "that cluster, or stop that cluster to keep this data",
         )
@@ -326,7 +327,7 @@ def _why_id_is_lost(stored: Stored, reports: Sequence[Report], confirmed: Standi
     is_running = any(report.member_id == stored.member_id for report in reports)
     if (witnesses := rollback_witnesses(stored, reports)) and not is_running:
         return (
-            f"the data is an outdated copy: its log ends at index {stored.last_index}, but the "
+            f"the data {OUTDATED_COPY}: its log ends at index {stored.last_index}, but the "
             f"member {own_id} has acknowledged index {witnesses[0].acknowledged}"
         )
     return ""

@@ -4,6 +4,8 @@ Each exception carries only data, such as the lease ID. The API layer turns it i
 message that clients see.
 """
 
+from petcd.base.reasons import IS_CORRUPT
+
 
 class LeaseError(Exception):
     """Base class of lease errors.
@@ -46,6 +48,6 @@ class LeaseRecordCorrupt(Exception):
     """A row of the lease bucket is corrupt. The member must not start with such data."""
 
     def __init__(self, key: bytes, reason: str) -> None:
-        super().__init__(f"lease record {key.hex()} is corrupt: {reason}")
+        super().__init__(f"lease record {key.hex()} {IS_CORRUPT}: {reason}")
         self.key = key
         self.reason = reason

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from typing import NoReturn
 
+from petcd.base.reasons import ANOTHER_HISTORY
+
 
 class RaftError(Exception):
     """Base class of expected errors. `str()` returns the text that etcd's raft library uses."""
@@ -92,7 +94,7 @@ class OtherHistory(Exception):
     def __init__(self, leader_id: int, what: str) -> None:
         self.leader_id = leader_id
         super().__init__(
-            f"the leader {leader_id:x} has another history, which contradicts this member's "
+            f"the leader {leader_id:x} has {ANOTHER_HISTORY}, which contradicts this member's "
             f"{what}: disks were rolled back, wiped or restored. This member may have the only "
             "copy of some writes. To continue with its data, stop all members and run `petcd "
             "recover` here. Otherwise, move the data directory away and start it with --join"

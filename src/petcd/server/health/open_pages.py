@@ -62,7 +62,8 @@ class OpenPages:
             *(_fetch(self._at_clients, url) for url in member.clientURLs[:1]),
         )
         facts = next((each for each in results if isinstance(each, MemberFacts)), None)
-        return Surveyed(member, facts, "" if facts else str([*results, "its URL is unknown"][0]))
+        why = "" if facts else [*results, "its URL is unknown"][0]
+        return Surveyed(member, facts, str(why), is_silent=isinstance(why, TimeoutError))
 
     async def probe(self, each: Surveyed) -> Probe | None:
         """Run a member's health check, at the first of its URLs that offers one."""
@@ -133,7 +134,7 @@ class OpenPages:
         return Survey(listed if any(each.facts is facts for each in listed) else [*listed, own])
 
 
-async def _fetch(client: HttpClient, url: str) -> MemberFacts | str:
+async def _fetch(client: HttpClient, url: str) -> MemberFacts | TimeoutError | str:
     """Return the facts at `url`, or why there are none."""
     try:
         response = await client.fetch(url, "GET", state_target(), timeout_s=MEMBER_TIMEOUT_S)
@@ -142,7 +143,7 @@ async def _fetch(client: HttpClient, url: str) -> MemberFacts | str:
     except TlsFailed:
         return "tls: a certificate was rejected"
     except (ExchangeFailed, OSError):
-        return f"no response within {MEMBER_TIMEOUT_S:g}s"
+        return TimeoutError(f"no response within {MEMBER_TIMEOUT_S:g}s")
     if response.status not in (200, 404):  # etcd lacks the page.
         return f"HTTP status {response.status}"
     return facts_in_state(response.body.decode(errors="replace")) or MemberFacts()

@@ -31,6 +31,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple, Protocol, TypeVar
 
+from petcd.base.reasons import NO_PEER_RESPONDS, TIMED_OUT, WAITS_FOR_VOLUME
 from petcd.client import errors, methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.credentials import Credentials
@@ -197,7 +198,7 @@ class Joining:
                 if is_early and old is not None and old.is_started and not old.is_learner:
                     raise _NotYet(
                         f"the data of the member {format_id(old.id)} is missing, so this member "
-                        f"waits {volume_wait_s:g}s for its volume before it takes a new ID"
+                        f"waits {volume_wait_s:g}s {WAITS_FOR_VOLUME} before it takes a new ID"
                     )
                 return await self._request(old, record, members)
             except (ClientError, _NotYet) as obstacle:
@@ -362,7 +363,7 @@ def explain(error: ClientError) -> str:
     if error.message == _NOT_READY:
         return f"{_NOT_READY}; if this lasts, `petcd doctor` shows what the leader is waiting for"
     if isinstance(error, errors.DeadlineExceeded) and not errors.timeout_cause(error):
-        return "timed out: no cluster with a quorum responds at the --join URLs"
+        return f"{TIMED_OUT}: no cluster with a quorum responds at the --join URLs"
     return error.explain()
 
 
@@ -414,7 +415,7 @@ class JoinLink:
         if not known:
             urls = ",".join(url for member in started for url in member.peer_urls)
             raise Unavailable(
-                f"no member responds at its peer URL ({urls}); check the network and this "
+                f"{NO_PEER_RESPONDS} ({urls}); check the network and this "
                 "member's --peer-cert-file and --peer-trusted-ca-file"
             )
         if all(versions.cluster == "not_decided" for versions in known):

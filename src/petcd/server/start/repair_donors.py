@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from petcd.base.reasons import NO_DONOR_RESPONDS
 from petcd.core.cluster import MemberInfo
 from petcd.server.peers.rafthttp.remote_requests import (
     MEMBERS_TIMEOUT_S,
@@ -54,7 +55,7 @@ async def find_donors(cluster: ClusterMembers, urls: Iterable[str], own_id: int)
     newest = {member_id: each for member_id, each in found.items() if each is not None}
     peers = [peer for peer in peers if peer.info.id in newest]
     if not peers:
-        raise RepairFailed("; ".join(["no other member of this cluster responds", *problems]))
+        raise RepairFailed("; ".join([NO_DONOR_RESPONDS, *problems]))
     peers.sort(key=lambda peer: -newest[peer.info.id].revision)
     members, do_differ = [peer.info for peer in peers], False
     for peer in peers:

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from petcd.api.doctor.data_faults import Fault
 from petcd.base.frozen import Frozen
+from petcd.base.reasons import CORRUPT_DATABASE, IS_CORRUPT
 from petcd.core.cluster import format_id
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
@@ -129,12 +130,12 @@ class Restart(Frozen):
         repair = Repair(self.config, self.data_dir, self.peers, alarm)
 
         def report(why: str) -> None:
-            reason = f"the database is corrupt; not repaired: {why}"
+            reason = f"the database {IS_CORRUPT}; not repaired: {why}"
             if reason != state.reason():
                 log.error("waiting to repair the corrupt database", damage=damage, error=reason)
             state.enter(Phase.WAITING, reason)
 
-        state.enter(Phase.LOADING, "repairing the corrupt database")
+        state.enter(Phase.LOADING, f"repairing {CORRUPT_DATABASE}")
         repaired = await repair.run(self.listen, report)
         state.repaired = Fault.CORRUPT
         state.enter(Phase.LOADING)

@@ -26,6 +26,12 @@ def down(n: int, error: str = "connection refused") -> Surveyed:
     return Surveyed(Member(ID=n, name=f"m{n}", clientURLs=[f"http://m{n}:2379"]), error=error)
 
 
+def frozen(n: int) -> Surveyed:
+    each = down(n, "no response within 2s")
+    each.is_silent = True
+    return each
+
+
 def up(n: int, *, leader: int = 1, revision: int = 50, timeline: int = REAL) -> Surveyed:
     state = d.StateFacts(
         phase="ready" if leader else "waiting",
@@ -116,7 +122,7 @@ def test_a_member_that_may_be_running_is_neither_restarted_nor_replaced() -> Non
     assert first.code == "member_tls_failed" and not first.fallback
     witness = up(1)
     witness.facts.connected = d.ConnectedPeers(IDs=[2, 3])
-    first = incidents(witness, up(2), down(3, "no response within 2s"))[0]
+    first = incidents(witness, up(2), frozen(3))[0]
     assert not first.fallback and not hosts(first.commands, "systemctl")
 
 
@@ -148,7 +154,7 @@ def test_the_survivor_with_the_higher_term_is_recovered() -> None:
 
 
 def test_a_rebuild_moves_no_data_that_it_has_not_examined() -> None:
-    members = up(1, leader=0), down(2, "no response within 2s"), down(3)
+    members = up(1, leader=0), frozen(2), down(3)
     first = incidents(*members)[0]
     assert "m2, m3 is destroyed" in first.fallback_if and "m2" not in hosts(first.fallback, "")
     assert hosts(first.fallback, "verify --expect-lost|recover|set-aside") == ["m3", "m1", "m3"]
@@ -157,7 +163,7 @@ def test_a_rebuild_moves_no_data_that_it_has_not_examined() -> None:
 
 
 def test_nothing_is_rebuilt_beside_a_majority_that_may_be_serving() -> None:
-    found = incidents(up(1, leader=0), down(2, "no response"), down(3, "no route to host"))
+    found = incidents(up(1, leader=0), frozen(2), down(3, "no route to host"))
     assert not any(each.fallback for each in found)
 
 
@@ -168,7 +174,7 @@ def test_a_false_exit_notice_removes_no_precaution(fault: str) -> None:
             peer.exit_fault = fault
         return incidents(witness, *others)[0]
 
-    first = advice(up(1, leader=0), down(2, "no response"), down(3))
+    first = advice(up(1, leader=0), frozen(2), down(3))
     assert "m2, m3 is destroyed" in first.fallback_if and not hosts(first.commands, "stop")
     assert hosts(first.fallback, "verify --expect-lost|set-aside") == ["m3", "m3"]
     leader = up(1)
@@ -181,7 +187,7 @@ def test_a_wrong_peer_key_is_named_also_if_the_other_side_is_silent() -> None:
     rejected, leader = up(3, leader=0), up(1)
     for link in (*rejected.state.peers[:2], leader.state.peers[2]):
         link.has_tls_error = True
-    silent = [down(n, "no response") for n in (1, 2, 3)]
+    silent = [frozen(n) for n in (1, 2, 3)]
     assert "peer_tls_failed" in outline(incidents(*silent[:2], rejected))
     found = incidents(leader, up(2), silent[2])
     assert outline(found)[:2] == ["peer_tls_failed", "+member_unreachable"]
@@ -189,7 +195,7 @@ def test_a_wrong_peer_key_is_named_also_if_the_other_side_is_silent() -> None:
 
 
 def test_pods_of_the_chart_get_kubectl_commands() -> None:
-    members = up(1), up(2), down(3, "no response")
+    members = up(1), up(2), frozen(3)
     members[0].disks.volumes = [d.Volume(use="data", free_bytes=1, total_bytes=1 << 30)]
     members[0].state.settings.append(d.Setting(name="statefulset"))
     assert '"${POD:?}"' in incidents(*members)[1].commands[0].command
@@ -229,7 +235,7 @@ def test_a_separately_restored_member_is_replaced_only_without_a_doubt(doubt: st
     if doubt == "never ran":
         restored.member.clientURLs = []
     if doubt == "silent":
-        restored.error = "no response"
+        restored.error, restored.is_silent = "no response", True
     first = incidents(*serving, restored)[0]
     assert ("m3" in hosts(first.fallback, "set-aside")) == (not doubt)
     assert ("give up that of m3" in first.fallback_if) == (not doubt)
@@ -445,7 +451,7 @@ def test_a_member_without_a_cause_comes_with_the_evidence() -> None:
     cut_off = up(3, leader=0)
     cut_off.state.peers[0].error = "i/o timeout"
     assert "it cannot reach m1 (i/o timeout)" in incidents(up(1), up(2), cut_off)[0].problem
-    moved = down(3, "no response within 2s")
+    moved = frozen(3)
     moved.resolved = {"m3": ["10.0.0.99"]}
     assert "m3 resolves to 10.0.0.99" in incidents(up(1), up(2), moved)[0].problem
 

@@ -1,0 +1,22 @@
+"""The phrases by which `petcd doctor` recognizes why a member waits or has exited.
+
+petcd 0.3.0 and 0.4.0 report a reason for waiting only as text, so these phrases are a protocol. The
+rest of a message may be reworded, but its phrase must not change.
+"""
+
+# Why a member cannot join the cluster or repair its database yet.
+WAITS_FOR_VOLUME = "for its volume"
+TIMED_OUT = "timed out"
+NO_PEER_RESPONDS = "no member responds at its peer URL"
+NO_DONOR_RESPONDS = "no other member of this cluster responds"
+DOES_NOT_RESPOND = "does not respond"
+
+# What is wrong with a member's data.
+DISPLACED = "is no longer at its path"
+ANOTHER_HISTORY = "another history"
+IS_CORRUPT = "is corrupt"
+CORRUPT_DATABASE = "the corrupt database"
+UNREADABLE_DATABASE = "cannot read the database"
+OUTDATED_COPY = "is an outdated copy"
+WAL_MISSING = "WAL is missing or incomplete"
+STORAGE_FAILED = "storage failed"
