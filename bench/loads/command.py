@@ -3,10 +3,10 @@
 import argparse
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import AsyncExitStack
 from pathlib import Path
-from statistics import median
+from statistics import mean, median
 
 from bench.loads.releases import COMMITS, LAST_RELEASE
 from bench.loads.setups import (
@@ -52,8 +52,8 @@ def options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--together",
         action="store_true",
-        help="run the builds of petcd at the same time, so that noise affects them equally; the "
-        "ratios to etcd are then meaningless",
+        help="omit etcd, and run the builds of petcd at the same time on the same cores, so that "
+        "noise affects them equally",
     )
     parser.add_argument("--readme", action="store_true", help="update the tables in the docs")
     chosen = parser.parse_args(arguments)
@@ -74,39 +74,42 @@ def options(arguments: list[str]) -> argparse.Namespace:
         os.environ["PETCD_REAL_ETCD"] = str(chosen.etcd.resolve())
     release = chosen.release or (LAST_RELEASE if compiled() and not chosen.quick else "none")
     chosen.releases = [each for each in reversed(COMMITS) if release in (each, "all")]
+    if chosen.together and not chosen.releases:
+        parser.error("--together needs a --release to compare with")
     return chosen
 
 
-def other_builds(setup: str, chosen: argparse.Namespace) -> list[str]:
-    """Return the builds of petcd that a setup compares with the current build."""
+def other_kinds(setup: str, chosen: argparse.Namespace) -> list[str]:
+    """Return the servers that a setup compares with the current build. Ratios are to the first."""
     has_plain = chosen.with_plain and not SETUPS[setup].round_trip_s
-    return [PLAIN, *chosen.releases] if has_plain else list(chosen.releases)
+    return [*["etcd"] * (not chosen.together), *[PLAIN] * has_plain, *chosen.releases]
 
 
 async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str], None]) -> Rows:
-    """Run the loads against all servers, which take turns to go first. Return the medians."""
+    """Run the loads against all servers, which take turns to go first. Return the averages."""
     program = build_go_program(SOURCE)
     keys, rounds, duration_s = (QUICK_KEYS, 1, 0.2) if chosen.quick else (KEYS, chosen.repeat, 2.0)
     rows: Rows = {}
     delays = SETUPS[setup]
+    # Two builds' medians could come from different rounds, and so from different noise.
+    average: Callable[[Iterable[float]], float] = mean if chosen.together else median
     async with AsyncExitStack() as stack:
         targets = [
             await stack.enter_async_context(running_target(kind, delays, program, keys))
-            for kind in ("petcd", "etcd", *other_builds(setup, chosen))
+            for kind in ("petcd", *other_kinds(setup, chosen))
         ]
-        ours, etcd, *others = targets
-        turns = [[ours, *others], [etcd]] if chosen.together else [[each] for each in targets]
         default = [name for name, load in LOADS.items() if delays.round_trip_s or not load.pause_s]
         for name in chosen.names or default:
             runs: dict[object, list[Figures]] = {target: [] for target in targets}
             for number in range(rounds):
-                first = number % len(turns)
-                for turn in turns[first:] + turns[:first]:
+                first = number % len(targets)
+                order = targets[first:] + targets[:first]
+                for turn in [order] if chosen.together else [[each] for each in order]:
                     load, start = LOADS[name], asyncio.Barrier(len(turn))
                     found = await asyncio.gather(*(t.run(load, duration_s, start) for t in turn))
                     for target, figures in zip(turn, found, strict=True):
                         runs[target].append(figures)
-            rows[name] = [Figures(*map(median, zip(*r, strict=True))) for r in runs.values()]
+            rows[name] = [Figures(*map(average, zip(*r, strict=True))) for r in runs.values()]
             say(row(setup, name, rows[name]))
     return rows
 
@@ -118,7 +121,8 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
     try:
         other = str(chosen.etcd) if chosen.etcd else f"etcd {real_version()}"
         for setup in [chosen.setup] if chosen.setup else SETUPS:
-            titles[setup] = [other, *(f"petcd {build}" for build in other_builds(setup, chosen))]
+            kinds = other_kinds(setup, chosen)
+            titles[setup] = [other if kind == "etcd" else f"petcd {kind}" for kind in kinds]
             say(f"\n{SETUPS[setup].title}\n\n{heading(setup, titles[setup])}")
             results[setup] = await run_setup(setup, chosen, say)
     except (GoUnavailable, ServerFailed) as error:

@@ -3,9 +3,11 @@
 import asyncio
 import contextlib
 import json
+import os
 import subprocess
 from collections.abc import AsyncIterator, Callable
 from http.client import HTTPConnection
+from itertools import cycle
 from pathlib import Path
 from typing import NamedTuple
 
@@ -135,7 +137,8 @@ class Target:
         )
         assert process.stdout is not None
         await process.stdout.readline()  # all clients have connected
-        if start is not None:
+        if start is not None and start.parties > 1:
+            self._pin(process.pid)
             await start.wait()
         before_s = self._cpu_s()
         result = json.loads(await self._finish(process))
@@ -160,6 +163,15 @@ class Target:
             cpu_s.append(sum(self._cpu_s_of(m) for m in members if m.process is not killed))
         result = json.loads(await self._finish(process))
         return Storm(result["served"], result["leases_lost"], result["worst"], cpu_s[1] - cpu_s[0])
+
+    def _pin(self, client_pid: int) -> None:
+        """Assign the cores by role. Otherwise, the kernel favors one of two equal clusters."""
+        leader, members = self._leader(), self._cluster.members
+        pids = [m.process.pid for m in members[leader:] + members[:leader] if m.process]
+        for pid, core in zip([*pids, client_pid], cycle(sorted(os.sched_getaffinity(0)))):
+            for thread in Path(f"/proc/{pid}/task").glob("*"):
+                with contextlib.suppress(ProcessLookupError):
+                    os.sched_setaffinity(int(thread.name), {core})
 
     def _leader(self) -> int:
         """Return the leader's position. Unlike Status, the metrics need no login."""
