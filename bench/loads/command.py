@@ -3,7 +3,8 @@
 import argparse
 import asyncio
 import os
-from collections.abc import Callable, Iterable
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 from statistics import mean, median
@@ -53,7 +54,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         "--together",
         action="store_true",
         help="omit etcd, and run the builds of petcd at the same time on the same cores, so that "
-        "noise affects them equally",
+        "noise affects them equally; the rounds are repeated with the start order reversed",
     )
     parser.add_argument("--readme", action="store_true", help="update the tables in the docs")
     chosen = parser.parse_args(arguments)
@@ -85,32 +86,43 @@ def other_kinds(setup: str, chosen: argparse.Namespace) -> list[str]:
     return [*["etcd"] * (not chosen.together), *[PLAIN] * has_plain, *chosen.releases]
 
 
+def _turns(kinds: list[str], rounds: int, *, together: bool) -> Iterator[list[str]]:
+    """Yield the servers that run at the same time. Another server goes first in each round."""
+    for number in range(rounds):
+        first = number % len(kinds)
+        order = kinds[first:] + kinds[:first]
+        yield from [order] if together else [[kind] for kind in order]
+
+
 async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str], None]) -> Rows:
-    """Run the loads against all servers, which take turns to go first. Return the averages."""
+    """Run the loads against all servers, and return the averages."""
     program = build_go_program(SOURCE)
     keys, rounds, duration_s = (QUICK_KEYS, 1, 0.2) if chosen.quick else (KEYS, chosen.repeat, 2.0)
     rows: Rows = {}
     delays = SETUPS[setup]
     # Two builds' medians could come from different rounds, and so from different noise.
     average: Callable[[Iterable[float]], float] = mean if chosen.together else median
-    async with AsyncExitStack() as stack:
-        targets = [
-            await stack.enter_async_context(running_target(kind, delays, program, keys))
-            for kind in ("petcd", *other_kinds(setup, chosen))
-        ]
-        default = [name for name, load in LOADS.items() if delays.round_trip_s or not load.pause_s]
-        for name in chosen.names or default:
-            runs: dict[object, list[Figures]] = {target: [] for target in targets}
-            for number in range(rounds):
-                first = number % len(targets)
-                order = targets[first:] + targets[:first]
-                for turn in [order] if chosen.together else [[each] for each in order]:
-                    load, start = LOADS[name], asyncio.Barrier(len(turn))
-                    found = await asyncio.gather(*(t.run(load, duration_s, start) for t in turn))
-                    for target, figures in zip(turn, found, strict=True):
-                        runs[target].append(figures)
-            rows[name] = [Figures(*map(average, zip(*r, strict=True))) for r in runs.values()]
-            say(row(setup, name, rows[name]))
+    default = [name for name, load in LOADS.items() if delays.round_trip_s or not load.pause_s]
+    kinds = ["petcd", *other_kinds(setup, chosen)]
+    # Of two equal clusters that run together, the one that started first is measurably slower.
+    start_orders = [kinds[::-1], kinds] if chosen.together else [kinds]
+    runs: defaultdict[tuple[str, str], list[Figures]] = defaultdict(list)
+    for start_order in start_orders:
+        async with AsyncExitStack() as stack:
+            targets = {
+                kind: await stack.enter_async_context(running_target(kind, delays, program, keys))
+                for kind in start_order
+            }
+            for name in chosen.names or default:
+                for turn in _turns(kinds, rounds, together=chosen.together):
+                    start = asyncio.Barrier(len(turn))
+                    running = (targets[kind].run(LOADS[name], duration_s, start) for kind in turn)
+                    for kind, figures in zip(turn, await asyncio.gather(*running), strict=True):
+                        runs[name, kind].append(figures)
+                if start_order is kinds:
+                    columns = (zip(*runs[name, kind], strict=True) for kind in kinds)
+                    rows[name] = [Figures(*map(average, each)) for each in columns]
+                    say(row(setup, name, rows[name]))
     return rows
 
 
