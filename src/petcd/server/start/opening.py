@@ -177,7 +177,9 @@ class Opening:
         held = replay.hard_state
         is_new = not conf_state.voters and held.is_empty()
         # A torn first write leaves only some of the bootstrap entries, so write them all again.
-        if is_new and all(e.term == 1 for e in replay.entries) and (initial := members(identity)):
+        # Without a hard state, this member has neither voted nor acknowledged an entry.
+        is_unfinished = is_new and all(e.term == 1 for e in replay.entries)
+        if is_unfinished and not self._config.force_new_cluster and (initial := members(identity)):
             return self.found(wal, backend, identity, initial)
         # The WAL is not synced when only the commit index changes, so the commit index in the WAL
         # can be lower than the database's applied index. Every applied entry was committed, so use
