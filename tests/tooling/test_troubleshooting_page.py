@@ -6,6 +6,8 @@ import re
 
 from doc_examples import DOCS
 
+from petcd.base import reasons
+
 PAGE = DOCS / "operating/troubleshooting.md"
 SOURCE = DOCS.parent / "src/petcd"
 COMMANDS = ("etcdctl ", "petcd ", "journalctl ", "--initial-cluster-state ")
@@ -14,7 +16,12 @@ PLACEHOLDER = "\0"
 
 @functools.cache
 def sources() -> list[str]:
-    return [path.read_text() for path in SOURCE.rglob("*.py")]
+    """Return each module's text, with the shared phrases written out in its f-strings."""
+
+    def phrase(field: re.Match[str]) -> str:
+        return getattr(reasons, field[1], field[0])
+
+    return [re.sub(r"\{([A-Z_]+)\}", phrase, path.read_text()) for path in SOURCE.rglob("*.py")]
 
 
 @functools.cache
