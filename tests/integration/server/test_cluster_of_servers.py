@@ -125,9 +125,9 @@ def test_a_client_renews_its_leases_at_any_member(make):
         client = cluster.servers[name]._parts.peer_port.network.client
         connect, dialled = client.connect, []
 
-        async def counted(address, connect=connect, dialled=dialled):
+        async def counted(address, connect=connect, dialled=dialled, **options):
             dialled.append(address)
-            return await connect(address)
+            return await connect(address, **options)
 
         client.connect = counted
         assert [(r.ID, r.TTL) for r in renewals(cluster, name, [7])] == [(7, 60)]
