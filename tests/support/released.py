@@ -6,7 +6,13 @@ from external_tools import missing_tool, require_tool
 
 from testkit.releases import MissingCommit, extract_commit
 
-RELEASES = {"0.1.0": "37fcd43", "0.2.0": "e062f1f1", "0.3.0": "79013b06", "0.4.0": "c797d4ab"}
+RELEASES = {
+    "0.1.0": "37fcd43",
+    "0.2.0": "e062f1f1",
+    "0.3.0": "79013b06",
+    "0.4.0": "c797d4ab",
+    "0.5.0": "bd948adc",
+}
 
 
 def extract_release(*paths: str, version: str = "0.1.0") -> Path:
