@@ -12,6 +12,9 @@ Those files look like the outdated copy that stays behind when an operator moves
 volume. Each member therefore records the volumes that it has used, outside of those volumes. A new
 volume has no record yet, so a member first waits a limited time for a volume that mounts at boot.
 
+A name can contain any byte that is not a separator of its file's format. Python's `split()` and
+`splitlines()` know more separators, so they must not be used on these files.
+
 Sources: the manual pages fstab(5), systemd.mount(5), proc_pid_mountinfo(5) and sd_booted(3).
 """
 
@@ -29,6 +32,7 @@ USED_VOLUMES_DIR = "/var/lib/etcd-volumes"
 """Has an empty file for each volume that a member has used. The systemd unit creates it."""
 _UNUSED = "unused-"  # before the name of a volume that did not appear
 _UNIT_FILES = ("etc/systemd/system/*.mount", "run/systemd/system/*.mount")
+_ESCAPE = re.compile(rb"\\([0-7]{3})")
 
 
 def missing_volume(*paths: str, has_files: bool = False, root: str = "/") -> str:
@@ -108,19 +112,22 @@ def _volumes_of(paths: Iterable[str], root: str) -> Iterator[tuple[str, bool, bo
 
 def _configured_volumes(root: str) -> Iterator[tuple[str, str, bool]]:
     """Yield the mount point and the source of each volume, and whether it may mount at boot."""
-    for line in _read(os.path.join(root, "etc/fstab")).splitlines():
-        fields = line.split()
-        if len(fields) >= 2 and not fields[0].startswith("#"):
-            yield (
-                _path(fields[1]),
-                _path(fields[0]),
-                "noauto" not in "".join(fields[3:4]).split(","),
-            )
+    for line in _read(os.path.join(root, "etc/fstab")).split("\n"):
+        fields = [_unescape(each) for each in re.findall(r"[^ \t]+", line.removesuffix("\r"))]
+        if len(fields) >= 2 and not line.lstrip(" \t").startswith("#"):
+            options = "".join(fields[3:4]).split(",")
+            yield _path(fields[1]), _path(fields[0]), "noauto" not in options
     for pattern in _UNIT_FILES:
         for name in glob.glob(pattern, root_dir=root):
-            text = _read(os.path.join(root, name))
-            values = dict(re.findall(r"(?m)^\s*(What|Where)\s*=\s*(.*\S)", text))
+            values = dict(_unit_settings(_read(os.path.join(root, name))))
             yield _path(values.get("Where", "")), _path(values.get("What", "")), True
+
+
+def _unit_settings(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the names and values in a unit file, in which paths have no octal escapes."""
+    for line in re.split(r"[\n\r\0]", text):
+        name, _, value = line.partition("=")
+        yield name.strip(" \t"), value.strip(" \t").replace("%%", "%")
 
 
 def _mount_points(mount_table: str) -> Iterator[str]:
@@ -129,19 +136,26 @@ def _mount_points(mount_table: str) -> Iterator[str]:
     systemd binds a service's writable directories onto themselves, with or without their volumes.
     A Btrfs subvolume can look the same, but is a volume.
     """
-    rows = {fields[0]: fields for line in mount_table.splitlines() if (fields := line.split())}
+    lines = (line.split(" ") for line in mount_table.split("\n"))
+    rows = {fields[0]: fields for fields in lines if len(fields) > 5 and all(fields[:5])}
     for _, parent_id, device, source, target, *options in rows.values():
         parent = rows.get(parent_id)
-        if parent and parent[2] == device and f"subvol={source}" not in options[-1].split(","):
+        is_subvolume = f"subvol={_unescape(source)}" in map(_unescape, options[-1].split(","))
+        if parent and parent[2] == device and not is_subvolume:
             covered = os.path.join(parent[3], os.path.relpath(target, parent[4]))
             if os.path.normpath(covered) == source:
                 continue
-        yield _path(target)
+        yield _path(_unescape(target))
 
 
-def _path(field: str) -> str:
-    """Decode octal escapes, such as `\\040` for a space, and normalize the path."""
-    return os.path.normpath(re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), field))
+def _unescape(field: str) -> str:
+    """Decode octal escapes, such as `\\040`, like mount(8): each is a byte, and NUL is the end."""
+    data = _ESCAPE.sub(lambda code: bytes([int(code[1], 8) & 0xFF]), os.fsencode(field))
+    return os.fsdecode(data.partition(b"\0")[0])
+
+
+def _path(text: str) -> str:
+    return os.path.normpath(text).replace("//", "/")  # `normpath` keeps two leading slashes.
 
 
 def _read(path: str) -> str:

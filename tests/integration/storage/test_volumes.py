@@ -1,5 +1,6 @@
 """Which volumes count as missing, given a system's fstab, mount units and mount table."""
 
+import os
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,7 +20,7 @@ FSTAB = "/dev/sda1 / btrfs defaults\n/dev/sdb /vol/ ext4 noauto 0 2\n/dev/sdc no
 def missing(root: Path, path: str, fstab: str = FSTAB, mounts: str = "") -> str:
     for name, text in {"etc/fstab": fstab, "proc/self/mountinfo": ROOT_MOUNT + mounts}.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).write_text(text)
+        (root / name).write_bytes(os.fsencode(text))
     (root / "run/systemd/system").mkdir(parents=True, exist_ok=True)
     return missing_volume(path, root=str(root))
 
@@ -66,6 +67,55 @@ def test_a_mount_unit_counts_unless_systemd_does_not_run(tmp_path: Path) -> None
     assert missing(tmp_path, "/vol/etcd", fstab="") == "/vol"
     (tmp_path / "run/systemd/system").rmdir()
     assert missing_volume("/vol/etcd", root=str(tmp_path)) == ""
+
+
+ODD = [*"\r\v\f\x1c\x1d\x1e\x1f\x85\xa0\u2028\u2029\udcff\udc85#", "\\", r"\04", r"\089"]
+
+
+@pytest.mark.parametrize("odd", ODD, ids=ascii)
+def test_an_odd_character_is_part_of_a_name(tmp_path: Path, odd: str) -> None:
+    name = f"/vol{odd}x"
+    fstab = f"/dev/a{odd}b {name} ext4\n# old:{odd}/dev/sdb /vol ext4\n"
+    mount = f"2 1 8:16 /a{odd}b {name} rw - ext4 /dev/a{odd}b rw\n"
+    assert missing(tmp_path, name, fstab) == name
+    assert missing(tmp_path, name, fstab, mount) == ""
+    assert missing(tmp_path, "/vol", fstab) == ""
+    assert missing(tmp_path, "/vol", FSTAB, mount) == "/vol"
+
+
+@pytest.mark.parametrize(
+    ("field", "volume"),
+    [(r"/\303\251", "/é"), (r"/\777", "/\udcff"), (r"/a\000b", "/a"), (r"/\134040", r"/\040")],
+    ids=ascii,
+)
+def test_an_escape_in_fstab_is_one_byte(tmp_path: Path, field: str, volume: str) -> None:
+    assert missing(tmp_path, volume, f"/dev/sdb {field}\r\n") == volume
+
+
+@pytest.mark.parametrize(
+    "mounts",
+    [
+        "2 1 0:40 / /vol rw - tmpfs  rw",
+        "3 1 8:1\n4 1 8:1 /  rw\n5 1 8:1 /\\000 /\\000 rw\n2 1 8:16 / /vol rw - ext4 /dev/sdb rw",
+    ],
+    ids=["empty-source", "malformed"],
+)
+def test_an_unusual_row_hides_no_mount(tmp_path: Path, mounts: str) -> None:
+    assert missing(tmp_path, "/vol", mounts=mounts) == ""
+
+
+def test_a_subvolume_can_have_a_comma_in_its_name(tmp_path: Path) -> None:
+    mount = r"2 1 8:1 /@/a,b /a,b rw - btrfs /dev/sda1 rw,subvol=/@/a\054b"
+    assert missing(tmp_path, "/a,b", "/dev/sda1 /a,b btrfs", mount) == ""
+
+
+@pytest.mark.parametrize("odd", [*"\v\f\x1c\x85\xa0\u2028\udcff%", r"\040", r"\000"], ids=ascii)
+def test_a_mount_unit_has_only_the_syntax_of_systemd(tmp_path: Path, odd: str) -> None:
+    (units := tmp_path / "etc/systemd/system").mkdir(parents=True)
+    text = f"[Mount]\r\nWhat=\r\nWhere=/vol{odd.replace('%', '%%')}\r\n"
+    (units / "odd.mount").write_bytes(os.fsencode(text))
+    assert missing(tmp_path, "/vol", fstab="") == ""
+    assert missing(tmp_path, f"/vol{odd}", fstab="") == f"/vol{odd}"
 
 
 DATABASE, WAL = "member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"

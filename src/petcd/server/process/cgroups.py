@@ -46,10 +46,11 @@ def directories(controller: str) -> Iterator[Path]:
     Directories of both cgroup versions are included. They do not necessarily exist.
     """
     try:
-        lines = OWN_GROUPS.read_text().splitlines()
-    except (OSError, ValueError):
+        # A cgroup's name can contain any byte except a line feed.
+        lines = os.fsdecode(OWN_GROUPS.read_bytes()).split("\n")
+    except OSError:
         return
-    for line in lines:
+    for line in filter(None, lines):
         _, _, named = line.partition(":")
         controllers, _, group = named.partition(":")
         if not controllers:

@@ -1,6 +1,7 @@
 """Processors of a container: files of control groups as the kernel writes them."""
 
 import os
+import sys
 
 import pytest
 
@@ -16,7 +17,7 @@ def machine(monkeypatch, tmp_path):
         monkeypatch.setattr(os, "sched_getaffinity", lambda pid: {0, 1, 2, 3}, raising=False)
         monkeypatch.setattr(module, "GROUPS", tmp_path / "groups")
         monkeypatch.setattr(module, "OWN_GROUPS", tmp_path / "own")
-        (tmp_path / "own").write_text(own_groups)
+        (tmp_path / "own").write_bytes(os.fsencode(own_groups))
         for name, text in files.items():
             file = tmp_path / "groups" / name
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -76,3 +77,10 @@ def test_without_control_groups_all_processors_count(machine, monkeypatch, tmp_p
     monkeypatch.delattr(os, "sched_getaffinity")
     monkeypatch.setattr(os, "cpu_count", lambda: None)
     assert processors() == 1
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs file names that are not UTF-8")
+@pytest.mark.parametrize("odd", list("\r\v\f\x1c\x1d\x1e\x85\xa0\u2028\udcff:"), ids=ascii)
+def test_the_name_of_a_group_can_contain_any_byte(machine, odd):
+    machine(f"0::/a{odd}b\n", {f"a{odd}b/cpu.max": "200 100", "a/cpu.max": "100 100"})
+    assert processors() == 2
