@@ -53,3 +53,17 @@ def lock_if_supported(fd: int) -> None:
     except OSError as error:
         if error.errno not in (errno.ENOLCK, *_UNSUPPORTED):
             raise
+
+
+def is_open_as(fd: int, found: os.stat_result) -> bool:
+    """Return whether `found`, which was just read, is the status of `fd`'s file. Raises OSError.
+
+    Where inode numbers derive from paths, a deleted file has the same number as its replacement.
+    """
+    try:
+        own = os.fstat(fd)
+    except OSError as error:
+        if error.errno in (errno.ENOENT, errno.ESTALE):  # how FUSE and NFS report a deleted file
+            return False
+        raise
+    return os.path.samestat(own, found) and (own.st_nlink > 0 or found.st_nlink == 0)

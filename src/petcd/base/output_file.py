@@ -8,7 +8,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import BinaryIO, Self
 
-from petcd.base.file_systems import lock_if_supported, sync_directory, sync_file
+from petcd.base.file_systems import is_open_as, lock_if_supported, sync_directory, sync_file
 
 
 class Staging(Enum):
@@ -110,6 +110,6 @@ def _lock(fd: int, path: str) -> bool:
     try:
         lock_if_supported(fd)
         # The previous writer may have published or removed the file since it was opened here.
-        return os.path.samestat(os.fstat(fd), os.stat(path))
+        return is_open_as(fd, os.stat(path))
     except (BlockingIOError, FileNotFoundError):
         return False

@@ -15,11 +15,14 @@ them only with a file that an earlier, separately confirmed call has created.
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import os
 import re
 from contextlib import suppress
-from typing import Final, NamedTuple
+from typing import Final
+
+from petcd.base.file_systems import is_open_as
 
 DESCRIPTORS = "/proc/self/fd"
 _ANCHORED: Final = re.compile(r"/proc/self/fd/(\d+)(?:/\.(?![\w.]))?")
@@ -27,30 +30,74 @@ _ANCHORED: Final = re.compile(r"/proc/self/fd/(\d+)(?:/\.(?![\w.]))?")
 # The number of descriptors bounds the size.
 _names: Final[dict[str, str]] = {}
 _unanchored: Final[dict[Anchor, Held]] = {}
+_statx: Final = getattr(ctypes.CDLL(None), "statx", None)
+_AT_EMPTY_PATH: Final = 0x1000
+_AT_STATX_FORCE_SYNC: Final = 0x2000
+_STATX_INO: Final = 0x100
+_STATX_BYTES: Final = 256
 
 
-class Held(NamedTuple):
-    """A file or directory that this process has open, and the path that should lead to it.
+class Held:
+    """A file or directory that this process has open as `fd`, and the path that should lead to it.
 
-    While it is open, no other file gets its inode number, and overlayfs and FUSE keep that number.
+    Some file systems derive inode numbers from paths, such as mergerfs with `inodecalc=path-hash`.
+    A rename then changes the number, and a replacement keeps it. `fd` must have been opened under
+    the file's final name, because it can make such a file system report the earlier name's number.
+    The caller closes `fd`, after which `why_lost` means nothing. Raises OSError.
     """
 
-    path: str
-    status: os.stat_result
+    __slots__ = ("_name", "fd", "path", "status")
+
+    def __init__(self, path: str, fd: int) -> None:
+        self.path, self.fd = path, fd
+        self.status = _uncached_status(fd)
+        self._name = _name_of(fd)
+
+    @classmethod
+    def open(cls, path: str) -> Held:
+        """Open the file at `path` for reading. The caller closes `fd`. Raises OSError."""
+        fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            return cls(path, fd)
+        except OSError:
+            os.close(fd)
+            raise
 
     def why_lost(self) -> str:
         """Return what has happened at `path`, or "" unless that is certain. Blocks.
 
         Errors such as EIO, ESTALE and EACCES say nothing about the name. If the disk has really
-        failed, the next write reports that. The check needs no descriptor, so EMFILE cannot occur.
+        failed, the next write reports that. The check opens no descriptor, so EMFILE cannot occur.
         """
         try:
-            found = os.stat(self.path)
+            is_in_place = self._matches(os.stat(self.path))
         except (FileNotFoundError, NotADirectoryError):
             return "deleted, renamed or unmounted"
         except OSError:
             return ""
-        return "" if os.path.samestat(found, self.status) else "replaced, or covered by a mount"
+        return "" if is_in_place else "replaced, or covered by a mount"
+
+    def _matches(self, found: os.stat_result) -> bool:
+        # FUSE answers `fstat` by name, so only the original number reveals a replacement on the
+        # underlying disk. That number no longer applies if the path has followed a rename.
+        return is_open_as(self.fd, found) and (
+            os.path.samestat(found, self.status) or _name_of(self.fd) != self._name
+        )
+
+
+def _uncached_status(fd: int) -> os.stat_result:
+    """After the rename of a parent directory, FUSE's attribute cache has outdated inode numbers."""
+    if _statx is not None:  # The call only refreshes the cache, and may fail.
+        unused = ctypes.create_string_buffer(_STATX_BYTES)
+        _statx(fd, b"", _AT_EMPTY_PATH | _AT_STATX_FORCE_SYNC, _STATX_INO, unused)
+    return os.fstat(fd)
+
+
+def _name_of(fd: int) -> str:
+    """Return the current path of an open file, or "" without `/proc`."""
+    with suppress(OSError):
+        return os.readlink(f"{DESCRIPTORS}/{fd}")
+    return ""
 
 
 class Anchor:
@@ -63,7 +110,7 @@ class Anchor:
         absolute = name if os.path.isabs(name) else os.path.join(os.getcwd(), name)
         self.fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            self.held = Held(absolute, os.fstat(self.fd))
+            self.held = Held(absolute, self.fd)
         except OSError:
             os.close(self.fd)
             raise
@@ -85,7 +132,8 @@ class Anchor:
 def confirm(path: str) -> str:
     """Return `path`. Raises OSError if it should lead into an `Anchor`, but no longer does."""
     for anchor, held in _unanchored.copy().items():
-        if f"{path}/".startswith(f"{anchor.path}/") and (why := held.why_lost()):
+        why = f"{path}/".startswith(f"{anchor.path}/") and held.why_lost()
+        if why and anchor in _unanchored:  # Another thread may have closed the anchor.
             raise OSError(errno.ESTALE, f"the directory was {why}", anchor.path)
     return path
 

@@ -26,6 +26,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self
 
+from petcd.base.file_systems import is_open_as
 from petcd.storage.anchors import Anchor, Held, show_real_paths
 from petcd.storage.errors import DataDirLocked, DataDirUnusable, DirectoryLost, WalLocked
 from petcd.storage.files import FILE_MODE, make_directory
@@ -204,7 +205,7 @@ def _lock(fd: int, path: str) -> bool:
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         # The previous holder may have removed or renamed `path` since it was opened here.
-        return os.path.samestat(os.fstat(fd), os.stat(path))
+        return is_open_as(fd, os.stat(path))
     except (BlockingIOError, FileNotFoundError):
         return False
 

@@ -27,7 +27,7 @@ from typing import Final, Protocol
 from petcd.base.file_systems import sync_directory as sync_directory
 from petcd.base.file_systems import sync_file
 from petcd.base.output_file import OutputFile
-from petcd.storage.anchors import confirm
+from petcd.storage.anchors import Held, confirm
 from petcd.storage.ownership import copy_access
 
 FILE_MODE: Final = 0o600
@@ -97,12 +97,21 @@ class Files(Protocol):
 class OsFile:
     """A `File` on the real disk."""
 
-    __slots__ = ("_fd", "path", "status")
+    __slots__ = ("_fd", "path")
 
     def __init__(self, path: str, fd: int) -> None:
         self.path = path
         self._fd = fd
-        self.status = os.fstat(fd)
+
+    def hold(self, path: str) -> Held:
+        """Return the `Held` for this file, which is at `path` now. It is valid until `close`.
+
+        A renamed file must be synced, because it is reopened under its new name.
+        """
+        if path != self.path:
+            self.close()
+            self.path, self._fd = path, os.open(confirm(path), os.O_RDWR | os.O_CLOEXEC)
+        return Held(path, self._fd)
 
     def write(self, offset: int, data: bytes) -> None:
         """Write all of `data`, continuing after short writes caused by a full disk or a signal."""

@@ -22,7 +22,7 @@ CONFIRM_S = 0.25
 def find_loss(held: Callable[[], Sequence[Held | None]]) -> DirectoryLost | None:
     """Return the error for the first of `held()` that is not at its path. Blocks.
 
-    petcd drops an entry from `held()` before it renames or deletes that file itself. An entry that
+    petcd drops an entry from `held()` before it closes, renames or deletes that file. An entry that
     is still listed after its check was therefore changed by another process.
     """
     for each in filter(None, held()):
