@@ -11,10 +11,12 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import lmdb
 
 from petcd.base.buckets import Row
+from petcd.storage.anchors import Held
 from petcd.storage.backend import BUCKETS
 from petcd.storage.checksums import Verifier
 from petcd.storage.errors import (
@@ -49,13 +51,17 @@ class LmdbReader:
             if os.strerror(errno.EAGAIN) in str(error):
                 raise PidConflict(path, os.getpid()) from None
             raise
-        self._lock = _identity(path + LOCK)
-        try:
-            self._txn = self._env.begin()
-            self._tables = open_tables(self._env, self._txn, Verifier(path), create=False)
-        except lmdb.Error as error:
-            self._env.close()
-            raise BackendCorrupt(path, str(error)) from error
+        with ExitStack() as opened:
+            opened.callback(self._env.close)
+            self._lock = _hold(path + LOCK)
+            if self._lock is not None:
+                opened.callback(os.close, self._lock.fd)
+            try:
+                self._txn = self._env.begin()
+                self._tables = open_tables(self._env, self._txn, Verifier(path), create=False)
+            except lmdb.Error as error:
+                raise BackendCorrupt(path, str(error)) from error
+            self._opened = opened.pop_all()
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
         """Return the value of a key, or None. Raises BackendCorrupt."""
@@ -78,19 +84,21 @@ class LmdbReader:
         self._check_registration()
 
     def _check_registration(self) -> None:
-        if _identity(self._path + LOCK) != self._lock:
+        if self._lock.why_lost() if self._lock else os.path.exists(self._path + LOCK):
             raise ReadInterrupted(self._path)
 
     def close(self) -> None:
         """End the transaction and unregister the reader."""
         self._txn.abort()
-        self._env.close()
+        self._env.close()  # first, because closing any descriptor of a file drops its POSIX locks
+        self._opened.close()
 
 
-def _identity(path: str) -> tuple[int, int] | None:
-    """Return the (device, inode) of `path`, or None if it does not exist."""
+def _hold(path: str) -> Held | None:
+    """Open the lock file, which may be missing on a read-only file system."""
     try:
-        status = os.stat(path)
+        return Held.open(path)
     except FileNotFoundError:
         return None
-    return status.st_dev, status.st_ino
+    except OSError as error:
+        raise DataDirUnusable.from_os_error(path, error) from error
