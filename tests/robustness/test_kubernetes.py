@@ -29,6 +29,7 @@ from local_kubernetes.sequences import Sequence
 from released import extract_release
 
 import petcd
+from devtools.generators.manifests import MANIFESTS, RELEASED_SIZE
 from petcd.version import PETCD_VERSION
 from testkit.polling import wait_until
 from testkit.ports import free_ports
@@ -112,14 +113,14 @@ def apply(release, manifests):
 
 
 def test_a_plain_install_is_secure_survives_a_rollout_and_ends_with_its_namespace(release):
-    release.upgrade()
+    release.upgrade(RELEASED_SIZE)
     members = release.settle(3)
     listed = release.wait(lambda: release.call(release.pod(0), "cluster/member/list"), "no list")
     assert all(each["peerURLs"][0].startswith("https://") for each in listed["members"])
     secrets = {name: release.secret(name) for name in ("petcd-root", "petcd-peer-tls")}
     old = release.pods()
 
-    release.upgrade("podAnnotations.rollout=a")
+    release.upgrade("podAnnotations.rollout=a", "persistence.size=")  # must keep the size
     assert release.settle(3) == members and all(pod.is_gone for pod in old)
     assert {name: release.secret(name) for name in secrets} == secrets
 
@@ -502,10 +503,10 @@ def test_a_release_of_the_previous_chart_upgrades_although_its_values_have_mista
 
 @on_request
 def test_a_second_rendering_cannot_replace_the_generated_secrets(release):
-    apply(release, release.helm("template", "petcd", CHART))
+    apply(release, release.helm("template", "petcd", CHART, RELEASED_SIZE))
     release.settle(3)
     with pytest.raises(Rejected, match="immutable"):
-        apply(release, release.helm("template", "petcd", CHART))
+        apply(release, release.helm("template", "petcd", CHART, RELEASED_SIZE))
     apply(release, (DEPLOY / "kubernetes/secure/petcd.yaml").read_text())
     wipe(release, 1)
     release.settle(3)
@@ -530,6 +531,63 @@ def test_the_released_manifests_upgrade_to_the_new_manifests_and_to_the_chart(re
     release.helm(*adopt, "-f", CHART / "values-insecure.yaml", "--set", TEST_VALUES)
     release.upgrade("replicaCount=4")
     assert changed(members, release.settle(4)) == []
+
+
+def old_chart(version="0.5.0"):
+    return extract_release("deploy", version=version) / "deploy/helm/petcd"
+
+
+@on_request
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0"])
+def test_an_upgrade_keeps_the_volume_size_of_an_earlier_chart(release, version):
+    values = "--set=replicaCount=0,backup.enabled=true,backup.keySecret=key"
+    for flags in ([], [values], ["--reset-then-reuse-values"], ["--reuse-values"]):
+        release.helm("install", "petcd", old_chart(version), values)
+        notes = release.helm("upgrade", "petcd", CHART, *flags)
+        assert release.template_size() == "10Gi" and "Expand the data volumes" in notes
+        is_set = "ETCD_BACKUP_RETENTION" in release.helm("get", "manifest", "petcd")
+        assert is_set == ("backup.retention=false" in notes) == ("--reuse-values" in flags)
+        if is_set:
+            release.upgrade("backup.retention=false")
+            assert "ETCD_BACKUP_RETENTION" not in release.kubectl("get", "statefulsets", "-oyaml")
+        release.helm("uninstall", "petcd")
+
+
+@on_request
+def test_an_explicit_volume_size_stays(release):
+    release.helm("install", "petcd", old_chart(), "--set=replicaCount=0,persistence.size=1.5Gi")
+    release.upgrade()
+    with pytest.raises(Rejected, match=r"cannot change persistence\.size"):
+        release.upgrade("persistence.size=20Gi")
+    release.helm("upgrade", "petcd", CHART, "--set=replicaCount=0")
+    assert release.template_size() == "1536Mi"
+
+
+@on_request
+def test_a_new_volume_size_keeps_the_existing_claims(release):
+    values = f"--set={TEST_VALUES},image.tag={PETCD_VERSION}"
+    release.helm("install", "petcd", old_chart(), values)
+    members = release.settle(3)
+    release.stop_all(lambda: release.helm("uninstall", "petcd"))
+    release.upgrade()
+    assert release.settle(3) == members and release.template_size() == "20Gi"
+    pods = release.pods()
+    release.kubectl("delete", "statefulset/petcd", "--cascade=orphan")
+    release.upgrade("persistence.size=30Gi")
+    assert release.settle(3) == members and release.pods() == pods
+    assert release.template_size() == "30Gi" and release.claim_sizes() == ["10Gi"] * 3
+
+
+@on_request
+def test_manifests_apply_over_earlier_ones_with_the_same_volume_size(release):
+    for file in MANIFESTS:
+        for deploy in (old_chart().parents[1], DEPLOY):
+            text = (deploy / "kubernetes" / file).read_text()
+            apply(release, text.replace("replicas: 3", "replicas: 0"))
+    template = ("template", "petcd", CHART, "--set=replicaCount=0", MANIFESTS[file][1])
+    with pytest.raises(Rejected, match="updates to statefulset spec"):
+        apply(release, release.helm(*template))
+    apply(release, release.helm(*template, RELEASED_SIZE))
 
 
 @on_request

@@ -12,6 +12,7 @@ import pytest
 import yaml
 from deployment_files import INSTRUCTIONS, ROOT
 from external_tools import require_tool
+from released import extract_release
 
 from devtools.generators.manifests import CHART, DEPLOY, MANIFESTS, render
 from petcd.server.config.flag_table import FLAGS
@@ -64,6 +65,27 @@ def test_the_plain_manifests_are_generated_and_contain_no_secret(file):
     assert "kind: Secret" not in text and "default" not in text
 
 
+@pytest.mark.parametrize("file", MANIFESTS)
+def test_the_plain_manifests_keep_their_immutable_claim_template(file):
+    def claims(deploy):
+        objects = yaml.safe_load_all((deploy / "kubernetes" / file).read_text())
+        return [x["spec"]["volumeClaimTemplates"] for x in objects if x["kind"] == "StatefulSet"]
+
+    assert claims(DEPLOY) == claims(extract_release("deploy", version="0.5.0") / "deploy")
+
+
+def test_new_and_restored_members_get_20_gib(specs):
+    (claim,) = specs["StatefulSet", "db-petcd"]["volumeClaimTemplates"]
+    assert claim["spec"] == specs["PersistentVolumeClaim", "data-db-petcd-0"]
+    assert claim["spec"]["resources"] == {"requests": {"storage": "20Gi"}}
+
+
+def test_the_backup_has_a_retention_only_if_one_is_given(specs):
+    assert "ETCD_BACKUP_DIR" in str(specs) and "ETCD_BACKUP_RETENTION" not in str(specs)
+    text = run("helm", "template", CHART, "--set", f"{EVERYTHING},backup.retention=72h")
+    assert re.search(r'ETCD_BACKUP_RETENTION,?\s+value: "?72h', text)
+
+
 def test_the_chart_matches_the_version_the_image_and_the_flags(specs):
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == PETCD_VERSION
@@ -108,6 +130,7 @@ def test_the_pods_find_each_other_before_they_are_ready(specs):
     [
         ("replicaCount=2", "replicaCount"),
         ("auth.rbac.rootPassword=x", "rbac"),
+        ("backup.retention=true", "retention"),
         ("auth.enabled=null", "enabled"),
         ("fullnameOverride=a.b", "not a DNS label"),
         ("tls.client.existingSecret=x", "configured but disabled"),

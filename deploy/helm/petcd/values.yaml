@@ -53,7 +53,7 @@ tls:
 
 # Each member's data volume. Kubernetes does not allow changing these values later.
 persistence:
-  size: 10Gi
+  size: "" # Default: 20Gi, but `helm upgrade` keeps the size of the existing StatefulSet.
   storageClass: "" # Default: the global class, or the cluster's default. "-": no class.
 
 # Continuous backup to one ReadWriteMany volume that all members share.
@@ -62,7 +62,9 @@ backup:
   existingClaim: "" # Default: a new claim, which `helm uninstall` keeps.
   size: 50Gi
   storageClass: ""
-  retention: 72h
+  # false: 72 hours, but the oldest history is deleted if space is short. A period, such as 7d, is
+  # always retained, so the backup pauses while its volume is full.
+  retention: false
   keySecret: false # A Secret whose entry `key` is from `petcd backup keygen`. false: no encryption.
 
 # While this is enabled, no member runs, and a Job restores the volume of pod 0.

@@ -152,6 +152,12 @@ class Release:
         data = self.api("GET", f"secrets/{name}")["data"]
         return {key: base64.b64decode(value).decode() for key, value in data.items()}
 
+    def template_size(self) -> str:
+        return self.kubectl("get", "statefulset/petcd", "-o=jsonpath={.spec..requests.storage}")
+
+    def claim_sizes(self) -> list[str]:
+        return self.kubectl("get", "pvc", "-o=jsonpath={..requests.storage}").split()
+
     def volume(self, claim: str) -> Path:
         path = f"persistentvolumeclaims/{claim}"
         name = self.wait(lambda: self.api("GET", path)["spec"].get("volumeName"), "no volume")

@@ -63,7 +63,9 @@
 {{- end }}
 {{- if .Values.backup.enabled }}
 - {name: ETCD_BACKUP_DIR, value: /var/backups/petcd/{{ $name }}}
-- {name: ETCD_BACKUP_RETENTION, value: {{ quote .Values.backup.retention }}}
+{{- with .Values.backup.retention }}
+- {name: ETCD_BACKUP_RETENTION, value: {{ quote . }}}
+{{- end }}
 {{- if .Values.backup.keySecret }}
 - {name: ETCD_BACKUP_KEY_FILE, value: /etc/petcd/backup-key/key}
 {{- end }}

@@ -61,9 +61,19 @@ storageClassName: {{ trimPrefix "-" . | quote }}
 {{- end }}
 {{- end -}}
 
+{{/* The size in the existing StatefulSet's claim template, which cannot change, or "". */}}
+{{- define "petcd.runningDataSize" -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "petcd.name" .) }}
+{{- with dig "spec" "volumeClaimTemplates" list $running | first }}
+  {{- .spec.resources.requests.storage }}
+{{- end }}
+{{- end -}}
+
 {{- define "petcd.dataStorage" -}}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "petcd.name" .) }}
-{{- include "petcd.storage" (list . .Values.persistence (dig "spec" "volumeClaimTemplates" list $running | first)) }}
+{{- $size := .Values.persistence.size | default (include "petcd.runningDataSize" .) | default "20Gi" }}
+{{- $volume := dict "size" $size "storageClass" .Values.persistence.storageClass }}
+{{- include "petcd.storage" (list . $volume (dig "spec" "volumeClaimTemplates" list $running | first)) }}
 {{- end -}}
 
 {{- define "petcd.servicePort" -}}

@@ -74,6 +74,12 @@
   {{- fail "autoCompactionMode is revision; set autoCompactionRetention to a number of revisions" }}
 {{- end }}
 
+{{- with and .Values.persistence.size (include "petcd.runningDataSize" .) }}
+  {{- if ne (include "petcd.quantity" . | float64) (include "petcd.quantity" $.Values.persistence.size | float64) }}
+    {{- fail (printf "cannot change persistence.size, because a StatefulSet's claim template is immutable; keep %s, or expand the claims and run `kubectl delete statefulset %s --cascade=orphan` first" . $name) }}
+  {{- end }}
+{{- end }}
+
 {{- $claims := list }}
 {{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
   {{- if regexMatch (printf "^data-%s-[0-9]+$" $name) .metadata.name }}
