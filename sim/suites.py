@@ -130,6 +130,11 @@ SUITES = {
         "automatic compaction keeps its history and the quota through crashes and clock steps",
         ci=seeds(3),
     ),
+    "disks": Suite(
+        "sim.disks",
+        "a NOSPACE alarm is raised only while no quorum has room on its disks, and clears itself",
+        ci=seeds(3),
+    ),
     "recipes": Suite(
         "sim.recipes.suite",
         "the Python client's recipes under faults",

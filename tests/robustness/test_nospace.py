@@ -39,6 +39,7 @@ from petcd.wire.maintenance import StatusResponse
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server
+from testkit.small_disks import CannotMount, fill, release, small_disk
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -152,18 +153,6 @@ def _fill(site: Site, workload: Callable[[Site, int], None], first: int = 0, mos
     return most
 
 
-@contextmanager
-def _disk(directory: Path, size_bytes: int) -> Iterator[None]:
-    directory.mkdir()
-    command = ["mount", "-t", "tmpfs", "-o", f"size={size_bytes},mode=700", "tmpfs", str(directory)]
-    if os.geteuid() != 0 or subprocess.run(command, check=False, capture_output=True).returncode:
-        pytest.skip("mounting a small disk needs root")
-    try:
-        yield
-    finally:
-        subprocess.run(["umount", "-l", str(directory)], check=True)
-
-
 def _limit_file_size(member: Server, size_bytes: int) -> None:
     resource.prlimit(member.process.pid, resource.RLIMIT_FSIZE, (size_bytes, -1))
 
@@ -187,7 +176,7 @@ def _disk_with_quota(directory: Path) -> Iterator[Callable[[int], None]]:
 
 
 def _start(stack: ExitStack, tmp_path: Path, count: int, limit: str, is_secure: bool) -> Cluster:
-    """Only the last member gets the small disk, so with three members it receives no requests."""
+    """The last two members get small disks, so with three members they receive no requests."""
     flags = (f"--quota-backend-bytes={QUOTA_BYTES[limit]}", "--auto-compaction-retention=0")
     flags += ("--heartbeat-interval=100", "--election-timeout=3000")
     authority, names = Authority(tmp_path), [f"m{n}" for n in range(count)]
@@ -200,16 +189,18 @@ def _start(stack: ExitStack, tmp_path: Path, count: int, limit: str, is_secure: 
         ]
     )
     stack.callback(cluster.close)
-    data = cluster.members[-1].folder / "data"
-    if limit != "quota":
-        stack.enter_context(_disk(data, DISK_BYTES[limit]))
+    for member in cluster.members[-2:] if limit != "quota" else ():
+        try:
+            stack.enter_context(small_disk(member.folder / "data", DISK_BYTES[limit]))
+        except CannotMount as error:
+            pytest.skip(str(error))
         # The reserve of so small a disk cannot hold a WAL segment.
-        cluster.members[-1].flags += (f"--wal-dir={data.with_name('wal')}",)
+        member.flags += (f"--wal-dir={member.folder / 'wal'}",)
     for member in cluster.members:
         member.spawn()
     asyncio.run(cluster.wait_healthy(120))
-    if limit == "disk with other files":
-        (data / "other").write_bytes(bytes(shutil.disk_usage(data).free - (9 << 20)))
+    for member in cluster.members[-2:] if limit == "disk with other files" else ():
+        fill(member.folder / "data", 4 << 20)
     return cluster
 
 
@@ -246,8 +237,9 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
         is_lowered = wait_until(statuses)[-1].dbSizeQuota < QUOTA_BYTES[limit]
         print(f"{written} writes, the quota is lowered: {is_lowered}")
         assert is_lowered == (limit != "quota")
-        if limit == "disk with other files" and workload is _long_keys:
-            (cluster.members[-1].folder / "data" / "other").unlink()  # for the tombstones
+        if limit == "disk with other files" and workload in (_long_keys, _tiny_rows):
+            for member in cluster.members[-2:]:
+                release(member.folder / "data")  # for the tombstones
         if random.random() < 0.5:
             commands = site.alarm_commands()
             _delete(site, workload)

@@ -12,7 +12,7 @@ from petcd.server.observability.log import Logger
 SOURCE = Path(__file__).parents[2] / "src/petcd"
 SCANNED = (
     *("server/**/*.py", "api/interceptors/*.py", "transport/rejections.py"),
-    *("cli/etcd_member.py", "cli/serving.py"),
+    *("cli/etcd_member.py", "cli/serving.py", "storage/backup/shortage.py"),
 )
 # The files in which a message is a variable, with the functions that are called with the text.
 INDIRECT = {
@@ -20,6 +20,7 @@ INDIRECT = {
     "server/backup/service.py": ("_report", "_count_failure"),
     "server/backup/stream.py": ("_fail", "failed"),
     "server/cycle/slow_requests.py": (),
+    "server/health/disks.py": (),
     "server/membership/cluster_version.py": ("_report_once",),
     "server/observability/cluster_events.py": (),
     "server/observability/rejected_callers.py": ("_note",),

@@ -35,8 +35,8 @@ INSIDE_CORE = {
 INSIDE_SERVER = (
     *("config", "observability", "process", "audit", "tracing", "peers", "start", "durability"),
     *("snapshots", "cycle", "lease_renewal", "login", "runtime", "integrity", "membership"),
-    *("retention", "timers", "autopilot", "peer_requests", "components", "engine", "backup"),
-    *("metrics", "health", "hosting", "client_services", "client_ports", "server"),
+    *("retention", "space_quota", "timers", "autopilot", "peer_requests", "components", "engine"),
+    *("backup", "metrics", "health", "hosting", "client_services", "client_ports", "server"),
 )
 PURE_PACKAGES = ("petcd.base.buckets", "petcd.wire", "petcd.core", "petcd.tools.go_template")
 

@@ -10,7 +10,8 @@ early compaction also needs every member's consent, so the leader asks them agai
 
 * No member may have a retention that an operator has set.
 * No member may run etcd or an older petcd, whose flags and backups are unknown.
-* The smallest quota counts, because any member's alarm stops the whole cluster.
+* The smallest quota counts, because any member's alarm stops the whole cluster. The smallest disk
+  counts too, because a member is worth more than old history.
 * The backups that read from any member hold their history (see `durability.backup_holds`).
 
 If a member does not respond, its last report counts.
@@ -172,7 +173,8 @@ class Retention:
             compact_revision=self._compact_revision,
             v2_bytes=self._v2_bytes,
             settled_bytes=self._settled_bytes,
-            quota_bytes=runtime.quota_bytes,
+            quota_bytes=self._target_bytes,
+            disk_quota_bytes=min(runtime.disk_quota),
             configured_quota_bytes=member.applier.quota.configured_bytes,
             has_retention=self._is_fixed,
             holds=list(runtime.backup_holds.report(runtime.monotonic_s())),
@@ -180,6 +182,11 @@ class Retention:
 
     def _now_s(self) -> float:
         return self._monotonic_s() + self._skipped_s
+
+    @property
+    def _target_bytes(self) -> int:
+        """The size below which this member wants compaction to keep the data."""
+        return min(self._runtime.quota_bytes, self._runtime.disk_quota.planned_bytes)
 
     @property
     def _is_migrated(self) -> bool:
@@ -281,7 +288,7 @@ class Retention:
     def _usage(self) -> Usage | None:
         """Return the input of an early compaction, or None if none is permitted now."""
         now_s, member, runtime = self._now_s(), self._member, self._runtime
-        quotas, v2_bytes, is_fixed = [runtime.quota_bytes], self._v2_bytes, self._is_fixed
+        quotas, v2_bytes, is_fixed = [self._target_bytes], self._v2_bytes, self._is_fixed
         own_holds = runtime.backup_holds.report(runtime.monotonic_s())
         holds = [Hold(each.revision, each.running_ms > 0) for each in own_holds]
         for report, time_s in self._peers.values():

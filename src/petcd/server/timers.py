@@ -2,8 +2,7 @@
 
 every heartbeat     Raft tick
 every 100 ms        backend commit, if writes are pending
-every 500 ms        clear this member's NOSPACE alarm once its database has stayed far enough
-                    below the quota for ALARM_PAUSE_S
+every 500 ms        the disk's limit on the quota, and NOSPACE alarms (see `space_quota`)
                     leader: revoke expired leases, checkpoint long leases, and, if a v2 key
                     has expired, propose the current time so that all members delete the key
 every 10 s          retry the watches that wait for memory
@@ -27,12 +26,11 @@ from typing import NamedTuple
 
 from petcd.base.prometheus import LATENCY_BOUNDS_S, Histogram
 from petcd.base.steps import STEP_ROWS
-from petcd.core.cluster import format_id, kinds
-from petcd.core.member.apply import ALARM, LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
+from petcd.core.cluster import kinds
+from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.config.settings import ServerConfig
 from petcd.server.membership.cluster_version import ClusterVersion
-from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.server.process.loop_and_clocks import Environment, Handle
 from petcd.server.retention import Retention
@@ -41,7 +39,6 @@ from petcd.wire.codec import Message
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import TxnRequest
 from petcd.wire.lease import LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest
-from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from petcd.wire.v2request import Request
 
 TICK = "tick"
@@ -50,14 +47,8 @@ WATCH_MEMORY_INTERVAL_S = 1.0
 # The most lease revocations proposed per `LEASE_INTERVAL_S`. etcd revokes 1,000 per second.
 REVOKES_MAX = 2_000
 CHECKPOINTS_MAX = 1_000
-# How long the database must stay below its quota before the member clears its own NOSPACE alarm.
-# The delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find
-# an alarm to disarm.
-ALARM_PAUSE_S = 10.0
 STALL_WINDOW_S = 5.0
 PAUSE_S_MIN = 1.0
-DISK_WARNING_INTERVAL_S = 600.0
-_LOWERED = "lowered the space quota, because the disk has little room for the database file"
 
 # The minimum interval between watch progress notifications, and the random jitter (up to 10%) added
 # to the interval so that members do not all notify at once. Both are as in etcd.
@@ -94,6 +85,7 @@ class Timers:
         commit: Callable[[], None],
         hub: WatchHub,
         retention: Retention,
+        check_space: Callable[[], None],
     ) -> None:
         self.leases_expired = 0
         self.latest_s = 0.0  # The longest time by which a Raft tick has run late since startup.
@@ -104,7 +96,7 @@ class Timers:
         self._tick = tick
         self._propose_as_leader = propose_as_leader
         self._cluster_version = cluster_version
-        self._quota = runtime.member.applier.quota
+        self._check_space = check_space
         self._config = config
         self._retention = retention
         self._log = log
@@ -116,8 +108,6 @@ class Timers:
         self._stalled_s, self._stalls, self._window_start_s = 0.0, 0, self._loop.time()
         self._confirming = False
         self._revokes_left = 0  # in the current `LEASE_INTERVAL_S`
-        self._headroom_since_s: float | None = None
-        self._disk_warning_due_s = 0.0
         self._handles: dict[str, Handle] = {}
 
     def start(self) -> None:
@@ -195,8 +185,7 @@ class Timers:
 
     def _run_periodic_checks(self) -> None:
         self._revokes_left = REVOKES_MAX
-        self._watch_disk()
-        self._clear_alarms()
+        self._check_space()
         self._cluster_version.maybe_decide()
         self._begin_expiry()
 
@@ -283,54 +272,6 @@ class Timers:
         runtime = self._runtime
         who = runtime.member.applier.users.as_root()
         return internal_request(runtime.next_request_id(), field_number, request.encode(), *who)
-
-    def _watch_disk(self) -> None:
-        """Log that the disk limits the quota, and notice free space even if nothing is written."""
-        quota = self._quota
-        is_lowered = quota.bytes_max < quota.configured_bytes
-        if is_lowered:
-            self._runtime.maintenance.measure_disk()
-        elif self._disk_warning_due_s:
-            self._disk_warning_due_s = 0.0
-            end_condition(self._log, _LOWERED)
-        if is_lowered and self._loop.time() >= self._disk_warning_due_s:
-            self._disk_warning_due_s = self._loop.time() + DISK_WARNING_INTERVAL_S
-            self._log.warn(
-                _LOWERED,
-                quota_bytes=quota.bytes_max,
-                configured_quota_bytes=quota.configured_bytes,
-                file_bytes=self._runtime.maintenance.file_bytes(),
-                advice="enlarge the disk or its limit, or delete keys and compact; then defragment",
-            )
-
-    def _clear_alarms(self) -> None:
-        """Clear this member's NOSPACE alarm once the database has shrunk enough.
-
-        The space in use must have stayed far enough below the quota (`Quota.may_clear_alarm`) for
-        `ALARM_PAUSE_S`. The leader also clears the NOSPACE alarms of removed members.
-        """
-        runtime, member = self._runtime, self._runtime.member
-        alarms, now_s = member.alarms, self._loop.time()
-        if not alarms.nospace or not self._quota.may_clear_alarm(
-            runtime.maintenance.in_use_bytes()
-        ):
-            self._headroom_since_s = None
-            return
-        if self._headroom_since_s is None:
-            self._headroom_since_s = now_s
-        if now_s - self._headroom_since_s < ALARM_PAUSE_S:
-            return
-        for alarm in alarms.get(AlarmType.NOSPACE):
-            is_gone = member.membership.get(alarm.memberID) is None
-            if alarm.memberID == member.id or (is_gone and member.is_leader):
-                self._log.info(
-                    "database is below its quota again; clearing the NOSPACE alarm",
-                    member_id=format_id(alarm.memberID),
-                )
-                request = AlarmRequest(
-                    action=AlarmAction.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm
-                )
-                self._propose(ALARM, request.encode())
 
     def _propose(self, field_number: int, body: bytes) -> None:
         request_id = self._runtime.next_request_id()

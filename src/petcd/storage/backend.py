@@ -25,6 +25,7 @@ from typing import Final, Protocol
 
 from petcd.base.buckets import Buckets, Rows
 from petcd.storage.checksums import Verifier
+from petcd.storage.disk_space import DiskQuota
 from petcd.storage.journal import Journal
 from petcd.storage.overlay import Overlay
 
@@ -128,13 +129,16 @@ class Backend(Buckets, Protocol):
         """Return the file size in bytes as of the last commit."""
 
     def size_reusable(self) -> int:
-        """Estimate how much more data fits into the file's free pages, in the unit of the quota."""
+        """Estimate how much more data fits into the file's unused space, in the quota's unit."""
 
-    def usable_quota(self, quota_bytes: int) -> int:
-        """Return `quota_bytes`, or less if the disk is nearly full (see `lmdb.file_space`)."""
+    def size_packed(self) -> int:
+        """Estimate the size of a copy of the file. Any thread."""
+
+    def disk_quota(self, quota_bytes: int) -> DiskQuota:
+        """Return the sizes below `quota_bytes` at which the disk is full, or UNLIMITED."""
 
     def measure_disk(self) -> None:
-        """Update the disk space that `usable_quota` uses, as each commit does. Any thread."""
+        """Update the disk space that `disk_quota` uses, as each commit does. Any thread."""
 
     def snapshot_view(self) -> View:
         """Return a view of the last commit that later writes do not affect."""

@@ -11,21 +11,20 @@ A trial takes at most a quarter of the free space, so it never fills a disk that
 Without fallocate(2), as on macOS and NFSv3, only the file size limit (`ulimit -f`) is found.
 """
 
-import ctypes
 import errno
 import fcntl
 import os
 import resource
 import shutil
-import sys
 from contextlib import suppress
 from tempfile import TemporaryFile
 from typing import Final
 
 from petcd.storage.anchors import confirm
+from petcd.storage.disk_space import NO_LIMIT
 from petcd.storage.files import ALLOCATION_TRIAL
+from petcd.storage.holes import fallocate
 
-NO_LIMIT: Final = sys.maxsize
 _REFUSALS: Final = (errno.EDQUOT, errno.EFBIG, errno.ENOSPC)
 _FREE_PART: Final = 4
 # Some file systems grant all of a request or nothing, so the space is requested in steps.
@@ -49,25 +48,18 @@ def find_limit(directory: str, *, file_bytes: int, wanted_bytes: int) -> int:
 
 
 def _try_range(fd: int, start: int, end: int) -> int:
-    """Allocate the range and free it, and return how far that succeeded. Raises OSError.
-
-    `os.posix_fallocate` would not do, because glibc writes every block if the file system cannot
-    allocate.
-    """
-    libc = ctypes.CDLL(None, use_errno=True)
-    fallocate = getattr(libc, "fallocate64", None) or libc.fallocate
+    """Allocate the range and free it, and return how far that succeeded. Raises OSError."""
     step_bytes = (end - start) // _STEPS + 1
     try:
         while start < end:
-            if not fallocate(fd, 0, ctypes.c_int64(start), ctypes.c_int64(step_bytes)):
-                start += step_bytes
-            elif (number := ctypes.get_errno()) in _REFUSALS:
-                break
-            elif number != errno.EINTR:
-                raise OSError(number, os.strerror(number))
-        return start
+            fallocate(fd, 0, start, step_bytes)
+            start += step_bytes
+    except OSError as error:
+        if error.errno not in _REFUSALS:
+            raise
     finally:
         os.ftruncate(fd, 0)  # XFS frees a closed file only in the background.
+    return start
 
 
 def _is_in_memory(fd: int) -> bool:

@@ -1,15 +1,16 @@
-"""Limits the disk space used by snapshots, to leave enough for the WAL and the database.
+"""The space plan: how a member and its backup divide a file system.
 
-A member exits if the WAL or the database cannot grow. Snapshot transfers therefore try to leave a
-minimum of free space, called the reserve::
+A member exits if its WAL or its database cannot grow, so the space goes to these uses, in order:
 
-    free space                           behavior
-    at least the copy plus the reserve   a snapshot file is written
-    less than that                       the snapshot is streamed instead (`snapshots.stream`)
-    less than half of the reserve        transfers in progress are aborted
+    use                               rule
+    a reserve, for the next writes    `reserve_bytes`; no copy and no backup takes it
+    the WAL                           `wal_bytes`
+    the database                      `pages_bytes_max`, which `lmdb.file_space` enforces
+    one copy of the database          `DiskSpace`: a defragmentation, a catch-up or a download
+    the backup                        what `member_claim` leaves; see `backup.space`
 
-The reserve is only a threshold: no space is allocated, and other processes can still fill the disk.
-This module only checks the free space, and callers must abort their own transfers.
+`planned_bytes` gives the disk that holds all of these at a full quota. The plan consists only of
+thresholds: no space is allocated, and other programs can still fill the disk.
 """
 
 from __future__ import annotations
@@ -17,12 +18,102 @@ from __future__ import annotations
 import errno
 import os
 import shutil
-from typing import Final
+import sys
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Final, NamedTuple
 
-# The space to leave free for the WAL and the database: the size of four WAL segments, or a tenth of
-# the disk if that is smaller.
+NO_LIMIT: Final = sys.maxsize
+FULL_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT)
+DATA, WAL, BACKUP = "data", "WAL", "backup"
+
+# The reserve has the size of four WAL segments, or of a tenth of the disk if that is smaller.
 RESERVE_BYTES_MAX: Final = 256 << 20
 RESERVE_PART: Final = 10
+_WAL_SEGMENT_BYTES: Final = 64_000_000
+_WAL_SEGMENTS: Final = 5  # the default of --max-wals
+# These sizes are multiples of the size of the data. docs/reference/performance.md has measurements.
+PACKED_RATIO_MAX: Final = 2.2  # a defragmented file, for the row sizes that suit LMDB least
+_FILE_RATIO: Final = 3.5  # the upper end of typical files without defragmentation
+_BACKUP_RATIO: Final = 5  # a snapshot, changes of twice its size, and room for two snapshots
+
+
+class Disk(NamedTuple):
+    """The size and the free space of a disk, without the blocks that are reserved for root.
+
+    `privileged_bytes` is how many of those reserved blocks this process may still use.
+    """
+
+    total_bytes: int = NO_LIMIT
+    free_bytes: int = NO_LIMIT
+    privileged_bytes: int = 0
+
+
+class DiskQuota(NamedTuple):
+    """Two sizes of the data at which a disk is full.
+
+    Attributes:
+        planned_bytes: Beyond this size, the disk is too small for a copy of the database.
+        last_bytes: Beyond this size, the next writes would fail, and the member would exit.
+    """
+
+    planned_bytes: int
+    last_bytes: int
+
+
+UNLIMITED: Final = DiskQuota(NO_LIMIT, NO_LIMIT)
+
+
+class Claim(NamedTuple):
+    """The free space that a backup must leave for others.
+
+    Attributes:
+        reserve_bytes: The backup never uses this space.
+        needed_bytes: The backup uses this space only for a snapshot that replaces older files.
+        wanted_bytes: The backup uses this space only for the latest snapshot and its changes.
+        download_bytes: Each snapshot needs this much more space while it is being written.
+    """
+
+    reserve_bytes: int = 0
+    needed_bytes: int = 0
+    wanted_bytes: int = 0
+    download_bytes: int = 0
+
+
+class MemberUsage(NamedTuple):
+    """What a member has on one file system.
+
+    Attributes:
+        packed_bytes: The size of a copy of the database.
+        copied_bytes: The size of the copies that are being written or sent.
+        wal_growth_bytes: By how much the WAL will still grow.
+    """
+
+    quota_bytes: int = 0
+    file_bytes: int = 0
+    packed_bytes: int = 0
+    copied_bytes: int = 0
+    wal_growth_bytes: int = 0
+
+
+def measure(directory: str) -> Disk:
+    """Return the disk that holds `directory`, or an unlimited disk if that is unknown. Blocks."""
+    with suppress(OSError):
+        total, used, free = shutil.disk_usage(directory)
+        if 0 < used + free < NO_LIMIT:  # Some FUSE file systems report no size, or the largest.
+            return Disk(used + free, free, 0 if os.geteuid() else max(0, total - used - free))
+    return Disk()
+
+
+def file_sizes(directory: str) -> dict[str, int]:
+    """Return the disk space of each file in a directory that may be changing. Blocks."""
+    sizes = {}
+    with suppress(OSError), os.scandir(directory) as entries:
+        for entry in entries:
+            with suppress(FileNotFoundError):
+                status = entry.stat()
+                sizes[entry.name] = 512 * status.st_blocks or status.st_size
+    return sizes
 
 
 def reserve_bytes(disk_bytes: int) -> int:
@@ -30,26 +121,94 @@ def reserve_bytes(disk_bytes: int) -> int:
     return min(RESERVE_BYTES_MAX, disk_bytes // RESERVE_PART)
 
 
+def wal_bytes(segments: int = _WAL_SEGMENTS) -> int:
+    """Return the size of the kept segments, the spare, and a segment that awaits its deletion."""
+    return ((segments or _WAL_SEGMENTS) + 2) * _WAL_SEGMENT_BYTES
+
+
+def catch_up_copies(*, has_holes: bool) -> int:
+    """Return how many copies of the database a catch-up adds (see `snapshots.staging`)."""
+    return 1 if has_holes else 2
+
+
+def pages_bytes_max(disk_bytes: int, *, has_holes: bool) -> int:
+    """Return how much of a disk the used pages of the database may take.
+
+    The rule uses the disk's size and not its free space, so a temporary copy raises no alarm.
+    """
+    other_bytes = min(wal_bytes() + RESERVE_BYTES_MAX, 2 * disk_bytes // RESERVE_PART)
+    return (disk_bytes - other_bytes) // (1 + catch_up_copies(has_holes=has_holes))
+
+
+def disk_bytes_for(pages_bytes: int, *, has_holes: bool) -> int:
+    """Return the size of a disk whose `pages_bytes_max` is `pages_bytes`."""
+    copies_bytes = pages_bytes * (1 + catch_up_copies(has_holes=has_holes))
+    return copies_bytes + min(wal_bytes() + RESERVE_BYTES_MAX, copies_bytes // 4)
+
+
+def planned_bytes(
+    uses: Collection[str], quota_bytes: int, *, wal_segments: int = 0, has_holes: bool = True
+) -> int:
+    """Return the size of a file system for `uses`, which are among DATA, WAL and BACKUP."""
+    quota_bytes, size_bytes = max(0, quota_bytes), 0
+    if DATA in uses:
+        size_bytes = disk_bytes_for(int(_FILE_RATIO * quota_bytes), has_holes=has_holes)
+    if WAL in uses:
+        copies = (DATA in uses) * (1 + catch_up_copies(has_holes=has_holes))
+        used_bytes = int(copies * _FILE_RATIO * quota_bytes) + wal_bytes(wal_segments)
+        size_bytes = max(size_bytes, used_bytes + reserve_bytes(used_bytes))
+    return size_bytes + (BACKUP in uses) * _BACKUP_RATIO * quota_bytes
+
+
+def member_claim(disk: Disk, usage: MemberUsage, backup_bytes: int, *, has_holes: bool) -> Claim:
+    """Return what a backup of `backup_bytes` must leave free on a member's disk.
+
+    The member needs space for a copy of its database. The member also wants space for a copy at a
+    full quota, into which the database can grow or catch up before the backup has made more room.
+    That wish is limited to half of the space that other programs leave. Otherwise, a small disk
+    would hold no backup, even of a database that stays far below its quota.
+    """
+    reserve, copies = reserve_bytes(disk.total_bytes), catch_up_copies(has_holes=has_holes)
+    own_bytes = disk.free_bytes + backup_bytes + usage.file_bytes + usage.copied_bytes - reserve
+    needed_bytes = copies * usage.packed_bytes
+    full_bytes = max(needed_bytes, int(copies * PACKED_RATIO_MAX * usage.quota_bytes))
+    wanted_bytes = max(needed_bytes, min(full_bytes + usage.wal_growth_bytes, own_bytes // 2))
+    return Claim(
+        reserve_bytes=reserve,
+        needed_bytes=reserve + max(0, needed_bytes - usage.copied_bytes),
+        wanted_bytes=reserve + max(0, wanted_bytes - usage.copied_bytes),
+    )
+
+
 class DiskSpace:
-    """Free-space checks for one snapshot transfer on the disk of `directory`.
+    """Free-space checks for one copy of the database on the disk of `directory`::
+
+        free space                           behavior
+        at least the copy plus the reserve   a snapshot file is written
+        less than that                       the snapshot is streamed instead (`snapshots.stream`)
+        less than half of the reserve        the caller must abort its transfer
 
     Create the object when the transfer starts, because the abort threshold depends on the free
-    space at that time. Raises OSError.
+    space at that time. The methods block.
     """
 
     __slots__ = ("_directory", "_least_bytes", "_reserve_bytes")
 
     def __init__(self, directory: str) -> None:
-        disk = shutil.disk_usage(directory)
+        disk = measure(directory)
         self._directory = directory
-        self._reserve_bytes = reserve_bytes(disk.total)
+        self._reserve_bytes = reserve_bytes(disk.total_bytes)
         # The transfer is aborted when free space falls below half of the reserve. If less than the
         # reserve is free at the start, the threshold is half of that initial free space.
-        self._least_bytes = min(self._reserve_bytes, disk.free) // 2
+        self._least_bytes = min(self._reserve_bytes, disk.free_bytes) // 2
+
+    def has_room(self, size_bytes: int) -> bool:
+        """Return whether writing `size_bytes` more would leave the whole reserve."""
+        return self._free_bytes() >= size_bytes + self._reserve_bytes
 
     def expect(self, size_bytes: int) -> None:
         """Raise OSError (ENOSPC) if writing `size_bytes` more would use up part of the reserve."""
-        if self._free_bytes() < size_bytes + self._reserve_bytes:
+        if not self.has_room(size_bytes):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self._directory)
 
     @property
@@ -68,4 +227,4 @@ class DiskSpace:
             raise OSError(errno.ENOSPC, text)
 
     def _free_bytes(self) -> int:
-        return shutil.disk_usage(self._directory).free
+        return measure(self._directory).free_bytes

@@ -17,6 +17,7 @@ from petcd.base.steps import take_rows
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.checksums import CHECKSUM_BYTES, Verifier, seal
 from petcd.storage.data_size import counted_bytes
+from petcd.storage.disk_space import UNLIMITED, DiskQuota
 from petcd.storage.errors import BackendBusy
 from petcd.storage.overlay import RowBatch, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
@@ -28,13 +29,14 @@ EMPTY_BYTES: Final = 256
 class MemoryStore:
     """The simulated disk: each bucket's sealed rows and manifest, and the size of the data."""
 
-    __slots__ = ("buckets", "commits", "data_bytes", "manifests", "staged")
+    __slots__ = ("buckets", "commits", "data_bytes", "disk_quota", "manifests", "staged")
 
     def __init__(self) -> None:
         self.buckets: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.manifests: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.commits = 0
         self.data_bytes = 0
+        self.disk_quota: DiskQuota = UNLIMITED
         self.staged: MemoryStore | None = None  # A snapshot that is waiting to be installed.
 
     def apply(self, batch: Batch) -> None:
@@ -153,9 +155,13 @@ class MemoryBackend(PendingWrites):
         """Return 0, since memory has no free pages."""
         return 0
 
-    def usable_quota(self, quota_bytes: int) -> int:
-        """Return `quota_bytes`, since no disk can fill up."""
-        return quota_bytes
+    def size_packed(self) -> int:
+        """Return the size of the committed data, since memory has no pages."""
+        return self.size()
+
+    def disk_quota(self, quota_bytes: int) -> DiskQuota:
+        """Return the limits of the simulated disk."""
+        return self.store.disk_quota
 
     def measure_disk(self) -> None:
         """Do nothing, since there is no disk."""

@@ -22,7 +22,8 @@ class HistoryReport(Message):
     """One member's knowledge of its history. ``revisions[n]`` is at least ``ages_ms[n]`` old.
 
     ``v2_bytes`` estimates the history after ``compact_revision`` that v2 requests wrote.
-    ``has_retention`` is true if an operator has set the member's retention.
+    ``has_retention`` is true if an operator has set the member's retention. ``disk_quota_bytes``
+    is the size of the data that fills the member's disk, and 0 before petcd 0.6.0.
     """
 
     member_id: int = field(1, UINT64)
@@ -36,3 +37,4 @@ class HistoryReport(Message):
     has_retention: bool = field(9, BOOL)
     holds: list[BackupHold] = field(10, BackupHold, REPEATED)
     configured_quota_bytes: int = field(11, INT64)
+    disk_quota_bytes: int = field(12, INT64)

@@ -54,7 +54,7 @@ def test_trials_start_near_the_quota_and_end_once_a_limit_is_found(monkeypatch) 
     for quota_bytes in (-1, 100 * MIB):
         for space.live_bytes in range(MIB, 300 * MIB, MIB):
             space.file_bytes = space.live_bytes
-            space.usable_quota(quota_bytes)
+            space.disk_quota(quota_bytes)
             space.seek_limit("")
     assert tried == [75, 100, 125]
 

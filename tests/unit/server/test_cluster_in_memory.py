@@ -7,7 +7,7 @@ import pytest
 from petcd.core.member.errors import TimedOut, TimedOutByLeaderFailure
 from petcd.core.raft.types import MessageType
 from petcd.server.cycle.proposal_queue import BATCH_BYTES_MAX
-from petcd.server.timers import ALARM_PAUSE_S
+from petcd.server.space_quota import ALARM_PAUSE_S
 from tests.support.operations import change
 
 

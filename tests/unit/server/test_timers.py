@@ -48,6 +48,7 @@ def timers(loop):
         environment=environment,
         runtime=none,
         tick=none,
+        check_space=none,
         propose_as_leader=none,
         cluster_version=none,
         log=none,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -22,7 +21,7 @@ class Disk:
         self.free_mib = free_mib
 
     def disk_usage(self, directory: str) -> Any:
-        return SimpleNamespace(total=self.total_mib * MIB, free=self.free_mib * MIB)
+        return self.total_mib * MIB, (self.total_mib - self.free_mib) * MIB, self.free_mib * MIB
 
 
 def room_on(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> DiskSpace:
@@ -69,3 +68,34 @@ def test_a_transfer_cannot_use_the_space_reserved_for_the_wal(
     found.demand(72 * MIB)
     with pytest.raises(OSError, match="No space left on device"):
         found.demand(73 * MIB)
+
+
+@pytest.mark.parametrize("has_holes", [True, False])
+@pytest.mark.parametrize("disk_mib", [20, 900, 5000, 10_240, 1 << 20])
+def test_a_catch_up_fits_beside_the_most_pages_that_a_disk_accepts(disk_mib, has_holes) -> None:
+    total = disk_mib * MIB
+    pages = disk_space.pages_bytes_max(total, has_holes=has_holes)
+    wal = disk_space.wal_bytes() if disk_mib > 4000 else 0
+    assert pages * (2 if has_holes else 3) + wal + disk_space.reserve_bytes(total) <= total
+    assert disk_space.disk_bytes_for(pages, has_holes=has_holes) == pytest.approx(total, abs=9)
+
+
+def test_a_running_copy_is_not_claimed_twice() -> None:
+    usage = disk_space.MemberUsage(2000 * MIB, 3000 * MIB, packed_bytes=2000 * MIB)
+    rooms = set()
+    for copied in (0, 900 * MIB, 2000 * MIB):
+        disk, now = (
+            disk_space.Disk(20_000 * MIB, 6000 * MIB - copied),
+            usage._replace(copied_bytes=copied),
+        )
+        claim = disk_space.member_claim(disk, now, 9000 * MIB, has_holes=True)
+        rooms.add((disk.free_bytes - claim.needed_bytes, disk.free_bytes - claim.wanted_bytes))
+    assert rooms == {(3744 * MIB, 1344 * MIB)}
+
+
+def test_a_small_database_leaves_the_backup_half_of_a_small_disk() -> None:
+    usage = disk_space.MemberUsage(2000 * MIB, MIB, MIB, wal_growth_bytes=400 * MIB)
+    claim = disk_space.member_claim(
+        disk_space.Disk(1000 * MIB, 899 * MIB), usage, 0, has_holes=True
+    )
+    assert claim == (100 * MIB, 101 * MIB, 500 * MIB, 0)

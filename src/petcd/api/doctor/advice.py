@@ -28,7 +28,7 @@ from petcd.api.doctor.steps import (
     set_join,
     setting,
 )
-from petcd.api.doctor.survey import HEALTHY, Survey, Surveyed
+from petcd.api.doctor.survey import HEALTHY, Survey, Surveyed, has_room_for_copy
 from petcd.base.reasons import REMOVED, REPLACE, WAITS_FOR_VOLUME
 from petcd.wire.doctor import Step
 
@@ -57,7 +57,12 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
         lambda m, _: [LOG, _df(m), START],
     ),
     **dict.fromkeys(("member_exited", "member_not_started"), lambda m, _: [LOG, START]),
-    **dict.fromkeys(("member_data_outdated", "quota_lowered"), lambda m, _: [_df(m)]),
+    **dict.fromkeys(
+        ("member_data_outdated", "quota_lowered", "disk_outgrown"), lambda m, _: [_df(m)]
+    ),
+    "disk_too_small": lambda m, _: [
+        _df(m, flag) for flag in ("data-dir", "wal-dir", "backup-dir") if flag in m.settings
+    ],
     **dict.fromkeys(
         ("slow_disk", "slow_syncs", "disk_corruption"), lambda m, _: [_KERNEL_LOG, _df(m)]
     ),
@@ -79,7 +84,10 @@ _ON_EACH_HOST: dict[str, Callable[[Surveyed, Found], Sequence[str]]] = {
     "clock_drift": lambda m, _: ["date -u"],
     "file_unusable": lambda m, f: [f"ls -ld {quote(p)}" if (p := f.params.get("path")) else LOG],
     "disk_nearly_full": lambda m, f: [_df(m, f.params["use"] + "-dir")],
-    "backup_disk_nearly_full": lambda m, _: [_df(m, "backup-dir")],
+    **dict.fromkeys(
+        ("backup_disk_nearly_full", "backup_disk_filling", "backup_shortened"),
+        lambda m, _: [_df(m, "backup-dir")],
+    ),
     "data_set_aside": lambda m, _: [
         f"du -sh {setting(m, 'data-dir')}/{quote(path)}" for path in m.disks.set_aside
     ],
@@ -157,7 +165,9 @@ class Adviser:
                 # The alarm may name a member that is down, or a learner, which rejects the calls.
                 at = self._serving_voter() or about[0]
                 disks = on(found.about[:1], _df(about[0]))
-                return self._call(at, "petcd usage") + disks + self._clear_nospace(at)
+                fits = all(has_room_for_copy(facts) for _, facts in self._survey.responding)
+                steps = self._clear_nospace(at, defragments=fits)
+                return self._call(at, "petcd usage") + disks + steps
             case "auth_disabled":
                 return self._call(about[0], "etcdctl user add root", "etcdctl auth enable")
             case "no_failure_tolerance" if found.is_setup:
@@ -239,14 +249,14 @@ class Adviser:
         voters = (m for m in self._survey.members if m.status and not m.member.isLearner)
         return self._survey.leader or next(voters, None)
 
-    def _clear_nospace(self, at: Surveyed) -> list[Step]:
+    def _clear_nospace(self, at: Surveyed, *, defragments: bool = True) -> list[Step]:
         """Defragment, which only etcd, older releases and a full disk need, and disarm.
 
         `alarm disarm` clears every alarm, so a CORRUPT alarm must be resolved first.
         """
         alarms = str([m.status.errors for m in self._survey.members if m.status])
         disarm = ["etcdctl alarm disarm"] * ("NOSPACE" in alarms and "CORRUPT" not in alarms)
-        return self._call(at, f"{_SLOW_ETCDCTL} defrag --cluster", *disarm)
+        return self._call(at, *[f"{_SLOW_ETCDCTL} defrag --cluster"] * defragments, *disarm)
 
     def _call(self, at: Surveyed, *commands: str) -> list[Step]:
         """Pass the settings as variables, because a flag fails if its variable is also set."""

@@ -23,7 +23,7 @@ from petcd.api.doctor.findings import (
     names,
     unchecked,
 )
-from petcd.api.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, volumes_of
+from petcd.api.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, has_room_for_copy, volumes_of
 from petcd.api.doctor.texts import BACKUP_PROBLEMS, FINDINGS
 from petcd.base.go_text.units import format_duration, format_size
 from petcd.storage.disk_space import reserve_bytes
@@ -143,13 +143,23 @@ def _time_left(full_in_s: int) -> str:
 def _space_finding(code: str, volume: Volume, *about: Surveyed, **values: str) -> Found:
     free, size = format_size(volume.free_bytes), format_size(volume.total_bytes)
     left = _time_left(volume.full_in_s)
-    return finding(code, _space_severity(volume), *about, **values, free=free, size=size, left=left)
+    severity = _space_severity(volume) or WARNING
+    return finding(code, severity, *about, **values, free=free, size=size, left=left)
+
+
+def _lacks_space(facts: MemberFacts, volume: Volume) -> bool:
+    """A backup that gives up old history is meant to fill its volume, and has its own finding."""
+    if volume.use == "backup" and any(one.code == "backup_shortened" for one in facts.conditions):
+        return _space_severity(volume) == CRITICAL
+    return bool(_space_severity(volume)) or (volume.use == "data" and not has_room_for_copy(facts))
 
 
 def _check_space(survey: Survey, _: Options) -> Results:
     shared: dict[tuple[str, int], dict[Surveyed, Volume]] = defaultdict(dict)
     for each, facts in survey.responding:
-        for one in filter(_space_severity, volumes_of(facts)):
+        for one in volumes_of(facts):
+            if not _lacks_space(facts, one):
+                continue
             if one.use == "backup":  # Members usually share this volume.
                 shared[_space_severity(one), one.total_bytes][each] = one
             else:

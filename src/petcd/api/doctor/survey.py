@@ -25,6 +25,12 @@ class Probe(NamedTuple):
     failure: str = ""
 
 
+def has_room_for_copy(facts: MemberFacts) -> bool:
+    """Return False if a defragmentation or a catch-up certainly does not fit a member's disk."""
+    size_bytes = facts.status.dbSizeInUse if facts.status else 0
+    return all(one.free_bytes >= size_bytes for one in volumes_of(facts) if one.use == "data")
+
+
 def volumes_of(facts: MemberFacts) -> list[Volume]:
     """Return the volumes of a member's data, WAL and backup directories."""
     return [one for part in (facts.disks, facts.backup_directory) if part for one in part.volumes]

@@ -180,7 +180,8 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "alarm_nospace": (
         "Member {member} has raised a NOSPACE alarm, so the cluster rejects writes that add data.",
         "Delete keys, compact the history and defragment. Alternatively, raise "
-        "--quota-backend-bytes, on a disk of several times that size. Then disarm the alarm, "
+        "--quota-backend-bytes, if the disk is large enough. If the disk is full, enlarge "
+        "it or remove other files first. Then disarm the alarm, "
         "once any CORRUPT alarm is resolved.",
     ),
     "disk_nearly_full": (
@@ -201,8 +202,9 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "backup_disk_nearly_full": (
         "The backup volume of {members} has {free} of {size} left (time until full: {left}).",
-        "Enlarge the volume, free space outside the backup directory, or shorten "
-        "--backup-retention.",
+        "Enlarge the volume, or free space outside the backup directory. If `petcd backup list` "
+        "shows older snapshots or timelines, `petcd backup prune` or a shorter --backup-retention "
+        "also frees space.",
     ),
     "backup_unavailable": (
         "The backup directory of {members} is missing or unreadable.",

@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from petcd.cli.backup.arguments import (
     KEY_FILE,
-    SCRATCH_DIR,
     directory_of,
     explained_choices,
     keys_of,
     period_s,
     reported_errors,
-    scratch_of,
 )
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.storage.backup.ancestry import choose_lineage
 from petcd.storage.backup.planning import Target
-from petcd.storage.backup.replay import open_state
+from petcd.storage.backup.replay import check_restorable
 from petcd.storage.backup.retention import expire
 
 
@@ -34,8 +32,7 @@ def run(session: Session) -> None:
         lineage = choose_lineage(directory, keys, flags.string("timeline"))
         # An incomplete or damaged copy may still need its old files.
         for branch in lineage:
-            with open_state(directory, Target(timeline=branch.label), keys, scratch_of(session)):
-                pass
+            check_restorable(directory, Target(timeline=branch.label), keys)
         for branch in lineage:
             paths = expire(branch, keys, age_ms=age_ms, count=count, dry_run=dry_run)
             verb = "would remove" if dry_run else "removed"
@@ -70,6 +67,6 @@ histories and --timeline selects none.""",
         Flag("timeline", STRING, "", "prune only this timeline", guard=None),
         Flag("dry-run", BOOL, False, "only count the files to remove", guard=None),
         KEY_FILE,
-        SCRATCH_DIR,
+        Flag("scratch-dir", STRING, "", "ignored; no temporary files are needed", guard=None),
     ),
 )

@@ -10,6 +10,7 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from typing import Final
 
 from petcd.base.file_systems import lock_if_supported
@@ -30,6 +31,7 @@ from petcd.cli.framework.flags import DURATION, STRING, UINT, Flag, FlagSet
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.storage.backup.hook import Hook, parse_command
 from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.space import Guarantee
 from petcd.storage.backup.unencrypted import is_unencrypted_backup
 from petcd.tools.backup_agent.loop import BackupLoop, Log, Settings
 from petcd.tools.backup_agent.source import Source
@@ -62,6 +64,13 @@ def run(session: Session) -> None:
             retention_count=flags.integer("retention-count"),
             finished=finished,
             report=lambda message: log("error", message),
+            guarantee=Guarantee(
+                keeps_period="retention" in flags.given,
+                snapshots=flags.integer("retention-count")
+                if "retention-count" in flags.given
+                else 1,
+            ),
+            warn=partial(log, "warn"),
         )
         housekeeper.start()
         stack.callback(housekeeper.close)
@@ -172,7 +181,9 @@ Between snapshots, the client API does not report:
 
 etcd's v2 data is never backed up. If the cluster compacts changes before this command has read
 them, the command logs the gap and takes a snapshot. A petcd member with --backup-dir has none of
-these limits.""",
+these limits.
+
+On a full disk, the command removes its oldest files. With --retention, it pauses instead.""",
     (
         ("% backup run --endpoints 10.0.0.1:2379,10.0.0.2:2379 /backup", "back up a cluster"),
         ("% backup run --key-file backup.key --retention 7d /backup", "encrypt; keep a week"),

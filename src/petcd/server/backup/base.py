@@ -18,13 +18,13 @@ from petcd.server.backup.continuity import sample_of
 from petcd.server.backup.timing import gap_mark
 from petcd.storage.backend import BUCKETS
 from petcd.storage.backup.records import Change, Mark, clear, compaction
-from petcd.storage.backup.writing import SegmentWriter, TimelineWriter
+from petcd.storage.backup.writing import FileWriter, SegmentWriter, TimelineWriter
 from petcd.storage.journal import STATE_BUCKETS
 
 _LEASE_BUCKET = b"lease"
 
-# Called before each chunk of rows is written. It may raise OSError.
-Check = Callable[[], None]
+# Called with the size that the file will have after the next chunk of rows. It may raise OSError.
+Check = Callable[[int], None]
 
 
 def can_fill(end: Mark, base: Base) -> bool:
@@ -36,7 +36,7 @@ def write_snapshot(writer: TimelineWriter, base: Base, mark: Mark, check: Check)
     """Write a full snapshot, and return its path."""
     file = writer.snapshot(sample_of(base, mark.revision).tail(mark.auth))
     try:
-        file.add_buckets((name, _chunks(base, name, b"", check)) for name in sorted(BUCKETS))
+        file.add_buckets((name, _chunks(file, base, name, b"", check)) for name in sorted(BUCKETS))
         base.view.close()
         file.mark(mark)
         return file.finish()
@@ -48,7 +48,7 @@ def fill_gap(writer: TimelineWriter, base: Base, end: Mark, auth: int, check: Ch
     """Write the segment from `end` to `base`, and return its path. Requires `can_fill`."""
     file = writer.segment(end.position, fills_gap=True)
     try:
-        for rows in _chunks(base, KEY_BUCKET, main_bound(end.revision + 1), check):
+        for rows in _chunks(file, base, KEY_BUCKET, main_bound(end.revision + 1), check):
             file.add_rows(rows)
         _add_other_buckets(file, base, end.revision + 1, check)
         base.view.close()
@@ -62,12 +62,12 @@ def _add_other_buckets(file: SegmentWriter, base: Base, first: int, check: Check
     last = base.moment.revision
 
     def add_bucket(revision: int, bucket: bytes) -> None:
-        for rows in _chunks(base, bucket, b"", check):
+        for rows in _chunks(file, base, bucket, b"", check):
             file.add_changes([Change(revision, bucket, key, value) for key, value in rows])
 
     if first < last:  # The keys of the revisions inside the gap need their leases.
         add_bucket(first, _LEASE_BUCKET)
-    for rows in _chunks(base, V2_BUCKET, main_bound(first), check):
+    for rows in _chunks(file, base, V2_BUCKET, main_bound(first), check):
         file.add_changes([Change(int.from_bytes(key), V2_BUCKET, key, note) for key, note in rows])
     for bucket in STATE_BUCKETS:
         file.add_changes([clear(last, bucket)])
@@ -78,7 +78,9 @@ def _add_other_buckets(file: SegmentWriter, base: Base, first: int, check: Check
         file.add_changes([compaction(last, base.compact_revision)])
 
 
-def _chunks(base: Base, bucket: bytes, start: bytes, check: Check) -> Iterator[list[Row]]:
+def _chunks(
+    file: FileWriter, base: Base, bucket: bytes, start: bytes, check: Check
+) -> Iterator[list[Row]]:
     for rows in base.view.scan_chunks(bucket, start, None):
-        check()
+        check(file.size + sum([len(key) + len(value) for key, value in rows]))
         yield rows

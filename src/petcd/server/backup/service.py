@@ -14,6 +14,7 @@ from petcd.base.prometheus import Family, counter, gauge
 from petcd.core.cluster import format_id
 from petcd.server.backup.batches import Base
 from petcd.server.backup.capture import Capture
+from petcd.server.backup.member_claim import MemberClaim
 from petcd.server.backup.stream import Destination, Item, Stream
 from petcd.server.backup.verifier import Verifier
 from petcd.server.config.flag_texts import ConfigError
@@ -28,6 +29,8 @@ from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import BackupError, KeyRejected
 from petcd.storage.backup.hook import Hook
 from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.shortage import FILLING
+from petcd.storage.backup.space import Guarantee
 from petcd.wire.doctor import BackupFacts
 
 RETRY_S_MIN = 0.5
@@ -93,19 +96,22 @@ class BackupService:
         self._stream: Stream | None = None
         self._retry_s, self._retry_at_s = RETRY_S_MIN, 0.0
         self._restorable_s = self._started_s = time.monotonic()
-        self._is_interrupted = self._is_key_rejected = False
+        self._is_interrupted = self._is_key_rejected = self._is_filling = False
         thread_log = _LoopLog(self._loop, log)
         self._hook = self._verifier = None
         if backup.hook:
             report = partial(self._report_from_thread, _HOOK_FAILED)
             self._hook = Hook(backup.hook, timeout_s=backup.hook_timeout_s, report=report)
-        directory = BackupDirectory(backup.directory, (config.data_dir, config.wal_dir))
+        directory = BackupDirectory(backup.directory)
+        quota_bytes = engine.member.applier.quota.configured_bytes
         self._housekeeper = Housekeeper(
             retention_s=backup.retention_s,
             retention_count=backup.retention_count,
             finished=self._finished,
             report=partial(self._failed, _CLEANUP_FAILED),
             check=directory.check,
+            guarantee=Guarantee(backup.is_retention_given, backup.given_retention_count or 1),
+            warn=thread_log.warn,
         )
         self._housekeeper.start()
         if backup.verify_interval_s:
@@ -122,6 +128,8 @@ class BackupService:
             finished=self._finished,
             failed=self._failed,
             diverged=set(),
+            data_bytes=lambda: self._runtime.in_use_bytes,
+            claim=MemberClaim(directory.path, config, engine.opened.backend, quota_bytes),
         )
         self._capture = Capture(engine, environment, self)
         # The entries that --force-new-cluster replays may never have been committed before.
@@ -140,7 +148,6 @@ class BackupService:
             self._retry_at_s = self._loop.time() + self._retry_s * stream.has_failed
             if stream.has_failed:
                 self._retry_s = min(2 * self._retry_s, RETRY_S_MAX)
-                self._housekeeper.run_soon()  # Retention may free a full disk.
         return self._stream is None and self._loop.time() >= self._retry_at_s
 
     def is_open(self) -> bool:
@@ -183,6 +190,8 @@ class BackupService:
 
     def _failed(self, message: str, error: Exception | str) -> None:
         """Count and log a failure. Runs on any thread."""
+        if isinstance(error, Exception):
+            self._housekeeper.note_failure(error)
         if isinstance(error, KeyRejected):
             self._is_key_rejected, message = True, WRONG_KEY
         self._loop.call_soon_threadsafe(self._count_failure, message, str(error) or repr(error))
@@ -215,6 +224,9 @@ class BackupService:
             if not is_failing and message in self._logged:
                 del self._logged[message]
                 end_condition(self._log, message)
+        was_filling, self._is_filling = self._is_filling, self._housekeeper.shortage.is_filling
+        if was_filling and not self._is_filling:
+            end_condition(self._log, FILLING)
         stream = self._stream
         if self._age_s() > STALE_S:
             self._is_interrupted = True

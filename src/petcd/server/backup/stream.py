@@ -36,16 +36,21 @@ from petcd.storage.backup.reading import read_start
 from petcd.storage.backup.records import ORIGIN_KEY, Hash, Mark
 from petcd.storage.backup.retention import snapshot_age_ms
 from petcd.storage.backup.rotation import SegmentRotation
+from petcd.storage.backup.space import NoRoom
 from petcd.storage.backup.timeline_names import member_stem, newest_name, next_name
 from petcd.storage.backup.writing import TimelineWriter
+from petcd.storage.disk_space import Claim, Disk
 from petcd.storage.lmdb.database_file import rest
 
 # The most memory for batches that wait for the directory. A stream that exceeds this limit ends.
 QUEUE_BYTES_MAX = 64 << 20
 _ITEM_BYTES = 1_000
-# How often the stream checks that the directory exists, and looks for a snapshot request.
+# How often the stream checks that the directory exists and has room, and looks for
+# a snapshot request.
 DIRECTORY_CHECK_S = 1.0
 SNAPSHOT_RETRY_S = 300.0
+# A snapshot that lacked space is retried sooner, because the housekeeper makes room meanwhile.
+NO_ROOM_RETRY_S = 15.0
 # A restore replays the segments since the last snapshot. A snapshot is therefore taken early once
 # the segments exceed both this size and twice the size of the database.
 REPLAY_BYTES = 1 << 30
@@ -62,6 +67,8 @@ class Destination:
         finished: Called with the path of each finished file.
         failed: Called with a description of what failed, and the error.
         diverged: The timelines that this member's history does not continue.
+        data_bytes: Returns the size of the member's data.
+        claim: Returns the space that the backup must leave to the member.
     """
 
     directory: BackupDirectory
@@ -74,6 +81,8 @@ class Destination:
     finished: Callable[[str], None]
     failed: Callable[[str, Exception], None]
     diverged: set[str]
+    data_bytes: Callable[[], int] = lambda: 0
+    claim: Callable[[Disk, int], Claim] = lambda disk, backup_bytes: Claim()
 
 
 class Stream:
@@ -101,7 +110,7 @@ class Stream:
             base = replace(base, entries=[])
         self._base: Base | None = base
         self._newest_snapshot: BackupFile | None = None
-        self._is_snapshot_requested = False
+        self._is_snapshot_requested = self._is_chain_long = False
         self._queue: SimpleQueue[Item | None] = SimpleQueue()
         self._added_bytes = self._taken_bytes = 0  # Each counter has a single writing thread.
         self._thread = threading.Thread(target=self._run, name="backup", daemon=True)
@@ -215,7 +224,7 @@ class Stream:
         self._writer = TimelineWriter(
             to.directory.path, timeline=self.timeline, writer=to.writer, keys=to.keys, run=run
         )
-        to.housekeeper.use(self._writer)
+        self._space = to.housekeeper.use(self._writer, to.data_bytes, to.claim)
         self._note_snapshot(branch)
         self._segments = SegmentRotation(self._writer, mark, to.finished)
         self._replay_bytes_max = max(REPLAY_BYTES, 2 * base.size_bytes)
@@ -252,20 +261,32 @@ class Stream:
         is_continued = continuity is not None and can_fill(continuity.end, base)
         self.needed_revision = (continuity.end if continuity and is_continued else mark).revision
         if continuity is None:
-            self._in_base_thread(base, lambda: self._snapshot(base, mark))
+            self._begin_with_snapshot(base, mark)
         elif mark.index <= continuity.end.index:
             self._continuity = continuity if mark.index < continuity.end.index else None
             self._has_base = True
             base.view.close()
-        elif can_fill(continuity.end, base) and continuity.is_confirmed:
-            self._in_base_thread(base, lambda: self._fill(base, continuity.end, mark.auth))
-        else:
+        elif not (is_continued and continuity.is_confirmed):
+            self._begin_with_snapshot(base, mark)
             self._to.log.warn(
                 "the backup has a gap because the missing revisions are compacted",
                 after_revision=continuity.end.revision,
                 next_revision=mark.revision,
             )
-            self._in_base_thread(base, lambda: self._snapshot(base, mark))
+        elif self._space.measure().must_replace_chain:
+            self._begin_with_snapshot(base, mark)
+            self._to.log.warn(
+                "the backup has a gap because the disk has no room for the missing revisions",
+                after_revision=continuity.end.revision,
+                next_revision=mark.revision,
+            )
+        else:
+            self._space.expect_changes(0)
+            self._in_base_thread(base, lambda: self._fill(base, continuity.end, mark.auth))
+
+    def _begin_with_snapshot(self, base: Base, mark: Mark) -> None:
+        self._space.expect_snapshot()  # before any segment, which would be useless on its own
+        self._in_base_thread(base, lambda: self._snapshot(base, mark))
 
     def _note_snapshot(self, branch: Timeline) -> None:
         """Schedule the next snapshot after the newest snapshot of any writer."""
@@ -285,7 +306,8 @@ class Stream:
                 self._has_base = True
             except Exception as error:
                 if self._has_base:
-                    self._snapshot_retry_s = time.monotonic() + SNAPSHOT_RETRY_S
+                    pause_s = NO_ROOM_RETRY_S if isinstance(error, NoRoom) else SNAPSHOT_RETRY_S
+                    self._snapshot_retry_s = time.monotonic() + pause_s
                     self._to.failed("cannot write a periodic backup snapshot", error)
                 else:
                     self._fail("cannot write to the backup directory", error)
@@ -299,9 +321,12 @@ class Stream:
         self._base_thread.start()
 
     def _snapshot(self, base: Base, mark: Mark) -> None:
-        # Only a lower bound, because the size of the data includes the overhead of each row.
-        self._to.directory.check(base.size_bytes // 2)
-        path = write_snapshot(self._writer, base, mark, self._to.directory.check)
+        def check(size_bytes: int) -> None:
+            self._to.directory.check()
+            self._space.check_reserve()
+
+        self._space.expect_snapshot()
+        path = write_snapshot(self._writer, base, mark, check)
         self.snapshot_ms, self._snapshot_revision = mark.time_ms, mark.revision
         self._snapshot_due_s = time.monotonic() + self._to.snapshot_interval_s
         self._to.log.info("wrote a backup snapshot", path=path, revision=mark.revision)
@@ -309,7 +334,11 @@ class Stream:
         self._to.housekeeper.run_soon()
 
     def _fill(self, base: Base, end: Mark, auth: int) -> None:
-        self._to.finished(fill_gap(self._writer, base, end, auth, self._to.directory.check))
+        def check(size_bytes: int) -> None:
+            self._to.directory.check()
+            self._space.expect_changes(size_bytes)
+
+        self._to.finished(fill_gap(self._writer, base, end, auth, check))
         self._to.log.info(
             "continued the backup from the store's history",
             after_revision=end.revision,
@@ -369,6 +398,7 @@ class Stream:
                 return  # The timeline already has this batch.
         if batch.is_empty:
             return
+        self._expect_changes(batch.writes.size_bytes)
         segment = self._segments.segment()
         for flat in batch.flat_rows():
             segment.add_flat_rows(flat)
@@ -377,6 +407,17 @@ class Stream:
         segment.add_changes(batch.changes())
         self._segments.mark(self._mark)
         self._replay_bytes += batch.writes.size_bytes
+
+    def _expect_changes(self, size_bytes: int) -> None:
+        """Raise NoRoom unless a batch fits, and keep what the stream has written before."""
+        try:
+            self._space.expect_changes(self._segments.open_bytes + size_bytes)
+        except NoRoom:
+            if self._base_thread is not None:
+                self._base_thread.join()  # A failure would abort the snapshot that makes room.
+            if self._has_base:
+                self._segments.finish()
+            self._space.expect_changes(self._segments.open_bytes + size_bytes)
 
     def _finish_at_mark(self) -> None:
         """Finish the open segment at the last batch, even if the latest batches were empty."""
@@ -398,18 +439,13 @@ class Stream:
         is_old = time.monotonic() >= self._snapshot_due_s
         has_changed = self._replay_bytes or self._mark.revision > self._snapshot_revision
         is_needed = (is_old and has_changed) or self._replay_bytes > self._replay_bytes_max
-        return (
-            bool(
-                self._is_snapshot_requested
-                or (is_needed and time.monotonic() >= self._snapshot_retry_s)
-            )
-            and self._has_base
-            and self._continuity is None
-            and not self.is_writing_base
-        )
+        if not self._has_base or self._continuity is not None or self.is_writing_base:
+            return False
+        may_retry = time.monotonic() >= self._snapshot_retry_s
+        return self._is_snapshot_requested or bool(may_retry and (is_needed or self._is_chain_long))
 
     def _write_periodic_snapshot(self, base: Base) -> None:
-        self._awaits_base = self._is_snapshot_requested = False
+        self._awaits_base = self._is_snapshot_requested = self._is_chain_long = False
         assert base.moment.index == self._mark.index, (base.moment, self._mark)
         self._finish_at_mark()
         # A later time also gives the snapshot of an idle cluster a new name.
@@ -425,6 +461,7 @@ class Stream:
             self._directory_check_s = now_s + DIRECTORY_CHECK_S
             self._to.directory.check()
             os.stat(self._writer.path)
+            self._is_chain_long = not self.is_writing_base and self._space.is_snapshot_due()
             if self._continuity is None and self._writer.take_snapshot_request():
                 self._is_snapshot_requested = True
 

@@ -32,14 +32,16 @@ BACKUP = petcd_only(
         "backup-retention",
         Kind.PERIOD,
         "72h",
-        "How far back the backup stays restorable, such as 7d. Older backup files are deleted.",
+        "How far back the backup stays restorable, such as 7d. Older backup files are deleted. "
+        "A full disk shortens the default. If you set this flag, a full disk pauses the backup.",
         guard=None,
     ),
     Flag(
         "backup-retention-count",
         Kind.UINT,
         "2",
-        "Minimum number of backup snapshots to retain with all later changes, regardless of age.",
+        "Minimum number of backup snapshots to retain with all later changes, regardless of age. "
+        "On a full disk, the default drops to 1.",
         guard=None,
     ),
     Flag(
@@ -89,6 +91,8 @@ class BackupConfig(Frozen):
     snapshot_interval_s: float
     retention_s: float
     retention_count: int
+    is_retention_given: bool
+    given_retention_count: int  # 0 for the default
     hook: tuple[str, ...]
     hook_timeout_s: float
     key_file: str
@@ -122,6 +126,8 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
         snapshot_interval_s=value("backup-snapshot-interval"),
         retention_s=value("backup-retention"),
         retention_count=value("backup-retention-count"),
+        is_retention_given="backup-retention" in given,
+        given_retention_count=value("backup-retention-count") * ("backup-retention-count" in given),
         hook=hook,
         hook_timeout_s=value("backup-hook-timeout"),
         key_file=value("backup-key-file"),

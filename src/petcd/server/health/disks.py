@@ -16,6 +16,10 @@ from typing import Generic, TypeVar
 
 from petcd.api.doctor.advice import REPAIRS_FILE
 from petcd.api.doctor.data_faults import Fault
+from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
+from petcd.server.config.settings import ServerConfig
+from petcd.server.observability.conditions import end_condition
+from petcd.server.observability.log import LogLines
 from petcd.storage.datadir import OLD_PREFIX, DataDir
 from petcd.storage.files import replace_file
 from petcd.wire.doctor import DiskFacts, SelfRepair, Volume
@@ -112,6 +116,25 @@ class Volumes:
                         Volume(use=use, free_bytes=free, total_bytes=total, full_in_s=left_s)
                     )
         return volumes
+
+
+class DiskSizeWarning:
+    """Keeps the warning about disks that are too small up to date, because volumes can grow."""
+
+    def __init__(self, config: ServerConfig, log: LogLines, is_open: Callable[[], bool]) -> None:
+        """`is_open` tells whether the member has its data, so that its volumes are mounted."""
+        self._sizes, self._log, self._is_open = DiskSizes(config), log, is_open
+        self._reason = ""
+
+    def check(self) -> None:
+        """Log a change. Blocks."""
+        reason = "; ".join(self._sizes.shortfalls()) if self._is_open() else self._reason
+        if reason != self._reason:
+            self._reason = reason
+            if reason:
+                self._log.warn(TOO_SMALL, reason=reason, advice=ADVICE)
+            else:
+                end_condition(self._log, TOO_SMALL)
 
 
 def read_disks(data_dir: str, volumes: Volumes) -> DiskFacts:

@@ -23,7 +23,14 @@ from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
-from petcd.server.health.disks import Sampler, Volumes, printable, read_disks, record_repair
+from petcd.server.health.disks import (
+    DiskSizeWarning,
+    Sampler,
+    Volumes,
+    printable,
+    read_disks,
+    record_repair,
+)
 from petcd.server.health.exit_notices import ExitNotices, Notice
 from petcd.server.observability.conditions import shareable, system_error_in
 from petcd.server.observability.log import Logger
@@ -140,6 +147,8 @@ class OwnFacts:
         self._disks = Sampler(sample) if samples_disks else None
         self._conditions, self._needed = log.conditions, NeededFiles(config, log)
         self._checks = Sampler(self._needed.check) if samples_disks else None
+        sizes = DiskSizeWarning(config, log, lambda: running() is not None)
+        self._sizes = Sampler(sizes.check) if samples_disks else None
         self._directory: Sampler[BackupDirectoryFacts] | None = None
         if config.backup is not None:
             from petcd.server.health.backup_directory import BackupDirectoryCheck  # optional part
@@ -148,7 +157,7 @@ class OwnFacts:
 
     def close(self) -> None:
         """Stop the threads."""
-        for sampler in (self._disks, self._checks, self._directory):
+        for sampler in (self._disks, self._checks, self._sizes, self._directory):
             if sampler is not None:
                 sampler.close()
 

@@ -97,6 +97,10 @@ CONDITIONS: dict[str, Condition] = {
     "lowered the space quota, because the disk has little room for the database file": Condition(
         "quota_lowered", shows=("quota_bytes", "configured_quota_bytes")
     ),
+    "the database is outgrowing this member's disk; the other members have more room": Condition(
+        "disk_outgrown", shows=("file_bytes",)
+    ),
+    "a disk is too small for a full space quota": Condition("disk_too_small", severity="setup"),
     "failed to scrub the database": _SCRUB,
     "failed to rewrite the corrupt WAL": _SCRUB._replace(severity="critical"),
     "rewrote the corrupt WAL from memory": _CORRUPTION,
@@ -115,6 +119,19 @@ CONDITIONS: dict[str, Condition] = {
     ),
     "cannot check, merge or delete backup files": _BACKUP._replace(
         code="backup_cleanup_failing", advice="Correct the named file or directory.", until=""
+    ),
+    "removed the oldest backup files early, because the disk is nearly full": Condition(
+        "backup_shortened",
+        "To keep more history, enlarge the volume, or free space outside the backup directory.",
+        "setup",
+        lasts_s=86_400,
+        shows=("restorable_since",),
+    ),
+    "the backup will pause, because its disk is too small for the retention": Condition(
+        "backup_disk_filling",
+        "Enlarge the volume, or shorten or remove --backup-retention and restart the member.",
+        lasts_s=900,
+        shows=("full_in",),
     ),
     "the backup hook command failed": Condition(  # The command's output may contain secrets.
         "backup_hook_failing", "The member's log has the command's output.", shows=("result",)
@@ -320,6 +337,7 @@ QUIET: dict[str, tuple[str, ...]] = {
         "discarding history that a stalled or disconnected backup may need",
         "not writing the backup, because --backup-key-file cannot decrypt it",
         "the backup has a gap because the missing revisions are compacted",
+        "the backup has a gap because the disk has no room for the missing revisions",
         "the backup is not up to date",
         "the cluster's history does not continue the backup; starting a new timeline",
     ),

@@ -20,13 +20,13 @@ from petcd.core.raft.types import Entry, HardState
 from petcd.server.peers.state_download import Copy, fingerprint
 from petcd.server.start.intact_rows import differing_revision, timeline_in
 from petcd.server.start.member_directory import Position
-from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.data_format import write_format
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import StorageError, WalError
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.database_file import replace_database, write_database
-from petcd.storage.snapshots.file import check_digest, read_checked_buckets
+from petcd.storage.lmdb.database_file import replace_database
+from petcd.storage.snapshots.file import check_digest
+from petcd.storage.snapshots.staging import stage_snapshot
 from petcd.storage.snapshots.store import STAGED, STAGED_LOCK
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay, read_wal, valid_snapshots
@@ -130,8 +130,7 @@ def stage(
     try:
         check_digest(copy.path)
         write_format(data_dir.member_path)  # The copy has checksums.
-        with BoltFile(copy.path) as file:
-            write_database(staged, read_checked_buckets(file))
+        stage_snapshot(copy.path, staged)
         with closing(LmdbBackend(staged)) as backend:
             position = Position(*load_applied(backend), load_conf_state(backend))
             start = _replay_start(data_dir.wal_path, intact, position)

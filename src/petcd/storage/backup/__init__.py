@@ -11,6 +11,7 @@ therefore restores to the same state even if a later release applies entries dif
     planning, replay, verification          the state at a revision or time
     directory, timeline_names, rotation,    what a member and `petcd backup run` need to write
     housekeeping, hook                      a backup continuously
+    space, shortage, ages                   how a writer continues on a full disk
 
 All functions in this package block, so a member calls them on a worker thread.
 """

@@ -8,26 +8,16 @@ from __future__ import annotations
 
 import errno
 import os
-import shutil
-from collections.abc import Sequence
-from contextlib import suppress
 
-from petcd.storage.disk_space import DiskSpace
 from petcd.storage.volumes import missing_backup_volume, record_volumes
 
 
 class BackupDirectory:
-    """The root of a backup. All methods block and raise OSError.
+    """The root of a backup. All methods block and raise OSError."""
 
-    If the backup shares a disk with one of the `protected` directories, the backup must leave the
-    free space that a member reserves for its WAL and database.
-    """
-
-    def __init__(self, path: str, protected: Sequence[str] = ()) -> None:
+    def __init__(self, path: str) -> None:
         self.path = os.path.abspath(path)
-        self._protected = protected
         self._mount_point = ""
-        self._shared_disk: DiskSpace | None = None
 
     def prepare(self) -> bool:
         """Create the directory if this object has never found it. Return whether it was created.
@@ -46,33 +36,18 @@ class BackupDirectory:
                 pass
             except FileNotFoundError:
                 raise OSError(errno.ENOENT, "the parent directory is missing", self.path) from None
-            self._shared_disk = DiskSpace(self.path) if self._shares_disk() else None
             self._mount_point = _mount_point(self.path)
         self.check()
         return is_created
 
-    def check(self, size_bytes: int = 0) -> None:
-        """Raise OSError unless the directory is in place and has room for `size_bytes`."""
+    def check(self) -> None:
+        """Raise OSError unless the directory is in place."""
         if not os.path.isdir(self.path):
             advice = "the backup directory is missing; mount it or create it"
             raise OSError(errno.ENOENT, advice, self.path)
         if not os.path.ismount(self._mount_point):
             advice = "the backup's file system is no longer mounted; mount it again"
             raise OSError(errno.ENODEV, advice, self._mount_point)
-        if self._shared_disk is not None:
-            self._shared_disk.expect(size_bytes)
-        elif size_bytes:
-            disk = shutil.disk_usage(self.path)
-            if disk.total and disk.free < size_bytes:  # Some FUSE file systems report no size.
-                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
-
-    def _shares_disk(self) -> bool:
-        device = os.stat(self.path).st_dev
-        for path in self._protected:
-            with suppress(OSError):
-                if os.stat(path).st_dev == device:
-                    return True
-        return False
 
 
 def _mount_point(path: str) -> str:

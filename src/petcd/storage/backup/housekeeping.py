@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 import threading
 import time
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Final
@@ -24,13 +25,17 @@ from petcd.storage.backup.names import BackupFile, is_expired
 from petcd.storage.backup.records import Position
 from petcd.storage.backup.retention import expire
 from petcd.storage.backup.rotation import SEGMENT_BYTES
+from petcd.storage.backup.shortage import Shortage
+from petcd.storage.backup.space import BackupSpace, Guarantee, NoRoom
 from petcd.storage.backup.writing import TimelineWriter
+from petcd.storage.disk_space import FULL_ERRORS, Claim, Disk
 
 INTERVAL_S: Final = 60.0
 # A file is checked when it is new or modified, and again after this time.
 RECHECK_S: Final = 3600.0
 LISTING_S: Final = 60.0
 WINDOWS_MS: Final = (3_600_000, 300_000)
+_NO_GUARANTEE: Final = Guarantee()
 
 
 def merge_segments(
@@ -38,6 +43,7 @@ def merge_segments(
     now_ms: int,
     finished: Callable[[str], None],
     before_part: Callable[[], None] = lambda: None,
+    bytes_max: int = SEGMENT_BYTES,
 ) -> None:
     """Merge the writer's own small segments, and call `finished` with each new file's path.
 
@@ -46,7 +52,7 @@ def merge_segments(
     """
     timeline = read_timeline(writer.directory, writer.timeline)
     unreadable = None
-    for parts in _groups(timeline, writer.writer, now_ms):
+    for parts in _groups(timeline, writer.writer, now_ms, bytes_max):
         try:
             ends = [timeline.path(part) for part in (parts[0], parts[-1])]
             if not all(has_current_key(end, writer.keys) for end in ends):
@@ -75,8 +81,14 @@ def _merge(writer: TimelineWriter, paths: list[str], before_part: Callable[[], N
         merged.abort()
 
 
-def _groups(timeline: Timeline, writer: str, now_ms: int) -> Iterator[list[BackupFile]]:
-    """Yield series of at least two adjacent segments of a run that end in one completed window."""
+def _groups(
+    timeline: Timeline, writer: str, now_ms: int, bytes_max: int
+) -> Iterator[list[BackupFile]]:
+    """Yield series of at least two adjacent segments of a run that end in one completed window.
+
+    No series continues past a snapshot, so that retention can free all that precedes the snapshot.
+    """
+    snapshots = [one.end.index for one in timeline.snapshots]
     groups: list[list[BackupFile]] = []
     growing: dict[tuple[str, int, Position], tuple[list[BackupFile], int]] = {}
     for file in timeline.segments:
@@ -85,7 +97,8 @@ def _groups(timeline: Timeline, writer: str, now_ms: int) -> Iterator[list[Backu
             continue
         size = os.path.getsize(timeline.path(file))
         parts, total = growing.pop((file.run, window, file.start), ([], 0))
-        if not parts or total + size > SEGMENT_BYTES:
+        chains = {bisect_left(snapshots, one.end.index) for one in (file, *parts[-1:])}
+        if not parts or total + size > bytes_max or len(chains) > 1:
             if file.start == file.end.position:
                 continue  # The merged file would get the name of one of its parts.
             parts, total = [], 0
@@ -111,7 +124,8 @@ class Housekeeper:
     """Maintains the branch of one writer from `start` until `close`.
 
     `finished` gets the path of each merged segment, and `report` a message for each failure.
-    `check` runs before each write, and may raise OSError. All three run on a separate thread.
+    `check` runs before each write, and may raise OSError. `warn` logs a lack of space. All four
+    run on a separate thread.
     `corrupt` has the paths of the corrupt files that were found. `has_key_mismatch` tells whether
     another writer is adding files that this writer cannot decrypt.
     """
@@ -124,6 +138,8 @@ class Housekeeper:
         finished: Callable[[str], None],
         report: Callable[[str], None],
         check: Callable[[], None] = lambda: None,
+        guarantee: Guarantee = _NO_GUARANTEE,
+        warn: Callable[..., None] = lambda message, **fields: None,
     ) -> None:
         self.corrupt: frozenset[str] = frozenset()
         self.has_key_mismatch = False
@@ -135,6 +151,9 @@ class Housekeeper:
         self._finished = finished
         self._report = report
         self._check = check
+        self._guarantee = guarantee
+        self.shortage = Shortage(guarantee, self._age_ms, warn)
+        self._space: BackupSpace | None = None
         self._writer: TimelineWriter | None = None
         self._is_closed = self.is_failing = False
         self._wakeup = threading.Event()
@@ -143,10 +162,26 @@ class Housekeeper:
         """Start the thread."""
         threading.Thread(target=self._run, name="backup-housekeeping", daemon=True).start()
 
-    def use(self, writer: TimelineWriter) -> None:
-        """Maintain the branch of this writer from now on."""
+    def use(
+        self,
+        writer: TimelineWriter,
+        data_bytes: Callable[[], int] = lambda: 0,
+        claim: Callable[[Disk, int], Claim] = lambda disk, backup_bytes: Claim(),
+    ) -> BackupSpace:
+        """Maintain the branch of this writer from now on, and return the writer's space."""
+        space = self._space = BackupSpace(
+            writer, self._guarantee, data_bytes=data_bytes, claim=claim, short=self.run_soon
+        )
         self._writer = writer
         self.run_soon()
+        return space
+
+    def note_failure(self, error: Exception) -> None:
+        """Make room if `error` means that a write has found the disk full."""
+        if isinstance(error, OSError) and error.errno in FULL_ERRORS:
+            if not isinstance(error, NoRoom):
+                self.shortage.has_hit_limit = True
+            self.run_soon()
 
     def recheck_soon(self) -> None:
         """Check the files again now, because a verification has failed."""
@@ -177,7 +212,8 @@ class Housekeeper:
 
     def _run(self) -> None:
         while True:
-            self._wakeup.wait(INTERVAL_S / 6 if self.is_failing else INTERVAL_S)
+            is_urgent = self.is_failing or self.shortage.is_short
+            self._wakeup.wait(INTERVAL_S / 6 if is_urgent else INTERVAL_S)
             self._wakeup.clear()
             if self._is_closed:
                 return
@@ -189,7 +225,7 @@ class Housekeeper:
         if (writer := self._writer) is None:
             return
         is_failing = False
-        for job in (self._scrub, self._expire, self._merge):
+        for job in (self._expire, self._make_room, self._scrub, self._merge):
             try:
                 job(writer)
             except FileNotFoundError:
@@ -234,8 +270,16 @@ class Housekeeper:
     def _expire(self, writer: TimelineWriter) -> None:
         expire(writer.branch(), writer.keys, age_ms=self._age_ms, count=self._count)
 
+    def _make_room(self, writer: TimelineWriter) -> None:
+        assert self._space is not None
+        self.shortage.make_room(writer, self._space)
+
     def _merge(self, writer: TimelineWriter) -> None:
-        merge_segments(writer, now_ms(), self._finished, self._before_part)
+        """Merge within a small part of the room, because the parts stay until the merge ends."""
+        assert self._space is not None
+        budget = self._space.measure()
+        bytes_max = min(SEGMENT_BYTES, (budget.free_bytes - budget.floor_bytes) // 8)
+        merge_segments(writer, now_ms(), self._finished, self._before_part, bytes_max)
 
     def _before_part(self) -> None:
         if self._is_closed:

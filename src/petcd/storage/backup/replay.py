@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from hashlib import sha256
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Final, TypeVar
 
 import lmdb
 
@@ -70,6 +70,7 @@ _ALARM_BUCKET: Final = b"alarm"
 _PENDING_BYTES_MAX: Final = 16 << 20
 _PENDING_ROWS_MAX: Final = 50_000
 
+_Result = TypeVar("_Result")
 Progress = Callable[[int, int], None]
 """Receives the bytes read so far and the total bytes to read. May raise to cancel."""
 # Longer keys are replaced by their digest, because LMDB limits the length of keys.
@@ -236,13 +237,10 @@ class State:
     def _records_until(self, step: Step) -> Iterator[Record]:
         """Yield a file's records up to the step's mark, and check the rest of the file."""
         file, is_done = step.file, False
-        is_whole = step.until.index == file.end.index and file == parse_name(file.name)
+        is_whole = _is_whole(step)
         for record in self._read(file):
             if isinstance(record, Start):
-                index, digest = self._chains.get(file.run, (-1, ""))
-                if digest and record.digest and not _continues(file, record, index, digest):
-                    path = self._plan.timeline.path(file)
-                    raise CorruptFile(path, "it does not continue the previous segment")
+                _check_chain(self._plan, file, record, self._chains)
             elif isinstance(record, End) and is_whole:
                 self._chains[file.run] = file.end.index, record.digest
             elif not is_done:
@@ -393,36 +391,72 @@ def open_state(
     `scratch` is the parent of a temporary directory, by default the system's. Raises BackupError,
     OSError.
     """
-    corrupt: dict[str, str] = {}
-    listings = 0
     with ExitStack() as stack:
-        while True:
-            branches = choose_lineage(directory, keys, target.timeline)
-            check_readable(branches[0], keys)
-            unreadable = [text for branch in branches for text in name_unreadable(branch, keys)]
-            lineage = [branch.without(corrupt) for branch in branches]
-            try:
-                plan = plan_restore(lineage, target, keys)
-                state = stack.enter_context(open_plan(plan, keys, scratch, progress))
-                break
-            except (CorruptFile, WrongKey) as error:
-                corrupt[error.path] = str(error)
-            except FileNotFoundError:
-                listings += 1
-                if listings == LISTINGS_MAX:
-                    raise
-            except NotRestorable as error:
-                reasons = [*corrupt.values(), *unreadable, *missing_at_gaps(lineage[0], keys)]
-                raise NotRestorable("\n  ".join([str(error), *reasons])) from None
-        skipped = [*corrupt.values(), *unreadable]
+        state, skipped = _use_intact_plan(
+            directory,
+            target,
+            keys,
+            lambda plan: stack.enter_context(open_plan(plan, keys, scratch, progress)),
+        )
         state.warnings += [f"{text}; other files were used instead" for text in skipped]
         state.highest_revision = max(one.last_revision for one in require_catalog(directory))
         yield state
 
 
-def _continues(file: BackupFile, start: Start, index: int, digest: str) -> bool:
-    """Return whether a segment fits its run's hash chain, which had `digest` at `index`."""
-    return file.start.index > index or (file.start.index == index and start.digest == digest)
+def check_restorable(directory: str, target: Target, keys: Keys | None) -> None:
+    """Read and check the files that `open_state` would use, but write nothing, as on a full disk.
+
+    Raises BackupError, OSError.
+    """
+
+    def read(plan: Plan) -> None:
+        chains: dict[str, tuple[int, str]] = {}
+        for step in plan.steps:
+            for record in read_records(plan.timeline.path(step.file), keys):
+                if isinstance(record, Start):
+                    _check_chain(plan, step.file, record, chains)
+                elif isinstance(record, End) and _is_whole(step):
+                    chains[step.file.run] = step.file.end.index, record.digest
+
+    _use_intact_plan(directory, target, keys, read)
+
+
+def _use_intact_plan(
+    directory: str, target: Target, keys: Keys | None, use: Callable[[Plan], _Result]
+) -> tuple[_Result, list[str]]:
+    """Plan again until `use` succeeds. Return its result, and why files were skipped."""
+    corrupt: dict[str, str] = {}
+    listings = 0
+    while True:
+        branches = choose_lineage(directory, keys, target.timeline)
+        check_readable(branches[0], keys)
+        unreadable = [text for branch in branches for text in name_unreadable(branch, keys)]
+        lineage = [branch.without(corrupt) for branch in branches]
+        try:
+            return use(plan_restore(lineage, target, keys)), [*corrupt.values(), *unreadable]
+        except (CorruptFile, WrongKey) as error:
+            corrupt[error.path] = str(error)
+        except FileNotFoundError:
+            listings += 1
+            if listings == LISTINGS_MAX:
+                raise
+        except NotRestorable as error:
+            reasons = [*corrupt.values(), *unreadable, *missing_at_gaps(lineage[0], keys)]
+            raise NotRestorable("\n  ".join([str(error), *reasons])) from None
+
+
+def _is_whole(step: Step) -> bool:
+    return step.until.index == step.file.end.index and step.file == parse_name(step.file.name)
+
+
+def _check_chain(
+    plan: Plan, file: BackupFile, start: Start, chains: dict[str, tuple[int, str]]
+) -> None:
+    """Raise CorruptFile unless a segment fits the last index and digest of its run's hash chain."""
+    index, digest = chains.get(file.run, (-1, ""))
+    continues = file.start.index > index or (file.start.index == index and start.digest == digest)
+    if digest and start.digest and not continues:
+        raise CorruptFile(plan.timeline.path(file), "it does not continue the previous segment")
 
 
 def _between(rows: list[Row], low: bytes, high: bytes) -> list[Row]:

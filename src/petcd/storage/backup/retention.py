@@ -4,13 +4,14 @@ Retention picks the oldest snapshot of a branch to retain, and removes only the 
 before that snapshot, and that no other branch uses. Several writers may run retention at once.
 
 Ages count only the time for which the backup has run. A wrong clock therefore removes nothing
-early, and a backup that has stopped never shrinks. Files that cannot be decrypted are in no branch:
-they add neither an age nor a snapshot, and are never removed.
+early, and a backup that has stopped shrinks only for lack of space (`shortage`). Files that cannot
+be decrypted are in no branch: they add neither an age nor a snapshot, and are never removed.
 """
 
 from __future__ import annotations
 
 import os
+from collections.abc import Container
 from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
@@ -22,16 +23,24 @@ from petcd.storage.backup.errors import BackupError
 from petcd.storage.backup.names import ALIVE, LATEST, OLDEST, BackupFile, is_expired
 from petcd.storage.backup.reading import read_records
 from petcd.storage.backup.writing import create_marker
+from petcd.storage.disk_space import FULL_ERRORS
 from petcd.storage.files import sync_directory
 
 
 def expire(
-    branch: Timeline, keys: Keys | None, *, age_ms: int, count: int, dry_run: bool = False
+    branch: Timeline,
+    keys: Keys | None,
+    *,
+    age_ms: int,
+    count: int,
+    among: Container[BackupFile] | None = None,
+    dry_run: bool = False,
 ) -> list[str]:
     """Apply the retention rule to one branch, and return the removed paths.
 
     Every state of the last `age_ms` milliseconds stays restorable, and so does every state since
-    the oldest of the `count` newest intact snapshots. Raises OSError.
+    the oldest of the `count` newest intact snapshots. If given, `among` has the snapshots that may
+    become the oldest. Raises OSError.
     """
     count = max(count, 1)
     enough = branch.snapshots[: max(len(branch.snapshots) - count + 1, 0)]
@@ -40,7 +49,7 @@ def expire(
     revision = branch.last_revision
     idle = {one.run for one in branch.alive if one.end.revision == revision}
     needed |= {files[-1].name for run, files in branch.by_run().items() if run in idle}
-    for snapshot in reversed(enough):
+    for snapshot in reversed([one for one in enough if among is None or one in among]):
         files = [one for one in branch.files if is_expired(one, snapshot)]
         paths = [branch.path(one) for one in files if one.name not in needed]
         if not paths:
@@ -116,7 +125,13 @@ def _is_intact(path: str, keys: Keys | None) -> bool:
 
 def _remove_before(timeline: Timeline, oldest: BackupFile, paths: list[str]) -> None:
     # The marker comes first, so that verification never reports the removed files as missing.
-    create_marker(timeline.path(oldest) + OLDEST)
+    try:
+        create_marker(timeline.path(oldest) + OLDEST)
+    except OSError as error:
+        if error.errno not in FULL_ERRORS:
+            raise
+        _remove(paths)  # A false report after a crash is better than a disk that stays full.
+        create_marker(timeline.path(oldest) + OLDEST)
     sync_directory(os.path.dirname(timeline.path(oldest)))
     markers = [
         timeline.path(file) + suffix
@@ -128,6 +143,10 @@ def _remove_before(timeline: Timeline, oldest: BackupFile, paths: list[str]) -> 
         for file in files
         if is_expired(file, oldest) and (suffix != ALIVE or file.end.revision < oldest.end.revision)
     ]
-    for path in paths + markers:
+    _remove(paths + markers)
+
+
+def _remove(paths: list[str]) -> None:
+    for path in paths:
         with suppress(FileNotFoundError):
             os.unlink(path)

@@ -61,6 +61,11 @@ class SegmentRotation:
             self._alive_ms = time_ms
             self._writer.mark_alive(self.end._replace(time_ms=time_ms))
 
+    @property
+    def open_bytes(self) -> int:
+        """The size of the open segment, or 0."""
+        return 0 if self._segment is None else self._segment.size
+
     def wait_s(self) -> float | None:
         """Return the time until the open segment is due, or None if no segment is open."""
         return None if self._segment is None else max(0.0, self._due_s - time.monotonic())
@@ -78,6 +83,7 @@ class SegmentRotation:
             self._finished(path)
 
     def abort(self) -> None:
-        """Discard the open segment after an error. This object cannot be used afterwards."""
+        """Discard the open segment after an error. No segment may be opened afterwards."""
         if self._segment is not None:
             self._segment.abort()
+            self._segment = None

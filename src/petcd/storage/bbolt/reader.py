@@ -14,6 +14,7 @@ not wait for another process that has the file open.
 from __future__ import annotations
 
 import os
+import re
 import struct
 from collections.abc import Iterator
 from types import TracebackType
@@ -67,10 +68,11 @@ class BoltFile:
     Raises BoltCorrupt, OSError.
     """
 
-    __slots__ = ("_fd", "_meta", "_roots", "path", "size")
+    __slots__ = ("_checked", "_fd", "_meta", "_roots", "path", "size")
 
     def __init__(self, path: str) -> None:
         self.path = path
+        self._checked = bytearray()
         self._fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             length = os.fstat(self._fd).st_size
@@ -129,6 +131,7 @@ class BoltFile:
         """
         walk = _Walk(self._meta.pages)
         walk.visited[:2] = b"\1\1"
+        self._checked = walk.visited
         free = self._free_pages(walk)
         for _leaf in self._leaves(self._meta.root, walk):
             pass
@@ -147,6 +150,14 @@ class BoltFile:
         lost = walk.visited.find(0)
         if lost >= 0:
             raise self._corrupt(lost, "unreachable unfreed")
+
+    def take_checked_ranges(self) -> list[tuple[int, int]]:
+        """Return the (offset, length) of what `checked_buckets` has read since the last call."""
+        pages, page_bytes = self._checked, self._meta.page_bytes
+        spans = [match.span() for match in re.finditer(b"\1+", pages)]
+        for first, end in spans:
+            pages[first:end] = b"\2" * (end - first)
+        return [(first * page_bytes, (end - first) * page_bytes) for first, end in spans]
 
     def close(self) -> None:
         """Close the file. Idempotent."""
@@ -249,7 +260,7 @@ class BoltFile:
         end = number + overflow + 1
         if found != number or end > pages:
             raise self._corrupt(number, f"number {found}, {overflow} overflow pages")
-        if walk.visited.find(1, number, end) >= 0:
+        if walk.visited.count(0, number, end) < end - number:
             raise self._corrupt(number, "multiple references")
         walk.visited[number:end] = b"\1" * (end - number)
         return flags, count, self._read(number, (end - number) * page_bytes) if overflow else page

@@ -26,27 +26,25 @@ Callers decide whether to accept a snapshot, write the WAL, and reload the state
 
 from __future__ import annotations
 
-import errno
 import hashlib
 import os
 import weakref
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from io import BytesIO
 from pathlib import Path
 from tempfile import mkstemp
 from typing import Any, Final, Protocol
 
-from petcd.base.buckets import Row
 from petcd.storage.anchors import confirm
 from petcd.storage.backend import BUCKETS, Backend, View
-from petcd.storage.bbolt.reader import BoltFile
-from petcd.storage.disk_space import DiskSpace
+from petcd.storage.disk_space import FULL_ERRORS, DiskSpace
 from petcd.storage.errors import CopyFailed
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.database_file import replace_database, write_database
+from petcd.storage.lmdb.database_file import replace_database
 from petcd.storage.memory import MemoryBackend, MemoryStore
-from petcd.storage.snapshots.file import LOCAL_KEYS, read_checked_buckets, write_snapshot
+from petcd.storage.snapshots.file import LOCAL_KEYS, write_snapshot
+from petcd.storage.snapshots.staging import stage_snapshot
 from petcd.storage.snapshots.stream import SnapshotStream
 
 STAGED: Final = "db.staged"
@@ -55,7 +53,6 @@ STAGED_LOCK: Final = STAGED + "-lock"  # LMDB's lock file.
 _OUTGOING_PREFIX: Final = "outgoing-"
 _OUTGOING_SUFFIX: Final = ".tmp"
 ARRIVED_SUFFIX: Final = ".snap.db"
-_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
 class Saved:
@@ -138,8 +135,8 @@ class SnapshotStore(Protocol):
         """Build a separate, durable backend from received snapshot data, on any thread.
 
         `edit` is called with the new backend, and its writes are committed before this method
-        returns. Replaces any previously staged backend. Raises BoltCorrupt, StorageFailed and any
-        error that `edit` raises.
+        returns. Replaces any previously staged backend, and may destroy `body`. Raises
+        BoltCorrupt, StorageFailed and any error that `edit` raises.
         """
 
     def move_in(self, staged: Backend) -> None:
@@ -233,17 +230,14 @@ class SnapshotFiles:
                 _remove(path)
                 raise
         except OSError as error:
-            if error.errno not in _FULL:
+            if error.errno not in FULL_ERRORS:
                 raise
             return None
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
         """Convert the bbolt file to a separate LMDB file and apply `edit` to it."""
         path = os.path.join(self._directory, STAGED)
-        with BoltFile(str(body)) as file:
-            buckets = read_checked_buckets(file)
-            stoppable = ((name, self._until_stopped(rows)) for name, rows in buckets)
-            data_bytes = write_database(path, stoppable)
+        data_bytes = stage_snapshot(str(body), path, self._check_running)
         staged = LmdbBackend(path, data_bytes=data_bytes)
         try:
             edit(staged)
@@ -289,11 +283,6 @@ class SnapshotFiles:
     def _check_running(self) -> None:
         if self._is_stopped:
             raise CopyFailed(self._directory, "the member is stopping")
-
-    def _until_stopped(self, chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
-        for rows in chunks:
-            self._check_running()
-            yield rows
 
 
 class MemorySnapshots:

@@ -84,15 +84,16 @@ class RevisionClock:
 class Sampler:
     """Samples the cluster on a thread, from `start` until `stop` is set.
 
-    `revision` and `raft_index` are the latest values, or 0 before the first sample. `current` is
-    the revision with the time at which it was last current, and `version` the storage version.
+    `revision`, `raft_index` and the two sizes are the latest values, or 0 before the first sample.
+    `current` is the revision with the time at which it was last current, and `version` the storage
+    version.
     """
 
     def __init__(self, source: Source, clock: RevisionClock, stop: threading.Event) -> None:
         self._source = source
         self._clock = clock
         self._stop = stop
-        self.revision = self.raft_index = 0
+        self.revision = self.raft_index = self.data_bytes = self.total_bytes = 0
         self.current = 0, 0
         self.version = ""
         self._status_due_s = 0.0
@@ -118,3 +119,4 @@ class Sampler:
             self.revision, self._status_due_s = revision, time.monotonic() + STATUS_INTERVAL_S
             status = self._source.status()
             self.raft_index, self.version = status.raftIndex, status.storageVersion
+            self.data_bytes, self.total_bytes = status.dbSizeInUse, status.dbSize

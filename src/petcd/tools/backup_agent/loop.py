@@ -16,7 +16,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, Protocol
 
@@ -32,8 +32,10 @@ from petcd.storage.backup.key_checks import check_writer_keys
 from petcd.storage.backup.names import WATCH_WRITER, BackupFile
 from petcd.storage.backup.records import Hash, Mark, Run
 from petcd.storage.backup.retention import snapshot_age_ms
+from petcd.storage.backup.space import NoRoom
 from petcd.storage.backup.timeline_names import newest_name, next_name, watch_stem
 from petcd.storage.backup.writing import TimelineWriter
+from petcd.storage.disk_space import FULL_ERRORS, PACKED_RATIO_MAX, Claim, Disk
 from petcd.tools.backup_agent.clock import RevisionClock, Sampler
 from petcd.tools.backup_agent.events import RevisionAssembler
 from petcd.tools.backup_agent.history import History, divergence, read_history
@@ -43,6 +45,8 @@ from petcd.tools.backup_agent.source import POLL_S, Source, decode
 from petcd.wire.watch import WatchResponse
 
 RETRY_PAUSE_S: Final = 0.5
+FULL_PAUSE_S: Final = 5.0
+SPACE_CHECK_S: Final = 1.0
 REPEAT_ERROR_S: Final = 30.0
 """While the cluster is unavailable, the error is logged again after this time."""
 SNAPSHOT_RETRY_S: Final = 60.0
@@ -108,11 +112,12 @@ class BackupLoop:
         self._recorder: Recorder | None = None
         self._ended = ""  # Why the recorder's timeline must not be continued, if already known.
         self._job: Future[_Periodic] | None = None
-        self._snapshot_at = self._hash_at = self._log_error_at = 0.0
+        self._snapshot_at = self._hash_at = self._log_error_at = self._space_at = 0.0
+        self._download_bytes = 0
         self._hashed_revision = self._stalled_revision = 0
 
     def run(self) -> None:
-        """Back up until stopped, and retry whenever the cluster is unavailable.
+        """Back up until stopped, and retry whenever the cluster is unavailable or the disk full.
 
         Raises ClientError if the first connection fails, and BackupError or OSError if the backup
         directory cannot be used.
@@ -125,9 +130,11 @@ class BackupLoop:
         """Do the work of `run` except for sampling, and yield before each wait for the watch."""
         try:
             with suppress(Stopped):
-                self._connect()
+                with self._pausing_if_full():
+                    self._connect()
                 while not self._stop.is_set():
-                    yield from self._follow_or_pause()
+                    with self._pausing_if_full():
+                        yield from self._follow_or_pause()
         finally:
             self._stop.set()
             wait([self._job] if self._job else [], DRAIN_S)  # The job removes its temporary file.
@@ -135,6 +142,30 @@ class BackupLoop:
                 self._recorder.segments.abort()
         if self._recorder is not None:
             self._log("info", "stopped the backup", revision=self._recorder.history.revision)
+
+    @contextmanager
+    def _pausing_if_full(self) -> Iterator[None]:
+        """Wait for space, and then resume from the files. A backup that has no files fails."""
+        try:
+            yield
+        except OSError as error:
+            if error.errno not in FULL_ERRORS or self._recorder is None:
+                raise
+            self._log("error", "the backup's disk is full; retrying", error=str(error))
+            while self._job and not self._job.done() and not self._stop.is_set():
+                wait([self._job], POLL_S)  # The next writer would remove the job's snapshot.
+            self._stem = ""
+            if self._stop.wait(FULL_PAUSE_S):
+                raise  # The exit code must show that the last changes are missing.
+
+    def _claim(self, disk: Disk, backup_bytes: int) -> Claim:
+        """Return the space for the next download, unless a download may be using it."""
+        if self._settings.scratch != self._settings.directory or self._job is not None:
+            return Claim()
+        # etcd sends its whole file. petcd's snapshot can be larger than the size that it reports.
+        total_bytes = self._sampler.total_bytes
+        last_bytes = min(self._download_bytes, int(PACKED_RATIO_MAX * total_bytes))
+        return Claim(download_bytes=max(total_bytes, last_bytes))
 
     def _follow_or_pause(self) -> Iterator[None]:
         try:
@@ -162,9 +193,14 @@ class BackupLoop:
         recorder = self._recorder
         if recorder is not None:
             self._ended = self._ended or divergence(self._source, recorder.history)
-            if not self._ended and not self._source.is_compacted(recorder.history.revision):
+            is_behind = header.revision > recorder.history.revision
+            is_replaced = is_behind and recorder.space.measure().must_replace_chain
+            if not (
+                self._ended or is_replaced or self._source.is_compacted(recorder.history.revision)
+            ):
                 self._source.hold(self._settings.directory, recorder.history.revision)
                 return recorder
+            recorder.space.expect_snapshot()
         self._source.hold(self._settings.directory, header.revision)
         run = self._wall.new_run()
         with self._download() as snapshot:
@@ -219,7 +255,9 @@ class BackupLoop:
             self._ended = self._ended or self._divergence(recorder.history, snapshot)
             if not self._ended:
                 gap = {"after": recorder.history.revision, "before": snapshot.mark.revision}
-                self._log("error", "a compaction has left a gap in the backup", **gap)
+                is_compacted = self._source.is_compacted(recorder.history.revision)
+                cause = "a compaction" if is_compacted else "a lack of space"
+                self._log("error", f"{cause} has left a gap in the backup", **gap)
                 branch = recorder.writer.branch()
                 return self._new_writer(branch.name, run, branch.last_file, snapshot.history)
         name = newest_name(directory, self._stem)
@@ -243,10 +281,16 @@ class BackupLoop:
         self._version = history.version.decode()
         self._hash_at = time.monotonic() + self._settings.hash_interval_s
         self._job = None
-        self._housekeeper.use(writer)
+        space = self._housekeeper.use(writer, lambda: self._sampler.data_bytes, self._claim)
         finished = self._settings.finished
         return Recorder(
-            self._source, self._clock, writer, history=history, start=start, finished=finished
+            self._source,
+            self._clock,
+            writer,
+            space=space,
+            history=history,
+            start=start,
+            finished=finished,
         )
 
     # -- the watch ---------------------------------------------------------------------------------
@@ -262,6 +306,11 @@ class BackupLoop:
             self._stop.wait(RETRY_PAUSE_S)
         except ClientError:
             self._source.fail_over(stream)
+            raise
+        except OSError as error:
+            if not isinstance(error, NoRoom):
+                recorder.segments.abort()  # A failed write may have left half a record.
+            self._housekeeper.note_failure(error)
             raise
         finally:
             stream.cancel()
@@ -351,6 +400,10 @@ class BackupLoop:
         if self._sampler.version not in ("", self._version):  # A watch does not report versions.
             self._version = self._sampler.version
             return True
+        if time.monotonic() >= self._space_at:
+            self._space_at = time.monotonic() + SPACE_CHECK_S
+            if recorder.space.is_snapshot_due():
+                return True
         return recorder.writer.take_snapshot_request()
 
     def _finish_job(self, job: Future[_Periodic], recorder: Recorder) -> None:
@@ -359,6 +412,7 @@ class BackupLoop:
         except (ClientError, OSError) as error:
             why = error.explain() if isinstance(error, ClientError) else str(error)
             self._log("error", "a snapshot or hash failed; retrying later", error=why)
+            self._space_at = time.monotonic() + SNAPSHOT_RETRY_S
             self._housekeeper.run_soon()
             return
         except Stopped:
@@ -383,7 +437,12 @@ class BackupLoop:
         return download(self._source, self._settings.scratch, self._stop)
 
     def _store(self, snapshot: Download, writer: TimelineWriter) -> None:
-        path = store(snapshot, writer, self._stop)
+        self._download_bytes = snapshot.file.size
+        try:
+            path = store(snapshot, writer, self._stop)
+        except OSError as error:  # A failed download says nothing about the backup's disk.
+            self._housekeeper.note_failure(error)
+            raise
         self._log("info", "saved a snapshot", path=path, revision=snapshot.mark.revision)
         self._settings.finished(path)
 

@@ -16,6 +16,7 @@ from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET
 from petcd.storage.backup.clock import now_ms
 from petcd.storage.backup.records import Change, Hash, Mark, compaction
 from petcd.storage.backup.rotation import SegmentRotation
+from petcd.storage.backup.space import BackupSpace
 from petcd.storage.backup.writing import TimelineWriter
 from petcd.tools.backup_agent.clock import Interval, RevisionClock
 from petcd.tools.backup_agent.events import LeaseRows, Revision
@@ -40,11 +41,13 @@ class Recorder:
         clock: RevisionClock,
         writer: TimelineWriter,
         *,
+        space: BackupSpace,
         history: History,
         start: Mark,
         finished: Callable[[str], None],
     ) -> None:
         self.writer = writer
+        self.space = space
         self.history = history
         # The time of `start` may come from a clock that was ahead.
         first = start._replace(time_ms=min(start.time_ms, now_ms()))
@@ -111,10 +114,12 @@ class Recorder:
         ]
         index = self.history.raft_index.to_bytes(8, "big")
         changes.append(Change(last, META_BUCKET, CONSISTENT_INDEX, index))
+        rows = [row for each in revisions for row in each.rows]
+        size_bytes = sum(len(key) + len(value) for key, value in rows)
+        self.space.expect_changes(self.segments.open_bytes + size_bytes)
         if 0 < self._compaction_to_write <= last:
             changes.append(compaction(last, self._compaction_to_write))
             self._compaction_to_write = 0
-        rows = [row for each in revisions for row in each.rows]
         time_ms = max(interval.latest_ms, self.segments.end.time_ms)
         segment = self.segments.segment()
         segment.add_rows(rows)

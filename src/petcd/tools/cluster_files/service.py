@@ -22,6 +22,7 @@ from petcd.client.blocking.client import Client
 from petcd.client.errors import ClientError
 from petcd.client.reports import Member
 from petcd.client.settings import Tls
+from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
 from petcd.storage.datadir import INSTALLED
 from petcd.storage.files import replace_file
 from petcd.storage.volumes import missing_backup_volume, missing_member_volume, mount_advice
@@ -85,6 +86,8 @@ def install(plan: Plan, program: str, report: Report, *, is_new_cluster: bool) -
     installation.mark_data(plan, owner)
     for line in [*(f"wrote {path}" for path in plan.files), *plan.notes]:
         report(line)
+    for shortfall in DiskSizes(plan.member.config).shortfalls():
+        report(f"warning: {TOO_SMALL}: {shortfall}; {ADVICE}")
     if unit_text:
         _write_unit(plan, unit_text)
         report(f"wrote {UNIT_PATH}")

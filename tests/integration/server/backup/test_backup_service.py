@@ -19,7 +19,7 @@ from petcd.errors import OutcomeUnknown
 from petcd.server.backup import capture, continuity, service, stream
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
-from petcd.storage.backup import housekeeping, rotation
+from petcd.storage.backup import housekeeping, rotation, space
 from petcd.storage.backup.catalog import read_catalog
 from petcd.storage.backup.encryption import create_key_file, load_keys
 from petcd.storage.backup.errors import Ambiguous
@@ -27,6 +27,7 @@ from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.verification import verify
 from petcd.storage.backup.writing import FileWriter, TimelineWriter
+from petcd.storage.disk_space import Disk
 from petcd.storage.lmdb.backend import LmdbBackend, LmdbView
 from petcd.wire.kv import KeyValue
 from testkit.polling import wait_until
@@ -247,11 +248,10 @@ def test_a_full_disk_leaves_a_visible_gap_if_the_history_is_compacted(site, monk
     client = site.start()
     before = client.put("k", "0").revision
     site.wait_for_backup()
-    full = shutil.disk_usage(site.root)._replace(free=0)
     with monkeypatch.context() as patch:
-        patch.setattr(shutil, "disk_usage", lambda path: full)
-        site.wait_for_log("No space left on device")
+        patch.setattr(space, "measure", lambda path: Disk(1 << 30, 0))
         last = [client.put("k", str(n)).revision for n in range(1, 5)][-1]
+        site.wait_for_log("No space left on device")
         client.compact(last)
     site.wait_for_backup()
     [[(_, end), after]] = site.ranges()

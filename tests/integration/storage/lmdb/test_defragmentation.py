@@ -36,7 +36,7 @@ def disk(monkeypatch, tmp_path):
     def usage(path):
         free = state.total - sum(file.stat().st_size for file in tmp_path.iterdir())
         state.least_free = min(state.least_free, free)
-        return SimpleNamespace(total=state.total, free=free)
+        return state.total, state.total - free, free
 
     monkeypatch.setattr(shutil, "disk_usage", usage)
     monkeypatch.setattr(database_file, "_TRANSACTION_BYTES", 1)
@@ -214,3 +214,23 @@ def test_a_write_error_in_the_copy_leaves_the_database_usable(backend):
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     check_unharmed(backend, rows)
+
+
+@pytest.mark.parametrize("value_bytes", [30, 300, 950])
+def test_sparse_pages_count_as_reusable_until_a_defragmentation(backend, value_bytes):
+    fill(backend, count := 3_000_000 // (value_bytes + 31), value_bytes)
+    thin_out(backend, count)
+    backend.space.file_bytes = backend.space.live_bytes  # as after the free pages have been reused
+    assert backend.size_reusable() > 0.4 * backend.size_in_use()
+    estimate_bytes = backend.size_packed()
+    backend.defragment()
+    assert backend.size() < estimate_bytes and backend.size_reusable() < 0.1 * backend.size_in_use()
+
+
+@pytest.mark.parametrize("sizes", [(30,), (1340,), (2010,), (4100,), (1990, 90), (1990, 2010, 90)])
+def test_a_defragmented_file_never_asks_for_another_defragmentation(backend, sizes):
+    for number in range(2_000_000 * len(sizes) // (sum(sizes) + 31)):
+        backend.put(b"key", row_key(number), bytes(sizes[number % len(sizes)]))
+    backend.commit()
+    backend.defragment()
+    assert backend.size_reusable() < 0.05 * backend.size_in_use()

@@ -1,7 +1,6 @@
 """Segment rotation and merging, timeline names, and the checks of the backup directory."""
 
 import os
-import shutil
 from pathlib import Path
 
 import pytest
@@ -115,16 +114,3 @@ def test_an_unmounted_mount_point_is_rejected_until_it_is_mounted_again(
         directory.prepare()
     mounts.add(str(tmp_path.resolve()))
     directory.prepare()
-
-
-def test_a_backup_leaves_the_reserve_only_on_the_data_disk(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    usage = shutil.disk_usage(tmp_path)._replace(total=1 << 40, free=1 << 20)
-    monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
-    with pytest.raises(OSError, match="No space left"):
-        BackupDirectory(str(tmp_path), [str(tmp_path)]).prepare()
-    separate = BackupDirectory(str(tmp_path), [""])
-    separate.prepare()
-    with pytest.raises(OSError, match="No space left"):
-        separate.check(2 << 20)

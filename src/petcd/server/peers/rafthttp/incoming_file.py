@@ -21,14 +21,11 @@ from pathlib import Path
 from typing import BinaryIO
 
 from petcd.storage.anchors import confirm
-from petcd.storage.disk_space import DiskSpace
+from petcd.storage.disk_space import DiskSpace, catch_up_copies
 from petcd.storage.files import sync_directory
+from petcd.storage.holes import can_punch_holes
 
 PREFIX, SUFFIX = "tmp", ".snap.db"
-COPIES_ON_DISK = 2
-"""The free disk space that receiving a snapshot requires, as a multiple of the snapshot's size. One
-copy is the received file. The other is the database that is built from that file while the current
-database still exists."""
 
 
 class IncomingFile:
@@ -41,14 +38,14 @@ class IncomingFile:
         self._file: BinaryIO | None = None
         self._path = ""
         self._ended = False
-        self._size = 0
+        self._size = self._copies = 0
         self.sync_s = 0.0
         """The duration of the file's fsync, in seconds."""
 
     def expect(self, size_bytes: int) -> None:
         """Check that the disk has space for a file of this size and for the database built from it.
         Raises OSError if not."""
-        self._check_free_space(COPIES_ON_DISK * size_bytes)
+        self._check_free_space(size_bytes)
 
     def write(self, data: bytes) -> None:
         """Append data, creating the file on the first call.
@@ -59,12 +56,13 @@ class IncomingFile:
         with self._lock:
             self._open().write(data)
             self._size += len(data)
-        self._check_free_space((COPIES_ON_DISK - 1) * self._size)
+        self._check_free_space(self._size)
 
     def _check_free_space(self, size_bytes: int) -> None:
         if self._disk_space is None:
             self._disk_space = DiskSpace(str(self._directory))
-        self._disk_space.demand(size_bytes)
+            self._copies = catch_up_copies(has_holes=can_punch_holes(str(self._directory)))
+        self._disk_space.demand(self._copies * size_bytes - self._size)
 
     def commit(self, name: str) -> Path:
         """Sync the file and rename it to `name`. If a file with that name exists, keep the existing

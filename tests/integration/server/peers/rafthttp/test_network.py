@@ -334,7 +334,7 @@ def test_a_receiver_with_a_full_disk_rejects_a_snapshot_early_and_stays_connecte
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Most of the body never leaves."""
-    monkeypatch.setattr(incoming_file, "COPIES_ON_DISK", 1 << 60)
+    monkeypatch.setattr(incoming_file, "catch_up_copies", lambda has_holes: 1 << 60)
     path = tmp_path / "db"
     with path.open("wb") as file:
         file.truncate(1 << 30)

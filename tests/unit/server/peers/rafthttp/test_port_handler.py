@@ -327,7 +327,7 @@ def test_a_sender_that_is_lost_while_the_disk_syncs_leaves_no_file(
 def test_a_snapshot_that_does_not_fit_on_disk_is_rejected_before_its_body(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(incoming_file, "COPIES_ON_DISK", 1 << 60)
+    monkeypatch.setattr(incoming_file, "catch_up_copies", lambda has_holes: 1 << 60)
 
     async def scenario() -> None:
         sink, respond = rig.open(announced_bytes=1000)
@@ -345,7 +345,7 @@ def test_a_snapshot_of_unknown_size_is_aborted_before_the_disk_is_full(
     rig: Rig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """etcd members send snapshots without a length."""
-    monkeypatch.setattr(incoming_file, "COPIES_ON_DISK", 1 << 60)
+    monkeypatch.setattr(incoming_file, "catch_up_copies", lambda has_holes: 1 << 60)
 
     async def scenario() -> None:
         sink, respond = rig.open()

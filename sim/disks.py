@@ -1,0 +1,107 @@
+"""The `disks` suite: disks of different sizes, which fill and empty while members stop and start.
+
+After each change, the cluster has some time to settle. A model then says whether a write must
+succeed or must get a NOSPACE error. While no more than a minority has ever been full or down, no
+write at all may be rejected. A simulated disk only reports its limits, and never fails a write.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from petcd.client import methods
+from petcd.client.errors import ResourceExhausted
+from petcd.core.cluster import MemberInfo
+from petcd.server.config.settings import default_config
+from petcd.storage.disk_space import NO_LIMIT, UNLIMITED, DiskQuota
+from petcd.wire import kv
+from sim.check.invariants import InvariantViolation
+from sim.cluster import Slot
+from sim.options import Options
+from sim.outcome import Outcome
+from sim.static_cluster import StaticCluster
+
+CHANGES, STEP_S, SETTLE_STEPS = 8, 3, 14
+TOO_SMALL, FULL = DiskQuota(1, NO_LIMIT), DiskQuota(1, 1)
+STOPPED = "a minority's disks stop the writes"
+NOT_STOPPED = "writes continue although no quorum has room"
+# Rare timers keep the run short.
+_CONFIG = default_config("/", heartbeat_ms=500, election_ms=2500, backend_batch_interval_s=1.0)
+
+
+class Disks(StaticCluster):
+    """The run of one seed."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, size=(3, 3, 1, 2, 5)[seed % 5])
+        numbers = range(1, self.size + 1)
+        members = tuple(MemberInfo(n, (f"http://m{n}:2380",), f"m{n}") for n in numbers)
+        for each in members:
+            config = replace(_CONFIG, name=each.name, initial_advertise_peer_urls=each.peer_urls)
+            self.create(config, each, 1, members).start()
+        self._quorum = self.size // 2 + 1
+        self._disks = dict.fromkeys(self.slots, UNLIMITED)
+        self._down: Slot | None = None
+        self._untouched = set(self.slots)
+        self._ever_short: set[Slot] = set()
+
+    def run(self) -> None:
+        """Raises InvariantViolation."""
+        self.schedule.run(self.schedule.now_s + 5 * STEP_S)
+        for _ in range(CHANGES):
+            self._change(self.random.choice(self.slots))
+            outcomes = [self._write() for _ in range(SETTLE_STEPS)]
+            self._judge(outcomes)
+
+    def _change(self, slot: Slot) -> None:
+        self._untouched.discard(slot)
+        slot.wall_offset_s += self.random.choice((-86_400, 0, 86_400))
+        if self.size < 3 or self.random.random() < 0.65:
+            is_short = self._disks[slot] is UNLIMITED
+            self._disks[slot] = self.random.choice((TOO_SMALL, FULL)) if is_short else UNLIMITED
+            self._ever_short.add(slot)
+        elif self._down is not None:
+            self.partition(set())
+            self._down.start()
+            self._down = None
+        else:
+            self._down = slot
+            if self.random.random() < 0.5:
+                self.partition({slot.info.name})
+            else:
+                slot.end(power_lost=True)
+        for each, disk in self._disks.items():
+            each.disk.store.disk_quota = disk
+
+    def _write(self) -> object:
+        outcomes: list[object] = [None]
+        run = self.random.choice([slot for slot in self.slots if slot is not self._down]).run
+        if run is not None and run.ready:
+            self.call(run, methods.PUT, kv.PutRequest(key=b"key").encode(), outcomes.append)
+        self.schedule.run(self.schedule.now_s + STEP_S)
+        return outcomes[-1]
+
+    def _judge(self, outcomes: list[object]) -> None:
+        disks = [disk for slot, disk in self._disks.items() if slot is not self._down]
+        roomy, not_full = disks.count(UNLIMITED), len(disks) - disks.count(FULL)
+        is_down = self._down is not None
+        had_room = is_down and self._down not in self._ever_short and FULL not in disks
+        detail = f"{roomy} of {self.size} have room, {int(is_down)} down: {outcomes[-1]!r}"
+        is_rejected = [isinstance(each, ResourceExhausted) for each in outcomes]
+        if any(is_rejected) and len(self._untouched) >= self._quorum:
+            raise InvariantViolation(STOPPED, detail)
+        if roomy + had_room >= self._quorum:
+            self.counts["writable states"] += 1
+            if not isinstance(outcomes[-1], bytes):
+                raise InvariantViolation(STOPPED, detail)
+        elif roomy + is_down < self._quorum or not_full < self._quorum:
+            self.counts["full states"] += 1
+            if not is_rejected[-1]:
+                raise InvariantViolation(NOT_STOPPED, detail)
+
+
+def run_seed(options: Options, history_path: str = "") -> Outcome:
+    """Change the disks of a cluster several times."""
+    disks = Disks(options.seed)
+    disks.run()
+    return Outcome(options, counts=disks.counts)

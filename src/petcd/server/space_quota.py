@@ -1,0 +1,208 @@
+"""Decides whether a member's full disk may stop the cluster's writes, and clears NOSPACE alarms.
+
+A NOSPACE alarm stops the whole cluster, whereas a full disk stops only its own member. A member's
+disk therefore lowers its quota (`storage.disk_space.DiskQuota`) no further than to the size that a
+quorum can reach without this member. While its disk is short, the member asks the other voters.
+
+    limit     a voter that does not respond      reason
+    planned   counts with its last report, if    A restart of one member must not let the disk
+              any, and otherwise as having room  of a second member stop the cluster.
+    last      counts as having no room           This member is about to exit, which would also
+                                                 stop the reads and the deletes that free space.
+
+etcd and petcd before 0.5.0 cannot report, and count as having room. No report affects how an entry
+is applied. A report that is too high lets the member exit on a full disk, as etcd does. A report
+that is too low raises an alarm, which clears after the next report.
+
+etcd keeps an alarm until an operator disarms it, so that no member exceeds its quota. Here, the
+leader also clears the alarm of a member that does not respond, if a responding quorum has room.
+That member gets no more data than if it had stopped just before its alarm, which etcd permits too.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from petcd.core.cluster import format_id
+from petcd.core.cluster.kinds import HISTORY_LEVEL, level_of
+from petcd.core.member.apply import ALARM
+from petcd.core.member.quota import CLEAR_SHARE
+from petcd.server.observability.conditions import end_condition
+from petcd.server.observability.log import LogLines
+from petcd.server.peers.network import PeerCalls, call_peer
+from petcd.server.retention import BURST_SHARE, HISTORY_PATH, POLL_TIMEOUTS
+from petcd.server.runtime import Runtime
+from petcd.storage.disk_space import NO_LIMIT, UNLIMITED, DiskQuota
+from petcd.wire.codec import DecodeError
+from petcd.wire.fast.hot import internal_request
+from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+from petcd.wire.retention import HistoryReport
+
+# How long the database must stay below its quota before the member clears a NOSPACE alarm. The
+# delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find an
+# alarm to disarm.
+ALARM_PAUSE_S: Final = 10.0
+WARNING_INTERVAL_S: Final = 600.0
+_LOWERED: Final = "lowered the space quota, because the disk has little room for the database file"
+_OUTGROWN: Final = "the database is outgrowing this member's disk; the other members have more room"
+_ADVICE: Final = "enlarge the disk or its limit, or delete keys and compact; then defragment"
+_SPARSE_ADVICE: Final = "run `etcdctl defrag`, because much of the database file is unused"
+
+
+class _Peer(NamedTuple):
+    """The size of the data that a peer last had room for, and whether the last request failed."""
+
+    room_bytes: int = NO_LIMIT
+    is_silent: bool = False
+
+
+class SpaceQuota:
+    """Maintains `Runtime.quorum_quota`. Call `check` twice per second."""
+
+    def __init__(
+        self, *, runtime: Runtime, calls: PeerCalls, election_timeout_s: float, log: LogLines
+    ) -> None:
+        self._runtime = runtime
+        self._member = runtime.member
+        self._quota = runtime.member.applier.quota
+        self._calls = calls
+        self._timeout_s = POLL_TIMEOUTS * election_timeout_s
+        self._log = log
+        self._peers: dict[int, _Peer] = {}
+        self._asking: set[int] = set()
+        self._poll_due_bytes = 0.0
+        self._clearable_since_s: dict[int, float] = {}  # by the member ID of the alarm
+        self._warning, self._warning_due_s = "", 0.0
+
+    def check(self) -> None:
+        """Renew the evidence, and act on it."""
+        runtime, member = self._runtime, self._member
+        is_short = runtime.disk_quota is not UNLIMITED
+        if is_short:
+            runtime.maintenance.measure_disk()  # Space can return although nothing is written.
+        if is_short or (member.is_leader and member.alarms.nospace):
+            self._poll()
+        else:
+            self._peers, self._poll_due_bytes, runtime.quorum_quota = {}, 0.0, UNLIMITED
+        self._warn()
+        self._clear_alarms()
+
+    def check_after_burst(self) -> None:
+        """Ask the peers early if the data grows on a short disk. Call this after each cycle."""
+        runtime = self._runtime
+        is_short = runtime.disk_quota is not UNLIMITED
+        if is_short and runtime.maintenance.in_use_bytes() > self._poll_due_bytes:
+            self._poll()
+
+    # -- the quota ----------------------------------------------------------------------------
+
+    def _poll(self) -> None:
+        membership = self._member.membership
+        self._poll_due_bytes = (1 + BURST_SHARE) * self._runtime.maintenance.in_use_bytes()
+        reporting = [
+            each.id
+            for each in membership.members()
+            if each.id != self._member.id
+            and level_of(membership.kind_of(each.id) or "") >= HISTORY_LEVEL
+        ]
+        self._peers = {each: self._peers[each] for each in reporting if each in self._peers}
+        for peer_id in reporting:
+            if peer_id not in self._asking:
+                self._runtime.tasks.start(self._ask(peer_id))
+        self._update_quota()
+
+    async def _ask(self, peer_id: int) -> None:
+        self._asking.add(peer_id)
+        status, body = await call_peer(self._calls, peer_id, HISTORY_PATH, b"", self._timeout_s)
+        self._asking.remove(peer_id)
+        peer = self._peers.get(peer_id, _Peer())._replace(is_silent=True)
+        with suppress(DecodeError):
+            report = HistoryReport.decode(body if status == 200 else b"")
+            if (report.member_id, report.timeline_id) == (peer_id, self._member.timeline_id):
+                room_bytes = report.disk_quota_bytes or report.quota_bytes
+                peer = _Peer(room_bytes if room_bytes > 0 else NO_LIMIT)
+        self._peers[peer_id] = peer
+        self._update_quota()
+
+    def _update_quota(self) -> None:
+        others = self._other_voters()
+        self._runtime.quorum_quota = DiskQuota(
+            planned_bytes=self._quorum_bytes(each.room_bytes for each in others),
+            last_bytes=self._quorum_bytes(each.room_bytes for each in others if not each.is_silent),
+        )
+        self._runtime.measure_headroom()
+
+    def _voter_ids(self) -> list[int]:
+        return [each.id for each in self._member.membership.members() if not each.is_learner]
+
+    def _other_voters(self) -> list[_Peer]:
+        own_id = self._member.id
+        return [self._peers.get(each, _Peer()) for each in self._voter_ids() if each != own_id]
+
+    def _quorum_bytes(self, sizes: Iterable[int]) -> int:
+        """Return the largest size for which a quorum has room, given the sizes of some voters."""
+        ranked, quorum = sorted(sizes, reverse=True), len(self._voter_ids()) // 2 + 1
+        return ranked[quorum - 1] if len(ranked) >= quorum else 0
+
+    def _warn(self) -> None:
+        runtime, quota, now_s = self._runtime, self._quota, self._runtime.monotonic_s()
+        warning = ""
+        if min(runtime.disk_quota) < quota.configured_bytes:
+            warning = _LOWERED if quota.bytes_max < quota.configured_bytes else _OUTGROWN
+        if warning != self._warning:
+            if self._warning:
+                end_condition(self._log, self._warning)
+            self._warning, self._warning_due_s = warning, now_s
+        if not warning or now_s < self._warning_due_s:
+            return
+        self._warning_due_s, sizes = now_s + WARNING_INTERVAL_S, runtime.maintenance
+        is_sparse = sizes.in_use_bytes() < CLEAR_SHARE * sizes.total_bytes()
+        fields = {
+            "quota_bytes": quota.bytes_max,
+            "configured_quota_bytes": quota.configured_bytes,
+            "file_bytes": sizes.file_bytes(),
+            "advice": f"{_SPARSE_ADVICE}; otherwise, {_ADVICE}" if is_sparse else _ADVICE,
+        }
+        if warning == _LOWERED:
+            self._log.warn(_LOWERED, **fields)
+        else:
+            self._log.warn(_OUTGROWN, **fields)
+
+    # -- the alarms ---------------------------------------------------------------------------
+
+    def _clear_alarms(self) -> None:
+        runtime, now_s = self._runtime, self._runtime.monotonic_s()
+        self._clearable_since_s = {
+            alarm.memberID: self._clearable_since_s.get(alarm.memberID, now_s)
+            for alarm in self._member.alarms.get(AlarmType.NOSPACE)
+            if self._may_clear(alarm.memberID)
+        }
+        for member_id, since_s in self._clearable_since_s.items():
+            if now_s - since_s < ALARM_PAUSE_S:
+                continue
+            self._log.info(
+                "database is below its quota again; clearing the NOSPACE alarm",
+                member_id=format_id(member_id),
+            )
+            request = AlarmRequest(
+                action=AlarmAction.DEACTIVATE, memberID=member_id, alarm=AlarmType.NOSPACE
+            )
+            request_id, who = runtime.next_request_id(), self._member.applier.users.as_root()
+            data = internal_request(request_id, ALARM, request.encode(), *who)
+            runtime.propose(request_id, data, lambda *_: None, None)  # The next check retries.
+
+    def _may_clear(self, member_id: int) -> bool:
+        """Return whether the alarm of `member_id` has no cause, and is this member's to clear."""
+        member, used_bytes = self._member, self._runtime.maintenance.in_use_bytes()
+        if not self._quota.may_clear_alarm(used_bytes):
+            return False
+        if member_id == member.id:
+            return True
+        if not member.is_leader:
+            return False
+        if member.membership.get(member_id) is None:
+            return True
+        sizes = [each.room_bytes for each in self._other_voters() if not each.is_silent]
+        room_bytes = self._quorum_bytes([*sizes, min(self._runtime.disk_quota)])
+        is_silent = self._peers.get(member_id, _Peer()).is_silent
+        return is_silent and used_bytes < CLEAR_SHARE * room_bytes

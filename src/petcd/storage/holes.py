@@ -1,0 +1,40 @@
+"""Frees the disk space of parts of a file, with fallocate(2). Only Linux has this call."""
+
+import ctypes
+import errno
+import os
+from tempfile import TemporaryFile
+from typing import Final
+
+from petcd.storage.anchors import confirm
+
+_PUNCH_HOLE: Final = 3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
+_LIBC: Final = ctypes.CDLL(None, use_errno=True)
+_FALLOCATE: Final = getattr(_LIBC, "fallocate64", None) or getattr(_LIBC, "fallocate", None)
+
+
+def fallocate(fd: int, mode: int, start: int, size_bytes: int) -> None:
+    """Make the system call. Raises OSError.
+
+    `os.posix_fallocate` has no modes, and glibc writes every block if the call is unsupported.
+    """
+    if _FALLOCATE is None:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    while _FALLOCATE(fd, mode, ctypes.c_int64(start), ctypes.c_int64(size_bytes)):
+        if (number := ctypes.get_errno()) != errno.EINTR:
+            raise OSError(number, os.strerror(number))
+
+
+def punch_hole(fd: int, start: int, size_bytes: int) -> None:
+    """Free a range of a file, which then reads as zeros. Raises OSError."""
+    fallocate(fd, _PUNCH_HOLE, start, size_bytes)
+
+
+def can_punch_holes(directory: str) -> bool:
+    """Return False if the file system of `directory` rejects `punch_hole` as unsupported."""
+    try:
+        with TemporaryFile(dir=confirm(directory)) as file:
+            punch_hole(file.fileno(), 0, 1)
+    except OSError as error:
+        return error.errno not in (errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
+    return True
