@@ -6,4 +6,8 @@ life       months of that workload, and what must level off
 rates      steady writes under a small quota
 pages      the defragmented file for single value sizes
 verdicts   what a scenario is given, and what it reports
+
+limited_site    a site on small, real file systems
+planned_disks   months on disks of the documented size
+full_disks      generated cases of full disks
 """

@@ -6,8 +6,10 @@ import time
 from collections.abc import Awaitable, Callable
 
 import petcd
+from bench.aging.full_disks import full_disks
 from bench.aging.life import one_member, three_members
 from bench.aging.pages import value_sizes
+from bench.aging.planned_disks import planned_disks
 from bench.aging.rates import cluster_rate, steady_rates
 from bench.aging.verdicts import Settings, Verdict
 from bench.scenario_options import add_build_options, scenario_options, select_build
@@ -22,6 +24,8 @@ SCENARIOS: dict[str, Callable[[Settings], Awaitable[list[Verdict]]]] = {
     "one-member": one_member,
     "three-members": three_members,
     "value-sizes": value_sizes,
+    "planned-disks": planned_disks,
+    "full-disks": full_disks,
 }
 MARKS = {True: "ok", False: "MISSED", None: ""}
 
@@ -45,7 +49,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         description="Compresses months of use into minutes, on petcd and on etcd 3.7.",
         scenarios=SCENARIOS,
         servers=(),
-        quick_help=f"run {DAYS_MIN} days, one rate and smaller stores",
+        quick_help=f"run {DAYS_MIN} days, one rate, one case and smaller stores",
         add_options=add_options,
         check=check,
     )

@@ -93,7 +93,9 @@ class Site:
                 await client.users.enable()
             self._user = ROOT
 
-    def client(self, member: Server | None = None) -> petcd.AsyncClient[bytes]:
+    def client(
+        self, member: Server | None = None, timeout_s: float = TIMEOUT_S
+    ) -> petcd.AsyncClient[bytes]:
         """Return a new client of `member`, or of the first member."""
         return petcd.AsyncClient(
             self._urls[member or self.cluster.members[0]],
@@ -101,7 +103,7 @@ class Site:
             user=self._user,
             password=self._user,
             tls=petcd.Tls(verify=False) if self._is_secure else None,
-            timeout=TIMEOUT_S,
+            timeout=timeout_s,
         )
 
     def http(self, member: Server, requests: Sequence[tuple[str, str]]) -> bytes:

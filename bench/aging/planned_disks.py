@@ -1,0 +1,58 @@
+"""Months of the sizing page's example load, with default settings, on disks of the documented size.
+
+The quota, the load and the disks are scaled down by the same factor. The clock steps only between
+the bursts of writes, so a backup's age is the real time until its files have the last write.
+"""
+
+import asyncio
+
+from bench.aging.limited_site import COMMON, OWN, QUOTA_BYTES, SCALE, SHARED, Disks, limited_site
+from bench.aging.site import HOUR_S, Layout
+from bench.aging.verdicts import Settings, Verdict
+
+STEP_S = 12 * HOUR_S
+VALUE_BYTES, PUTS_PER_S, PUTS_PER_TXN = 1_000, 33, 50
+STEP_PUTS = PUTS_PER_S * STEP_S * SCALE
+KEYS = QUOTA_BYTES // 6 // VALUE_BYTES  # The keys grow until they and their history near the quota.
+AGE_S_MAX = 60.0
+LAYOUTS = (
+    Disks(1, SHARED, "ext4"),
+    Disks(1, OWN),
+    Disks(3, SHARED),
+    Disks(3, COMMON, "ext4"),
+)
+
+
+async def live_on(disks: Disks, settings: Settings) -> Verdict:
+    steps, age_s, puts = settings.days * 24 * HOUR_S // STEP_S, 0.0, 0
+    async with limited_site("petcd", disks, Layout(python=settings.python)) as site:
+        members = site.cluster.members
+
+        async def is_backed_up() -> bool:
+            return all(map(site.is_backed_up, members))
+
+        for step in range(steps):
+            key_count = PUTS_PER_TXN + KEYS * step // steps
+            async with site.client() as client:
+                for _ in range(round(STEP_PUTS / PUTS_PER_TXN)):
+                    keys = [b"/%d" % ((puts + n) % key_count) for n in range(PUTS_PER_TXN)]
+                    await site.put(client, keys, VALUE_BYTES)
+                    await asyncio.sleep(0.05)
+                    puts += PUTS_PER_TXN
+            age_s = max(age_s, await site.wait(f"the backup at step {step}", is_backed_up))
+            if step % 20 == 10:
+                await site.restart(is_crash=True)
+            await site.advance(STEP_S)
+        found = [await site.read_keys(member) for member in members]
+        found += await site.restore_keys(members)
+        lost = sum(map(site.wrong_keys, found))
+    text = f"backup at most {age_s:.1f} s old, {lost} keys lost"
+    return Verdict(str(disks), text, age_s < AGE_S_MAX and not lost)
+
+
+async def planned_disks(settings: Settings) -> list[Verdict]:
+    """Months with default settings on disks of the documented size. Needs root."""
+    async with asyncio.TaskGroup() as group:
+        layouts = LAYOUTS[: 1 if settings.is_quick else None]
+        tasks = [group.create_task(live_on(disks, settings)) for disks in layouts]
+    return [task.result() for task in tasks]
