@@ -71,6 +71,45 @@ def test_no_interrupt_leaves_a_lease_renewed(server) -> None:
     assert step > 40
 
 
+def enter(recipe) -> None:
+    with recipe:
+        pass
+
+
+GRANTING_RECIPES = {
+    "lock": lambda client: enter(client.lock("r")),
+    "read lock": lambda client: enter(client.read_lock("r")),
+    "semaphore": lambda client: enter(client.semaphore("r", 2)),
+    "election": lambda client: client.election("r").campaign("a"),
+    "double barrier": lambda client: enter(client.double_barrier("r", 1)),
+    "registry": lambda client: enter(client.registry().register("r", "host:1")),
+    "queue": lambda client: client.queue("r").push("a"),
+}
+
+
+@pytest.mark.parametrize("recipe", GRANTING_RECIPES)
+def test_a_recipe_that_is_interrupted_after_its_grant_renews_no_lease(server, recipe) -> None:
+    def profile(frame, event, result):
+        is_granted = event == "return" and isinstance(result, petcd.Lease)
+        if is_granted and frame.f_code.co_name == function:
+            granted.append(result._session.lease_id)
+            raise Interrupt
+
+    granted = []
+    errors = []  # A kept traceback refers to the lease, so garbage collection cannot help.
+    with server.client() as client:
+        for function in ("keep", "grant", "retry"):
+            sys.setprofile(profile)
+            try:
+                with pytest.raises(Interrupt) as error:
+                    GRANTING_RECIPES[recipe](client)
+            finally:
+                sys.setprofile(None)
+            errors.append(error)
+            assert not client._leases._leases, function
+            eventually(lambda: granted[-1] not in client.leases.list())
+
+
 def test_requeueing_an_interrupted_job_does_not_reopen_a_closing_queue(server, monkeypatch) -> None:
     """The background thread that requeues the job runs just before `close` revokes the lease."""
 

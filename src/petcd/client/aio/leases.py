@@ -306,8 +306,9 @@ class Leases:
         on_lost: Callable[[AsyncLease], object] | None = None,
         renew: bool = True,
         timeout: Duration | None = None,
+        store: Callable[[AsyncLease], object] | None = None,
     ) -> AsyncLease:
-        """Grant a lease, and keep it alive if `renew` is set. Raises ClientError."""
+        """Grant a lease, and pass it to `keep` if `renew` is set. Raises ClientError."""
         check_callback("on_lost", on_lost)
         call, until = requests.grant(ttl), self.calls.deadline(timeout)
 
@@ -321,7 +322,7 @@ class Leases:
         asked_at, (lease_id, granted) = await self.calls.repeat(attempt, until)
         ttl_s = float(granted)
         if renew:
-            return await self.keep(lease_id, ttl_s, on_lost, asked_at)
+            return await self.keep(lease_id, ttl_s, on_lost, asked_at, store)
         return AsyncLease(self, RenewalSession(lease_id=lease_id, now=asked_at, ttl_s=ttl_s))
 
     async def grant_for_key(self, ttl: Duration, until: float) -> int:
@@ -341,12 +342,14 @@ class Leases:
         ttl: float,
         on_lost: Callable[[AsyncLease], object] | None = None,
         asked_at: float | None = None,
+        store: Callable[[AsyncLease], object] | None = None,
     ) -> AsyncLease:
         """Keep alive a lease that was granted for `ttl` seconds.
 
         `asked_at` is when the grant request was sent. Without it, the lease is renewed at once.
         `on_lost` is called once, soon after the lease is lost: in a new task in the asyncio client,
-        and in a new thread in the blocking client.
+        and in a new thread in the blocking client. `store` gets the lease before renewal starts,
+        so that its owner can end the lease even if an interrupt discards the result.
         """
         self._reset_after_fork()
         session = RenewalSession(lease_id=lease_id, now=self.now(), ttl_s=ttl)
@@ -357,6 +360,8 @@ class Leases:
         if asked_at is None:  # The caller knows the ID, so keys may already be attached.
             renewal.in_use = lease
         try:
+            if store is not None:
+                store(lease)
             self._leases[lease_id] = renewal
             self._renewer.sessions[lease_id] = session
             is_slow = asked_at is not None and self.now() > asked_at + ttl * SLOW_GRANT_SHARE

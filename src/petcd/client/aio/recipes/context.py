@@ -55,11 +55,6 @@ _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()
 class RecipeClient(Protocol[V]):
     """The client methods that recipes call, with the arguments that recipes use."""
 
-    def lease(
-        self, ttl: float, *, on_lost: Callable[[AsyncLease], object] | None, timeout: float
-    ) -> Awaitable[AsyncLease]:
-        """Grant a lease and keep it alive."""
-
     async def delete(self, *, start: str, end: str, timeout: float) -> DeleteResult[V]:
         """Delete a range of keys."""
 
@@ -151,14 +146,20 @@ class RecipeContext(Generic[V]):
         return min(self._calls.timeout_s, until - self.io.now())
 
     async def grant(
-        self, ttl: float, on_lost: Callable[[AsyncLease], object] | None, until: float
+        self,
+        ttl: float,
+        until: float,
+        *,
+        store: Callable[[AsyncLease], object],
+        on_lost: Callable[[AsyncLease], object] | None = None,
     ) -> AsyncLease:
         """Grant a lease within the client's timeout, and keep the lease alive.
 
-        If the response is lost, the lease is never renewed, so it expires.
+        `store` must put the lease where the recipe's cleanup finds it, because an interrupt can
+        discard the result. If the response is lost, the lease is never renewed, so it expires.
         """
         await self.revoke_abandoned(until)
-        return await self.client.lease(ttl, on_lost=on_lost, timeout=self._left(until))
+        return await self._leases.grant(ttl, on_lost, timeout=self._left(until), store=store)
 
     async def revoke_abandoned(self, until: float) -> None:
         """Delete the keys that this client gave up during an outage, so that the caller does not

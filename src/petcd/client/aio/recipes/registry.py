@@ -306,9 +306,8 @@ class _Keeper(Background):
                 self.report(e.Unavailable("the registration's lease or key was lost"))
             await self._deregister(GRACE_S)
             context, key, until = self._context, self._service.key, self._context.deadline(None)
-            lease = self._lease = await context.retry(
-                partial(context.grant, self._ttl, self._lost), until
-            )
+            grant = partial(context.grant, self._ttl, store=self._store, on_lost=self._lost)
+            lease = await context.retry(grant, until)
             call = kv.put_value(context.raw, key, _value(self._service), lease)
             put = await context.send(call, until)
             ownership = Ownership(
@@ -316,6 +315,9 @@ class _Keeper(Background):
             )
             self._ownership = ownership
             ownership.watch(0)
+
+    def _store(self, lease: AsyncLease) -> None:
+        self._lease = lease
 
     def _lost(self, lease: AsyncLease) -> None:
         self._wake.set()

@@ -74,13 +74,16 @@ class Writer:
         if lease is None or lease.lost:
             for lost in [each for each in self._leases.copy() if each.lost]:
                 self._forget(lost)
-            lease = await self._context.retry(partial(self._context.grant, self._ttl, None), until)
+            granted: list[AsyncLease] = []
+            grant = partial(self._context.grant, self._ttl, store=granted.append)
             try:
+                lease = await self._context.retry(grant, until)
                 self._leases[lease] = finalizer = finalize(self, _let_expire, lease)
                 finalizer.atexit = False
                 self._count, self._lease = 0, lease
             except BaseException:
-                lease.abandon()
+                for each in granted:
+                    each.abandon()
                 raise
         return lease
 

@@ -55,11 +55,6 @@ _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()
 class RecipeClient(Protocol[V]):
     """The client methods that recipes call, with the arguments that recipes use."""
 
-    def lease(
-        self, ttl: float, *, on_lost: Callable[[Lease], object] | None, timeout: float
-    ) -> Lease:
-        """Grant a lease and keep it alive."""
-
     def delete(self, *, start: str, end: str, timeout: float) -> DeleteResult[V]:
         """Delete a range of keys."""
 
@@ -150,13 +145,21 @@ class RecipeContext(Generic[V]):
         """Return the time limit for one attempt: the client's timeout, capped at the deadline."""
         return min(self._calls.timeout_s, until - self.io.now())
 
-    def grant(self, ttl: float, on_lost: Callable[[Lease], object] | None, until: float) -> Lease:
+    def grant(
+        self,
+        ttl: float,
+        until: float,
+        *,
+        store: Callable[[Lease], object],
+        on_lost: Callable[[Lease], object] | None = None,
+    ) -> Lease:
         """Grant a lease within the client's timeout, and keep the lease alive.
 
-        If the response is lost, the lease is never renewed, so it expires.
+        `store` must put the lease where the recipe's cleanup finds it, because an interrupt can
+        discard the result. If the response is lost, the lease is never renewed, so it expires.
         """
         self.revoke_abandoned(until)
-        return self.client.lease(ttl, on_lost=on_lost, timeout=self._left(until))
+        return self._leases.grant(ttl, on_lost, timeout=self._left(until), store=store)
 
     def revoke_abandoned(self, until: float) -> None:
         """Delete the keys that this client gave up during an outage, so that the caller does not

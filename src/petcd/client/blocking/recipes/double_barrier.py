@@ -90,12 +90,17 @@ class DoubleBarrier:
         if self._owner.is_inherited:
             self._ready_at, self._lease, self._owner = 0, None, Owner()
 
+    def _store(self, lease: Lease) -> None:
+        self._lease = lease
+
     def _join(self, wait: Wait) -> None:
-        grant = partial(self._context.grant, self._ttl, lambda lease: wait.wake())
+        grant = partial(
+            self._context.grant, self._ttl, store=self._store, on_lost=lambda lease: wait.wake()
+        )
         while True:
-            self._lease = wait.retry(grant)
+            lease = wait.retry(grant)
             with suppress(e.NotFound):
-                self._ready_at = self._wait_with(self._lease, wait)
+                self._ready_at = self._wait_with(lease, wait)
             if wait.is_ended:
                 raise WaitOver
             if self._ready_at:

@@ -103,14 +103,15 @@ class Waiter:
 
         Raises WaitOver or ClientError.
         """
+        grant = partial(self._context.grant, ttl, store=self._store, on_lost=self._lost)
         while True:
             if self._lease is not None and self._lease.lost:  # Its key can outlast an outage.
                 self.leave(self.wait.cleanup_s)
                 self._lease = None
-            if self._lease is None:  # A retry keeps its position in the queue.
-                self._lease = self.wait.retry(partial(self._context.grant, ttl, self._lost))
+            # A retry keeps its lease, and so its position in the queue.
+            lease = self._lease or self.wait.retry(grant)
             with suppress(e.NotFound):
-                if ownership := self._wait_with(self._lease):
+                if ownership := self._wait_with(lease):
                     return ownership
             self.leave(self.wait.cleanup_s)  # The key or the lease was lost: rejoin.
             self._lease = None
@@ -173,6 +174,9 @@ class Waiter:
             for first, last in _ranges(sorted(keys))
         ]
         self.wait.event(*watches, wanted=lambda event: event.kv.raw_key in keys)
+
+    def _store(self, lease: Lease) -> None:
+        self._lease = lease
 
     def _lost(self, lease: Lease) -> None:
         if self.ownership is None:

@@ -306,9 +306,8 @@ class _Keeper(Background):
                 self.report(e.Unavailable("the registration's lease or key was lost"))
             self._deregister(GRACE_S)
             context, key, until = self._context, self._service.key, self._context.deadline(None)
-            lease = self._lease = context.retry(
-                partial(context.grant, self._ttl, self._lost), until
-            )
+            grant = partial(context.grant, self._ttl, store=self._store, on_lost=self._lost)
+            lease = context.retry(grant, until)
             call = kv.put_value(context.raw, key, _value(self._service), lease)
             put = context.send(call, until)
             ownership = Ownership(
@@ -316,6 +315,9 @@ class _Keeper(Background):
             )
             self._ownership = ownership
             ownership.watch(0)
+
+    def _store(self, lease: Lease) -> None:
+        self._lease = lease
 
     def _lost(self, lease: Lease) -> None:
         self._wake.set()
