@@ -66,6 +66,24 @@ def test_only_the_minority_stops_and_no_member_changes_its_data(
     assert rows(cluster["b"]) == rows(cluster["c"]) != before["b"]
 
 
+def test_the_minority_stops_without_pre_vote_and_does_not_depose_the_leader(in_memory_cluster):
+    cluster = in_memory_cluster(*"abc", pre_vote=False)
+    cluster.run_until(cluster.leader)
+    write(cluster, b"shared", 1)
+    images = {name: copy.deepcopy((cluster[name].wal, cluster[name].store)) for name in "bc"}
+    write(cluster, b"first", 3)
+    for name in "abc":
+        cluster.stop(name)
+    for name in "bc":
+        cluster[name].wal, cluster[name].store = images[name]
+    restart(cluster, "bc")
+    term = cluster["b"].engine.member.term
+    cluster.start("a")
+    with pytest.raises(OtherHistory):
+        cluster.run(30)
+    assert cluster["a"].deaths and cluster["b"].engine.member.term == term
+
+
 def test_a_follower_that_acknowledges_more_than_the_probe_covered_is_compared(in_memory_cluster):
     cluster = in_memory_cluster(*"abc", snapshot_count=10)
     cluster.run_until(cluster.leader)
