@@ -31,10 +31,9 @@ _SEARCHED_ENTRIES_MAX: Final = 16
 
 def append_context(log: RaftLog, index: int) -> bytes:
     """Return the index and stamp of the last stamped entry up to `index`, or b""."""
-    first = max(log.first_index(), index + 1 - _SEARCHED_ENTRIES_MAX)
-    for entry in reversed(log.slice(first, index + 1, NO_LIMIT)):
-        if stamp := stamp_of(entry.data):
-            return entry.index.to_bytes(8, "big") + stamp
+    for each in range(index, index - _SEARCHED_ENTRIES_MAX, -1):
+        if stamp := _stamp_at(log, each):
+            return each.to_bytes(8, "big") + stamp
     return b""
 
 
@@ -58,7 +57,13 @@ def check_term(log: RaftLog, leader_id: int, index: int, term: int) -> None:
 
 
 def _check_stamp(log: RaftLog, leader_id: int, index: int, stamp: bytes) -> None:
-    if stamp and log.first_index() <= index <= log.last_index():
-        own = stamp_of(log.slice(index, index + 1, NO_LIMIT)[0].data)
-        if own and own != stamp:
-            raise OtherHistory(leader_id, f"log entry {index}")
+    own = _stamp_at(log, index)
+    if stamp and own and own != stamp:
+        raise OtherHistory(leader_id, f"log entry {index}")
+
+
+def _stamp_at(log: RaftLog, index: int) -> bytes:
+    """The last compacted entry counts, because it can be the only one that both logs have."""
+    if log.first_index() <= index <= log.last_index():
+        return stamp_of(log.slice(index, index + 1, NO_LIMIT)[0].data)
+    return log.storage.compacted_stamp() if index == log.storage.first_index() - 1 else b""

@@ -20,6 +20,7 @@ from petcd.core.raft.errors import Compacted, SnapshotOutOfDate, Unavailable, br
 from petcd.core.raft.kinds import NO_LIMIT
 from petcd.core.raft.sizes import limit_size
 from petcd.core.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
+from petcd.wire.stamp import stamp_of
 
 
 class Storage(Protocol):
@@ -44,6 +45,10 @@ class Storage(Protocol):
         """
         ...
 
+    def compacted_stamp(self) -> bytes:
+        """The stamp of the entry before `first_index`, or b"" if it is unknown (see `history`)."""
+        ...
+
     def first_index(self) -> int:
         """Index of the first entry that `entries` can return."""
         ...
@@ -66,6 +71,7 @@ class MemoryStorage:
         self._entries: list[Entry] = []
         self._offset = 0
         self._offset_term = 0
+        self._offset_stamp = b""
 
     def initial_state(self) -> tuple[HardState, ConfState]:
         """Return the stored hard state and the configuration of the last snapshot."""
@@ -97,6 +103,10 @@ class MemoryStorage:
             raise Unavailable
         return self._entries[at - 1].term
 
+    def compacted_stamp(self) -> bytes:
+        """Return the stamp of the entry before `first_index`, or b"" if it is unknown."""
+        return self._offset_stamp
+
     def first_index(self) -> int:
         """Return the index of the first entry that has not been compacted."""
         return self._offset + 1
@@ -109,8 +119,8 @@ class MemoryStorage:
         """Return the latest snapshot."""
         return self._snapshot
 
-    def apply_snapshot(self, snapshot: Snapshot) -> None:
-        """Replace the log with `snapshot`.
+    def apply_snapshot(self, snapshot: Snapshot, last_data: bytes = b"") -> None:
+        """Replace the log with `snapshot`. `last_data` is the payload of its last entry, if known.
 
         Raises `SnapshotOutOfDate` if the storage already holds a snapshot with the same or a higher
         index.
@@ -122,6 +132,7 @@ class MemoryStorage:
         self._entries = []
         self._offset = snapshot.metadata.index
         self._offset_term = snapshot.metadata.term
+        self._offset_stamp = stamp_of(last_data)
 
     def create_snapshot(self, index: int, conf_state: ConfState | None, data: bytes) -> Snapshot:
         """Create, store and return a snapshot at `index`. The entries remain until `compact`.
@@ -147,6 +158,7 @@ class MemoryStorage:
         if index > self.last_index():
             broken(f"compact {index} is out of bound lastindex({self.last_index()})")
         self._offset_term = self.term(index)
+        self._offset_stamp = stamp_of(self._entries[index - self._offset - 1].data)
         self._entries = self._entries[index - self._offset :]
         self._offset = index
 

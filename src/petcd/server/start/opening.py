@@ -196,7 +196,8 @@ class Opening:
             entries, added, hard_state = force_single_member(
                 entries, hard_state, applied, identity.NodeID, urls
             )
-        storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(conf_state, *start)))
+        position = SnapshotMetadata(conf_state, *start)
+        storage.apply_snapshot(Snapshot(b"", position), replay.start_data)
         storage.append(entries)
         storage.set_hard_state(hard_state)
         member = self._assemble(backend, storage, identity)

@@ -69,16 +69,18 @@ class Replay:
         entries: The contiguous entries after the start. Entries above ``hard_state.commit`` may
             still be overwritten.
         snapshots: All snapshot records that were read.
+        start_data: The payload of the entry at the start position, or b"" if the WAL lacks it.
         torn_bytes: The size of the torn tail that was skipped, or 0 for a clean end.
     """
 
-    __slots__ = ("entries", "hard_state", "metadata", "snapshots", "torn_bytes")
+    __slots__ = ("entries", "hard_state", "metadata", "snapshots", "start_data", "torn_bytes")
 
     def __init__(self) -> None:
         self.metadata = b""
         self.hard_state = HardState()
         self.entries: list[Entry] = []
         self.snapshots: list[SnapshotRecord] = []
+        self.start_data = b""
         self.torn_bytes = 0
 
 
@@ -195,6 +197,8 @@ class WalReader:
                     else:
                         entries.clear()
                         self._term_at_start = term if index == start else 0
+                        if index == start and term == self.start_term:
+                            self.replay.start_data = payload
                     self.last_index = index
                 elif kind == STATE:
                     closed = True
