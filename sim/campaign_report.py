@@ -99,17 +99,13 @@ class Reporter:
         _show_progress(f"{done} runs, {self.failures} failed{rest}")
 
     def finish(self) -> None:
-        """Print the totals."""
+        """Print one paragraph of totals for each suite."""
         _show_progress("")
-        print(*self.totals(with_counts=True), sep="\n")
-
-    def totals(self, *, with_counts: bool) -> list[str]:
-        """Return one paragraph for each suite."""
         lines = []
         for suite, summary in sorted(self._summaries.items()):
             lines += ["", f"suite               {suite}", *summary.lines()]
-            lines += summary.count_lines() if with_counts else []
-        return lines[1:]
+            lines += summary.count_lines()
+        print(*lines[1:], sep="\n")
 
 
 def command_of(options: Options, suite: str = DEFAULT_SUITE) -> str:

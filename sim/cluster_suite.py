@@ -6,6 +6,7 @@ import gc
 import traceback
 from pathlib import Path
 
+from sim.faults import FAULTS, STAGED_FAULTS
 from sim.options import Options
 from sim.outcome import Outcome
 from sim.setups import applied_setups
@@ -14,6 +15,7 @@ from sim.simulation import Simulation
 # A failure shows the end of the traceback and the last faults.
 TRACE_LINES = 12
 NOTES = 6
+KINDS = (*FAULTS, *STAGED_FAULTS)
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:

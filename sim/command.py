@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 import time
 from argparse import Namespace
 from collections.abc import Iterable, Sequence
 from functools import partial
+from importlib import import_module
 from itertools import islice, takewhile
 
 from sim.campaign import Run, ci_runs, execute, map_unordered, prepare_process, with_seeds_from
@@ -20,7 +20,6 @@ from sim.options import Options
 from sim.outcome import Outcome
 from sim.setups import setups_of
 from sim.suites import SUITES
-from testkit.results import CannotRecord, ResultSection
 
 
 class UsageError(Exception):
@@ -35,8 +34,8 @@ def main(words: Sequence[str]) -> int:
         suites = [name for name, suite in SUITES.items() if suite.ci]
     prepare_process(suites)
     try:
-        passed = _run_campaign(arguments, suites, shlex.join(["./dev", "sim", *words]))
-    except (UsageError, AnotherCampaign, CannotRecord) as error:
+        passed = _run_campaign(arguments, suites)
+    except (UsageError, AnotherCampaign) as error:
         print(f"./dev sim: {error}", file=sys.stderr)
         return 2
     return 0 if passed else 1
@@ -67,15 +66,21 @@ def _options(arguments: Namespace) -> Options:
     try:
         features_of(options)
         setups_of(options)
+        if options.kinds:
+            _check_kinds(arguments.suite, options.kinds)
     except ValueError as error:
         raise UsageError(error) from None
     return options
 
 
-def _run_campaign(arguments: Namespace, suites: Sequence[str], command: str) -> bool:
-    runs, log, section = _select_runs(arguments, suites), None, None
-    if arguments.docs:
-        section = ResultSection("contributing/simulation.md", "results", command)
+def _check_kinds(suite: str, kinds: str) -> None:
+    known = import_module(SUITES[suite].module).KINDS
+    if unknown := sorted(set(kinds.split(",")).difference(known)):
+        raise ValueError(f"unknown fault type: {', '.join(unknown)}")
+
+
+def _run_campaign(arguments: Namespace, suites: Sequence[str]) -> bool:
+    runs, log = _select_runs(arguments, suites), None
     if arguments.log:
         log = CampaignLog(arguments.log, [run.options for run in runs], simulated_commit())
         runs = [Run(arguments.suite, options) for options in log.left()]
@@ -89,8 +94,6 @@ def _run_campaign(arguments: Namespace, suites: Sequence[str], command: str) -> 
     reporter.finish()
     if arguments.reach:
         _print_reach()
-    if section:
-        section.write(reporter.totals(with_counts=False))
     if log:
         print(log.total())
     return not reporter.failures and not (log and any(row.violations for row in log.rows))

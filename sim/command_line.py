@@ -24,11 +24,11 @@ examples:
   ./dev sim all --seed 1000 --minutes 60  a one-hour campaign
 
 exit code: 0 passed, 1 violation, 2 usage error, 3 the simulator cannot run"""
-_CAMPAIGN = {"jobs", "max_failures", "docs", "reach"}
+_CAMPAIGN = {"jobs", "max_failures", "reach"}
 _EXCLUSIVE = (
-    ("log", ("docs", "minutes", "reach")),
+    ("log", ("minutes", "reach")),
     ("hours", ("duration_s", "minutes")),
-    ("history", ("seeds", "minutes", "log", "docs", "reach")),
+    ("history", ("seeds", "minutes", "log", "reach")),
 )
 
 
@@ -70,7 +70,6 @@ def _parser() -> argparse.ArgumentParser:
     add("--fail-fast", dest="max_failures", action="store_const", const=1, help="stop after one")
     add("--history", metavar="FILE", help="write the events of a single run to FILE")
     switch("--reach", "report the safety-critical code that no run reached")
-    switch("--docs", "write the totals and the commit into the manual")
 
     add = parser.add_argument_group(f"options of the default suite, {DEFAULT_SUITE}").add_argument
     for name, meaning in HELP.items():

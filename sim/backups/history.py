@@ -24,6 +24,11 @@ from sim.backups.model import Cluster, State
 from sim.backups.writers import AgentWriter, Clock, MemberWriter, Writer
 
 TICK_MS = 400
+# Methods of `History`. A repeated name is drawn more often.
+FAULTS = (
+    *("wipe", "clone", "clone", "restore", "other_cluster", "outage"),
+    *("step_clock", "step_clock", "skew", "damage", "wrong_key"),
+)
 _CLOCK_ERRORS_MS = (-86_400_000, -60_000, -4_000, 4_000, 60_000, 86_400_000)
 
 
@@ -56,23 +61,9 @@ class History:
         events: list[Callable[[], None]] = random.choices(
             [self._restart, self._replace, self._idle, self._idle, self._compact], k=4
         )
-        faults = [
-            self._wipe,
-            self._clone,
-            self._clone,
-            self._restore,
-            self._other_cluster,
-            self._outage,
-            self._step_clock,
-            self._step_clock,
-            self._skew,
-            self._damage,
-            self._wrong_key,
-        ]
-        chosen = random.choices(faults, k=random.randrange(4))
-        if only:
-            chosen = [getattr(self, f"_{only}")] * 3
-        self.disturbances = [fault.__name__[1:] for fault in chosen]
+        drawn = random.choices(FAULTS, k=random.randrange(4))
+        self.disturbances = only.split(",") * 3 if only else drawn
+        chosen = [getattr(self, f"_{name}") for name in self.disturbances]
         if "wrong_key" in self.disturbances or random.random() < 0.2:
             self.keys = Keys("key", (bytes(32),))
         self._add(self._new_cluster(1, State(self.clock.now_ms)))

@@ -1,8 +1,10 @@
 """The `backups` suite."""
 
-from sim.backups import checks
+from sim.backups import checks, history
 from sim.options import Options
 from sim.outcome import Outcome
+
+KINDS = (*history.FAULTS, "restart", "replace", "idle", "compact")
 
 
 def run_seed(options: Options, history_path: str = "") -> Outcome:

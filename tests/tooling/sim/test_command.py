@@ -80,6 +80,12 @@ def test_an_endless_loop_fails_even_if_it_catches_exceptions(suite, monkeypatch,
     assert "FAILED: CpuLimitExceeded" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize("name", [n for n, each in SUITES.items() if "kinds" in each.options])
+def test_an_unknown_fault_kind_is_a_usage_error(name, capsys):
+    assert main([name, "--kinds", "typo"]) == 2
+    assert "unknown fault type: typo" in capsys.readouterr().err
+
+
 def test_an_unknown_setup_is_a_usage_error(capsys):
     assert main(["--setups", "slow-links,typo"]) == 2
     assert "no such setup: typo" in capsys.readouterr().err
