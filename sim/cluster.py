@@ -31,7 +31,6 @@ from petcd.api.v3.login import LoginService
 from petcd.api.v3.maintenance import MaintenanceService
 from petcd.api.v3.watch import WatchService
 from petcd.core.cluster import MemberInfo
-from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
 from petcd.server.cycle.watch_catch_up import CREDIT_S_MAX
 from petcd.server.engine import Engine
@@ -39,12 +38,10 @@ from petcd.server.login.passwords import PasswordHashing
 from petcd.server.observability.log import Logger
 from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.start.bootstrap import UNREADABLE
-from petcd.server.start.opening import DataUnusable, Opened, Opening, wal_start
+from petcd.server.start.opening import DataUnusable, Opened, Opening
 from petcd.storage.errors import BackendCorrupt, StorageError, StorageFailed, WalError
 from petcd.storage.memory import MemoryBackend
-from petcd.storage.snapshots.store import settle_memory
 from petcd.storage.wal.log import Wal
-from petcd.storage.wal.reader import Replay, valid_snapshots
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.router import Router
 from petcd.wire.internal import Metadata
@@ -54,15 +51,16 @@ from sim.check.durable import RecordingWal
 from sim.check.invariants import Invariants
 from sim.check.lease_rules import LeaseChecks, LeaseRecord
 from sim.check.member import MemberChecks
+from sim.check.restart import RestartChecks
 from sim.check.snapshot_install import check_installs
 from sim.check.user_record import UsersRecord
 from sim.disk import Disk
 from sim.initial_hash_check import compare_with_others, counts, hash_of
 from sim.loop import Executor, Process, ProcessKilled, Schedule
+from sim.member_files import WAL_DIR, open_wal
 from sim.network import Port, Wires, assume_same_hash, assume_same_version
 from sim.wal_thread import WalThread
 
-WAL_DIR = "/wal"
 # The Unix time at which a simulation run starts.
 EPOCH_S = 1_700_000_000
 # The maximum duration of a backend commit.
@@ -117,22 +115,6 @@ class SeededHashing(PasswordHashing):
         return hashed
 
 
-def open_wal(
-    disk: Disk, backend: MemoryBackend, segment_bytes: int
-) -> tuple[tuple[int, int], Wal, Replay]:
-    """Open the WAL of a member that has run before. Returns (its start, the WAL, its contents)."""
-    settle_memory(
-        disk.store,
-        lambda staged: load_applied(staged)[0],
-        lambda index: any(r.index == index for r in valid_snapshots(WAL_DIR, disk)),
-    )
-    start = wal_start(backend, WAL_DIR, disk)
-    wal, replay = Wal.open(
-        WAL_DIR, start, files=disk, segment_bytes=segment_bytes, background=False
-    )
-    return start, wal, replay
-
-
 class Run:
     """One process lifetime of one member."""
 
@@ -160,6 +142,7 @@ class Run:
         self.port: Port | None = None
         self.checks: MemberChecks | None = None
         self._lease_checks: LeaseChecks | None = None
+        self._restart_checks: RestartChecks | None = None
         self.on_end: list[Callable[[], object]] = []
         self.config = config
         self._wires = wires
@@ -246,6 +229,7 @@ class Run:
         checks = MemberChecks(engine, process, slot.invariants, self._wires.confirmations)
         self.checks = port.checks = checks
         check_installs(engine.snapshots.receiver, engine.opened.backend, self.config)
+        self._restart_checks = RestartChecks(engine, slot.disk, slot.invariants)
         if slot.leases is not None:
             timeout_s = self.config.election_ms / 1000
             self._lease_checks = LeaseChecks(
@@ -254,7 +238,7 @@ class Run:
 
     def observe(self) -> None:
         """Check the step that the process has just taken. Raises InvariantViolation."""
-        assert self.engine is not None and self.checks is not None
+        assert self.engine and self.checks and self._restart_checks
         member, invariants = self.engine.member, self.slot.invariants
         raft = member.node.raft
         invariants.observe(raft.id, raft)
@@ -262,6 +246,7 @@ class Run:
         if self._lease_checks is not None:
             self._lease_checks.observe()
         self.checks.observe()
+        self._restart_checks.observe()
 
     def _spend_step(self) -> None:
         """Let time pass between two apply steps, so that messages and faults arrive meanwhile."""
@@ -420,7 +405,7 @@ class Run:
         """Apply the effects of the process's exit to its workers, disk and connections."""
         disk = self.slot.disk
         self.process.end()
-        disk.crash_in = 0
+        disk.crash_in, disk.synced = 0, lambda what: None
         self.wal_worker.crash()
         self.backend_worker.crash()
         if power_lost:

@@ -84,6 +84,14 @@ class Inode:
         elif size > length:
             self.write(length, bytes(size - length))
 
+    def durable_copy(self) -> Inode:
+        """Return a file with only the synced content."""
+        other = Inode()
+        other.content = bytearray(self.content if self.on_disk is None else self.on_disk)
+        for offset, before, length, _ in reversed(self.unsynced):
+            other._restore(offset, before, length)
+        return other
+
     def drop_cache(self) -> None:
         """Replace the cached content with the content on disk, if they differ."""
         if self.on_disk is not None:
@@ -175,6 +183,7 @@ class Disk:
         self.stall: Callable[[float], None] = lambda duration_s: None
         # Whether a worker is using the WAL, so that no other thread may write to it.
         self.is_taken: Callable[[], bool] = lambda: False
+        self.synced: Callable[[str], None] = lambda what: None  # called after each sync
         self.full = False
         self.sync_fails = False
         self.crash_in = 0
@@ -194,6 +203,16 @@ class Disk:
         disk = Disk(self.random)
         disk.store, disk._names = deepcopy((self.store, self._names))
         disk.settle()
+        return disk
+
+    def durable_copy(self) -> Disk:
+        """Return a disk with only the synced data. It shares the rows, so it must not commit."""
+        disk = Disk(self.random)
+        names = self._unsynced_names[0][1] if self._unsynced_names else self._names
+        disk._names = {path: inode and inode.durable_copy() for path, inode in names.items()}
+        store = disk.store
+        store.buckets, store.manifests = dict(self.store.buckets), dict(self.store.manifests)
+        store.data_bytes, store.staged = self.store.data_bytes, self.store.staged
         return disk
 
     # -- faults -------------------------------------------------------------------------------
@@ -334,7 +353,12 @@ class Disk:
         """Sync all directories, because they share one journal."""
         if self._call():
             self._die()
+        what = "a removal" if self._has_removed() else "a directory"
         self._unsynced_names.clear()
+        self.synced(what)
+
+    def _has_removed(self) -> bool:
+        return any(len(before) > len(self._names) for _, before in self._unsynced_names)
 
     def _inode(self, path: str) -> Inode:
         inode = self._names.get(path)
@@ -377,6 +401,8 @@ class Disk:
             raise OSError(errno.EIO, os.strerror(errno.EIO), path)
         self.stall(self.sync_s() + self.latency_s)
         inode.unsynced.clear()
+        if not path.endswith(".tmp") or self._names.get(path) is not inode:  # or since renamed
+            self.synced("a new file" if self._unsynced_names else "a file")
 
 
 class SimFile:

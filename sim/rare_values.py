@@ -23,7 +23,8 @@ from petcd.server.start.revision_bump import bump_revision
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.wal.log import Wal
 from petcd.wire.kv import KeyValue
-from sim.cluster import EPOCH_S, WAL_DIR, Slot
+from sim.cluster import EPOCH_S, Slot
+from sim.member_files import WAL_DIR
 
 # Varints grow at multiples of 7 bits. The key index packs 44 bits, a float has 53, and compiled
 # integers are machine words below 62 bits.

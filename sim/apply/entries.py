@@ -174,11 +174,10 @@ class Entries:
         return self._wrap(fields.ALARM, AlarmRequest(action=action, memberID=1, alarm=alarm))
 
     def _enabling_auth(self) -> list[tuple[int, Message]]:
-        options = auth.UserAddOptions(no_password=True)
         requests: list[tuple[int, Message]] = []
         for user, role in (("root", "root"), ("ann", "guest")):
             requests += [
-                (auth_fields.USER_ADD, auth.AuthUserAddRequest(name=user, options=options)),
+                (auth_fields.USER_ADD, auth.AuthUserAddRequest(name=user, hashedPassword="eA==")),
                 (auth_fields.ROLE_ADD, auth.AuthRoleAddRequest(name=role)),
                 (auth_fields.USER_GRANT_ROLE, auth.AuthUserGrantRoleRequest(user=user, role=role)),
             ]

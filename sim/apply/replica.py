@@ -24,7 +24,8 @@ from petcd.storage.backend import BUCKETS
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.store import MemorySnapshots
 from petcd.wire.internal import Metadata
-from sim.check.snapshot_install import check_installs, load_member
+from sim.check.loaded_state import check_database, load_member
+from sim.check.snapshot_install import check_installs
 from sim.loop import Process, Schedule
 
 TERM = 1
@@ -92,10 +93,15 @@ class Replica:
             events.clear()
         return seen
 
+    def commit(self) -> None:
+        """Commit the database, and check that a restart would load the same state from it."""
+        self.backend.commit()
+        check_database(self.member, self.disk, _CONFIG)
+
     def copy(self) -> Copy:
         """Return a snapshot of the applied entries."""
         member, backend = self.member, self.backend
-        backend.commit()
+        self.commit()
         position = SnapshotMetadata(load_conf_state(backend), member.applied_index, TERM)
         body = MemorySnapshots(backend).save(backend.snapshot_view()).body
         return Copy(Snapshot(b"", position), body)

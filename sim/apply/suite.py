@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from itertools import chain
 from random import Random
 from typing import NamedTuple
 
 from petcd.base.steps import STEP_ITEMS
+from petcd.core.auth import AuthError
 from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
 from petcd.core.member.v2.nodes import Event
@@ -113,6 +114,8 @@ def _install(replica: Replica, copy: Copy, skipped: list[Seen]) -> None:
     """Install a snapshot. The watches get the skipped entries' events, unless compacted."""
     member = replica.member
     _check_reads(replica, [])  # fills the caches
+    with suppress(AuthError):
+        member.applier.users.log_in("root", "token", member.applied_index, 0.0)
     next_revision = member.store.revision + 1
     for number, events in enumerate(replica.install(copy)):
         expected = [event for seen in skipped for event in seen[number]]

@@ -20,6 +20,9 @@ from petcd.core.member.v2.notes import REMOVALS
 from petcd.core.member.v2.watch import V2Watchers
 from sim.apply.entries import PATHS
 from sim.check.invariants import InvariantViolation
+from sim.check.user_model import Need
+from sim.check.user_record import users_of
+from sim.check.user_records import READ
 
 # The user whose permissions keep changing.
 USER = "ann"
@@ -37,12 +40,10 @@ def check_access(state: Applier, events: Sequence[Event]) -> None:
     if not users.enabled:
         return
     access, who = V2Access(users, state.v2), Identity(USER, users.revision)
+    model = users_of(users)
 
     def may_read(key: bytes) -> bool:
-        try:
-            return users.permissions(*who).may_read(key)
-        except AuthError:
-            return False
+        return model.allow(USER, [Need(READ, key)])
 
     for path in map(str.encode, PATHS):
         prefix = path.rstrip(b"/")

@@ -92,6 +92,10 @@ class AutomaticChanges:
         self._readers: set[int] = set()
         self._violation: InvariantViolation | None = None
 
+    def forget_terms(self) -> None:
+        """Begin a history in which a member may lead a term again."""
+        self._terms.clear()
+
     def tap(self, member: Member, events: PeerEvents) -> PeerEvents:
         """Return the receiver that the network must use in place of the member's `events`."""
         return _Tap(events, lambda message: self._received(member, message))

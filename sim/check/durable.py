@@ -10,9 +10,11 @@ its `Durable` across restarts. A deliberately replaced disk gets a new one.
 
 from __future__ import annotations
 
+from collections.abc import Hashable
+from copy import copy
 from itertools import takewhile
 
-from petcd.core.raft.types import ConfState, Entry, HardState
+from petcd.core.raft.types import ConfState, Entry, EntryType, HardState
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay
 
@@ -74,6 +76,28 @@ class Durable:
             self.terms = []
         del self.terms[start[0] - self.base :]
         self.terms += [entry.term for entry in replay.entries]
+
+    def lost_by(self, start: tuple[int, int], replay: Replay) -> str:
+        """Describe the synced data that a WAL lacks, or return "". The record does not change."""
+        other = copy(self)
+        other.terms, other._pending = self.terms.copy(), self._pending.copy()
+        other.resumed(start, replay)
+        return other.forgotten
+
+    def situation(self) -> Hashable:
+        """Classify what the unsynced writes do to the log and to the hard state."""
+        last = self.last_index
+        kinds: set[str] = {"snapshot"} if self._snapshot[0] >= max(last, 1) else set()
+        for hard, entries in self._pending:
+            if entries:
+                kinds.add("append" if entries[0].index > last else "overwrite")
+                kinds.update("membership" for entry in entries if entry.type != EntryType.NORMAL)
+                last = entries[-1].index
+            if hard is not None and (hard.term, hard.vote) != (self.term, self.vote):
+                kinds.add("term or vote")
+            if hard is not None and hard.commit > max(last, self._snapshot[0]):
+                kinds.add("commit beyond the log")
+        return frozenset(kinds)
 
     def _take_what_survived(self, found: list[Entry]) -> None:
         """Adopt the surviving prefix of each unsynced write, which replaces all later entries."""

@@ -39,6 +39,7 @@ from petcd.core.raft.types import Entry, Message
 from sim.check.durable import Durable
 from sim.check.history import Violation
 from sim.check.lease_ends import LeaseEnds
+from sim.check.sampler import Sampler
 
 _LEADER: Final = StateType.LEADER
 _CAMPAIGNING: Final = (StateType.PRE_CANDIDATE, StateType.CANDIDATE)
@@ -99,6 +100,10 @@ class Invariants:
         # configurations are comparable only from the last of those entries on.
         self._bootstrap_index = initial_members
         self._lease_ends = lease_ends
+        self.sampler = Sampler()
+        """Shared by the `restart` checks of all members."""
+        self.foreign: set[int] = set()
+        """The members that run on a disk of another history, whose messages are not recorded."""
         self._found: InvariantViolation | None = None
         self._views: dict[int, _View] = {}
         self._leaders: dict[int, int] = {}
@@ -317,7 +322,7 @@ class Invariants:
             broken("a leader without a majority", f"{detail} in {raft.tracker.config}")
 
     def _voted_for(self, candidate: int, term: int) -> set[int]:
-        found = set()
+        found = set(self.foreign)
         for voter, view in self._views.items():
             if voter == candidate:
                 durable = view.durable
@@ -373,12 +378,14 @@ class Invariants:
             detail = f"{member:x} in term {raft.term} committed entry {index} of term {term}"
             broken("an old entry was committed by counting", detail)
         held = {one for one, each in self._views.items() if each.durable.holds(index, term)}
+        held |= self.foreign
         held -= {one for one, progress in raft.tracker.progress.items() if progress.match < index}
         if not self._is_quorum(raft.tracker.config, view.config, held):
             detail = f"{member:x} committed entry {index}, which only {sorted(held)} hold"
             broken("committed without a majority", f"{detail} of {raft.tracker.config}")
         for peer, progress in raft.tracker.progress.items():
-            if peer != member and progress.match > self._acknowledged.get((peer, term), 0):
+            is_recorded = peer != member and peer not in self.foreign
+            if is_recorded and progress.match > self._acknowledged.get((peer, term), 0):
                 detail = f"{member:x} in term {term} has {progress} for {peer:x}"
                 broken("an acknowledgement was counted but not sent", detail)
 
@@ -453,7 +460,11 @@ class Invariants:
             else:
                 self._check_acknowledgement(member, message, durable)
         except InvariantViolation as found:
-            self._found = self._found or found
+            self.report(found)
+
+    def report(self, violation: InvariantViolation) -> None:
+        """Make the next `observe` raise a violation that was found inside a member's code."""
+        self._found = self._found or violation
 
     def _announce(self, message: Message) -> None:
         """Record a leader's commit index, as far as the receiver's log is known to match."""

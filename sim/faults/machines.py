@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from sim.cluster import WAL_DIR, Slot, running
+from sim.cluster import Slot, running
 from sim.corruption import corrupt_row, flipped_bits, flipped_row, misplaced_write
 from sim.disk import Disk
 from sim.faults.injector import Injector
+from sim.member_files import WAL_DIR
 
 # -- processes -------------------------------------------------------------------------------------
 

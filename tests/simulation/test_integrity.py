@@ -2,7 +2,8 @@
 
 import pytest
 
-from sim.cluster import SCRUB_S, WAL_DIR, leader_of
+from sim.cluster import SCRUB_S, leader_of
+from sim.member_files import WAL_DIR
 from sim.options import Options
 from sim.simulation import Simulation
 

@@ -14,8 +14,9 @@ from petcd.storage.snapshots.store import settle_memory
 from petcd.storage.wal.reader import read_wal, valid_snapshots
 from petcd.tools.recover.survivor import Survivor, apply_whole_log
 from sim.check import history as h
-from sim.cluster import WAL_DIR, Slot, leader_of
+from sim.cluster import Slot, leader_of
 from sim.faults import Nemesis
+from sim.member_files import WAL_DIR
 from sim.options import Options
 from sim.simulation import Simulation
 
