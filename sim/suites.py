@@ -25,7 +25,7 @@ class Suite(NamedTuple):
         description: One line for `--help`.
         ci: CI's runs. `./dev sim all` repeats them with other seeds.
         options: The fields of `Options` that it reads besides the seed, and `history` if it
-            supports `--history`.
+            supports `--history`. A module that reads `kinds` lists the valid names in `KINDS`.
         has_real_timeouts: Whether a run can fail if it gets too little CPU time.
     """
 
@@ -45,11 +45,9 @@ def seeds(count: int, first: int = 1, **options: Any) -> list[Options]:
     return [Options(seed=seed, **options) for seed in range(first, first + count)]
 
 
-def _staged(
-    first: int, kind: str, members: int, features: str, duration_s: float = 14.0
-) -> list[Options]:
-    """Return four short runs with one of the faults in `sim.faults.staged`."""
-    load = {"duration_s": duration_s, "operations_per_s": 20.0, "watchers": 1, "interval_s": 2.0}
+def _staged(first: int, kind: str, members: int, features: str) -> list[Options]:
+    """Return four short runs with one kind of fault, usually from `sim.faults.staged`."""
+    load = {"duration_s": 14.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 2.0}
     return seeds(4, first, kinds=kind, members=members, features=features, **load)
 
 
@@ -66,7 +64,7 @@ SUITES = {
             *_staged(117, "deposed-during-expiry", 3, "v2"),
             *_staged(121, "one-of-two-removed", 2, "none"),
             *_staged(125, "one-of-two-removed", 2, "refused-ports"),
-            *_staged(129, "users-change-during-lag", 3, "old-credentials,small-limits,users", 24.0),
+            *_staged(129, "split", 3, "old-credentials,small-limits,users")[:2],
             *_staged(133, "outdated-change-on-leader", 4, "none"),
         ),
         options=(*Options._fields, "history"),
@@ -86,13 +84,24 @@ SUITES = {
     "operations": Suite(
         "sim.startup.operations",
         "whole servers reject an operator's mistakes and unsafe repairs",
-        ci=seeds(24),
+        ci=seeds(23),
+        options=("history",),
+    ),
+    "recovery": Suite(
+        "sim.startup.recovery",
+        "whole servers keep a survivor's writes, and never merge two histories",
+        ci=seeds(8),
         options=("history",),
     ),
     "initial-auth": Suite(
         "sim.initial_auth",
         "a cluster with an initial root password always requires authentication",
         ci=seeds(20),
+    ),
+    "permissions": Suite(
+        "sim.permissions.suite",
+        "every kind of request is allowed exactly if a model of the permissions allows it",
+        ci=seeds(2),
     ),
     "backups": Suite(
         "sim.backups.suite",

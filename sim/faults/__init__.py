@@ -98,7 +98,6 @@ FAULTS: dict[str, Fault] = {
 # Only `--kinds` selects these.
 STAGED_FAULTS: dict[str, Fault] = {
     "snapshot-with-entries": _on_leader(staged.deliver_entries_with_a_snapshot),
-    "users-change-during-lag": _on_leader(staged.change_users_during_a_lag),
     "replaced-while-writing": _on_leader(staged.replace_entries_during_a_write),
     "reelected-after-long-tail": _on_leader(staged.reelect_after_a_long_tail),
     "outdated-member-change": _on_leader(staged.repeat_a_removal_on_a_lagging_member),

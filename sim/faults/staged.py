@@ -54,24 +54,6 @@ def deliver_entries_with_a_snapshot(faults: Injector, leader: Slot) -> bool:
     return faults.cut(between([follower.id], faults.others(follower.id)), TRIGGER_S_MAX)
 
 
-def change_users_during_a_lag(faults: Injector, leader: Slot) -> bool:
-    """Isolate a follower until it needs a snapshot in which the users and roles have changed."""
-    follower = draw_follower(faults, leader)
-    if follower is None or follower.engine is None or faults.wires.cut:
-        return False
-    users, last = follower.engine.member.applier.users, raft_of(follower).log.last_index()
-    if not users.enabled:
-        return False
-
-    def has_changed(slot: Slot) -> bool:
-        assert slot.engine is not None
-        are_users_changed = slot.engine.member.applier.users.revision > users.revision + 1
-        return slot is leader and are_users_changed and raft_of(slot).log.first_index() > last + 2
-
-    faults.when(has_changed, lambda _: faults.cut(set()))
-    return faults.cut(between([follower.id], faults.others(follower.id)), TRIGGER_S_MAX)
-
-
 def replace_entries_during_a_write(faults: Injector, leader: Slot) -> bool:
     """Let a new leader replace the second half of the entries that a follower is still writing.
 

@@ -9,4 +9,5 @@ host         one machine: its flags, its supervisor and its server process
 cluster      the hosts, a client, and the state that the cluster must reach
 faults       the incidents, and the disturbances that accompany them
 suite        one run
+recovery     the runs in which a recovery or a rollback begins a new history
 """

@@ -1,7 +1,7 @@
 """Incidents of the `operations` suite that split a cluster's history.
 
-`evidence` models a single history, so these incidents run on copies of the volumes, and make their
-own checks. The hosts then return to their volumes.
+`evidence` follows one history at a time, so these incidents run on copies of the volumes, and make
+their own checks. The hosts then return to their volumes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from sim.startup.volume import Volume
 
 
 class Disasters(Faults):
-    """Forced recoveries, and majorities that return from older disks."""
+    """Forced recoveries whose removed members return."""
 
     def forgotten_force_flag(self, survivor: Host) -> None:
         """Recover a survivor, let the lost hosts return, replace them, and cut the power."""
@@ -63,28 +63,6 @@ class Disasters(Faults):
             cluster.network.firewalled.clear()
             cluster.expect("a forced member must find its cluster", lambda: stale.error)
             self._require_keys(majority, b"kept")
-
-    def majority_rolled_back(self, intact: Host) -> None:
-        """Run the other hosts from earlier copies of their disks, and then start `intact`."""
-        cluster, majority = self._cluster, self._others(intact)
-        with self._on_copies():
-            images = {host: host.volume.copy() for host in majority}
-            self._run_terms(self._hosts, b"first")
-            for host, image in images.items():
-                host.volume = image
-            self._run_terms(majority, b"second")
-            self._serve(majority)
-            intact.start()
-            cluster.expect("the minority must exit", lambda: any(h.error for h in self._hosts))
-            self._require("another history" in str(intact.error), "a wrong exit", intact)
-            cluster.wait(8 * ELECTION_S)
-            for host in majority:
-                self._require(not host.error, "a healthy member exits", host)
-            self._require_keys(majority, b"second")
-            self._power_off()
-            intact.config = replace(without_join(intact.config), force_new_cluster=True)
-            self._serve([intact])
-            self._require_keys([intact], b"first")
 
     @contextmanager
     def _on_copies(self) -> Iterator[None]:

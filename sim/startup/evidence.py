@@ -71,7 +71,8 @@ class Evidence:
         self.acknowledged: dict[bytes, int] = {}
         self.counts: Counter[str] = Counter()
         self.violation: InvariantViolation | None = None
-        self._network = network
+        self._network, self._size = network, size
+        self._lost: set[bytes] = set()  # the keys that only an earlier history has
         self._first_flags: dict[int, ServerConfig] = {}
         self._cluster_id = self._timeline_id = self._applied_index = self._commit_index = 0
         self._foreign_s = -1.0
@@ -83,6 +84,18 @@ class Evidence:
             self.violation = InvariantViolation(
                 invariant, f"{life.host} ({life.facts.member_id:x}) {detail}"
             )
+
+    def begin_history(self, kept: set[bytes]) -> None:
+        """Continue from disks that have the writes of the keys `kept`. No process may be running.
+
+        The new history may repeat the indexes, terms and votes of the previous one.
+        """
+        assert not self.lives, self.lives
+        self.raft = Invariants(None, self._size)
+        self.automatic.forget_terms()
+        self.acknowledged = {key: at for key, at in self.acknowledged.items() if key in kept}
+        self._lost = self.written.keys() - kept
+        self._cluster_id = self._timeline_id = self._applied_index = self._commit_index = 0
 
     def started(self, life: ProcessRecord) -> None:
         """Record the start of a process."""
@@ -104,7 +117,8 @@ class Evidence:
                 self._require(not life.facts.has_wrong_rows, "a promotion with another hash", life)
             if member.applied_index > self._applied_index:
                 self._applied_index = member.applied_index
-                self._timeline_id = self._timeline_id or member.timeline_id
+                if not self._timeline_id or life.facts.is_survivor:  # which begins a timeline
+                    self._timeline_id = member.timeline_id
                 self.members = member.membership.members()
         if self.violation is not None:
             raise self.violation
@@ -146,7 +160,7 @@ class Evidence:
     def _check_data(self, life: ProcessRecord, opened: Opened) -> None:
         member = opened.member
         is_same = member.timeline_id in (0, self._timeline_id) or not self._timeline_id
-        self._require(is_same, "another history is accepted", life)
+        self._require(is_same or life.facts.is_survivor, "another history is accepted", life)
         if life.donor_id:
             is_adopted = member.term >= life.terms.get(life.donor_id, 0)
             self._require(is_adopted, "a repair keeps an old term", life, member.term)
@@ -159,7 +173,9 @@ class Evidence:
 
     def wrong_key(self, kvs: Iterable[KeyValue], revision: float) -> bytes:
         """Return a key that is wrong or missing in a store at `revision`, or b""."""
-        found = {kv.key: kv.value for kv in kvs}
+        found = {kv.key: kv.value for kv in kvs if kv.key}  # A revision bump has no key.
+        if lost := self._lost & found.keys():
+            return min(lost)
         due = {key for key, at in self.acknowledged.items() if at <= revision}
         return min(
             (k for k in due | set(found) if found.get(k) != self.written.get(k)), default=b""
@@ -186,7 +202,7 @@ class Evidence:
         if (reachable := self._reachable(life)) and not life.facts.is_foreign:
             has_quorum = self._is_quorum([*reachable, life])
             self._require(not has_quorum, "a working cluster is split", life)
-        life.facts.is_foreign = True
+        life.facts.is_foreign = not life.facts.is_survivor
 
     def repaired(self, life: ProcessRecord, donor_id: int) -> None:
         """Check the replacement of a database. `opened` checks the new data."""

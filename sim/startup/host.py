@@ -28,7 +28,7 @@ from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.identity import MemberRemoved
 from petcd.server.start.opening import Opened
 from petcd.storage.wal.log import Wal
-from petcd.storage.wal.reader import Replay
+from petcd.storage.wal.reader import Replay, read_wal
 from sim.check.durable import Durable, RecordingWal
 from sim.cluster import RunLog
 from sim.startup.evidence import Evidence, ProcessRecord
@@ -187,7 +187,10 @@ class ServerProcess(SocketLoop):
         assert isinstance(opened.wal, Wal)
         self._wal = RecordingWal(opened.wal, self.evidence.raft.durable(opened.member.id))
         if self.replay is not None:
-            self._wal.record.resumed(*self.replay)
+            start, replay = self.replay
+            if opened.forced_out:  # The recovery has appended entries.
+                replay = read_wal(opened.wal.directory, start)
+            self._wal.record.resumed(start, replay)
         return replace(opened, wal=self._wal)
 
     def forget_member(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import tempfile
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
@@ -46,6 +47,33 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
             finally:
                 if history_path:
                     write_logs(cluster, Path(history_path))
+    counts = cluster.evidence.counts
+    return Outcome(options, simulated_s=schedule.now_s, digest=schedule.digest, counts=counts)
+
+
+def run_cluster(
+    run: Callable[[Cluster], None],
+    suite: str,
+    options: Options,
+    history_path: str,
+    *,
+    size: int,
+    is_static: bool,
+) -> Outcome:
+    """Call `run` with a cluster of empty hosts, and write the server logs if a path is given."""
+    random, schedule = Random(f"{suite} {options.seed}"), Schedule()
+    network = Network(schedule, random.choice(LATENCIES_S))
+    with (
+        scratch_directory() as root,
+        simulated_system(schedule, Random(f"system {options.seed}")),
+        closing(Cluster(network, Path(root), random, size=size, is_static=is_static)) as cluster,
+        cluster.evidence.automatic.checked_decisions(),
+    ):
+        try:
+            run(cluster)
+        finally:
+            if history_path:
+                write_logs(cluster, Path(history_path))
     counts = cluster.evidence.counts
     return Outcome(options, simulated_s=schedule.now_s, digest=schedule.digest, counts=counts)
 

@@ -24,6 +24,7 @@ class Facts:
     Attributes:
         member_id: The ID with which the data has run Raft, or 0.
         is_foreign: The data has another history than the cluster that the client uses.
+        is_survivor: A forced recovery of the data continues the cluster that the client uses.
         is_unsafe: The data may lack a vote or an entry of its ID, so it must not run Raft.
         is_outdated: The data was rolled back, perhaps in a way that no member can detect.
         has_wrong_rows: The database has a wrong value with a valid checksum.
@@ -32,6 +33,7 @@ class Facts:
 
     member_id: int = 0
     is_foreign: bool = False
+    is_survivor: bool = False
     is_unsafe: bool = False
     is_outdated: bool = False
     is_corrupt: bool = False
@@ -59,6 +61,11 @@ class Volume:
     def segments(self) -> list[Path]:
         """Return the WAL's files."""
         return sorted(self._wal.glob("*.wal"))
+
+    def stored(self, values: dict[bytes, bytes]) -> set[bytes]:
+        """Return the keys whose unique value occurs in the WAL or the database."""
+        data = b"".join(path.read_bytes() for path in (*self.segments(), self._database))
+        return {key for key, value in values.items() if value in data}
 
     def corrupt_rows(self, text: bytes, random: Random) -> None:
         """Flip a bit wherever the database contains `text`. Free pages have old copies of rows."""
