@@ -144,7 +144,7 @@ def _parts(value: object, ignored: tuple[Attributes, ...]) -> Mapping[object, ob
         return {"size": len(value), "items": {key: value[key] for key in value}}
     if isinstance(value, SortedKeys):
         return {"size": len(value), "keys": _keys_of(value)}
-    kind = type(value)
+    kind: type = type(value)
     if not kind.__module__.startswith("petcd."):
         return None
     skipped = " ".join(each.get(kind.__name__, "") for each in ignored).split()
