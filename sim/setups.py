@@ -17,6 +17,7 @@ from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.snapshots.receiver import SnapshotReceiver
 from sim import admin, cluster, network, simulation, small_steps, state, user_workload, workload
 from sim.check.history import Compact, Delete, KeepAlive, Put
+from sim.check.sampler import Sampler
 from sim.options import Options
 
 Setup = Callable[[], AbstractContextManager[object]]
@@ -73,6 +74,16 @@ def _crashes_during_installs() -> AbstractContextManager[object]:
     return patch.object(SnapshotReceiver, "record", record)
 
 
+@contextmanager
+def _unchecked_state() -> Iterator[None]:
+    """The checks of installations and restarts report some bugs before the checker under test."""
+    with (
+        patch.object(cluster, "check_installs", lambda *_: None),
+        patch.object(Sampler, "takes", lambda *_: False),
+    ):
+        yield
+
+
 def _frequent_progress() -> AbstractContextManager[object]:
     def config(data_dir: str, **changes: object) -> ServerConfig:
         return default_config(data_dir, **{**changes, "watch_progress_interval_s": 0.3})
@@ -89,8 +100,7 @@ SETUPS: dict[str, Setup] = {
     "rare-permission-changes": lambda: patch.object(user_workload, "PAUSE_S", 3.0),
     "slow-links": _slow_links,
     "slow-steps": lambda: patch.object(small_steps, "STEP_S_MAX", 0.02),
-    # The check of snapshot installations reports some bugs before the checker under test can.
-    "unchecked-installs": lambda: patch.object(cluster, "check_installs", lambda *_: None),
+    "unchecked-state": _unchecked_state,
 }
 
 

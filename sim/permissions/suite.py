@@ -60,7 +60,7 @@ class PermissionRun:
         self._check_old_credentials()
 
     def _revoke_the_middle_of_a_directory(self) -> None:
-        """Random changes rarely leave both ends of a watched range, so each run begins so."""
+        """Produce the partly covered ranges for both kinds of access, whatever the seed is."""
         name = self._random.choice(NAMES)
         bounds = [each for each in BOUNDS if each.startswith(name)]
         for role, part in zip(ROLES, pairwise(bounds), strict=True):
@@ -68,9 +68,10 @@ class PermissionRun:
         for case in (*cases.range_cases(bounds[0], bounds[-1]), *cases.v2_cases(name)):
             if case.kind.startswith(_STREAMS):
                 self._judge(USER, case)
-        self._change(UserChange("revoke", "", ROLES[1], bounds[1], bounds[2]))
-        self._check_streams()
-        self._try_new_classes()
+        for what, access in (("grant", WRITE), ("grant", READ), ("revoke", "")):
+            self._change(UserChange(what, "", ROLES[1], bounds[1], bounds[2], access))
+            self._check_streams()
+            self._try_new_classes()
 
     def _try_changed_keys(self, before: Users) -> None:
         """A change takes effect immediately, whatever the member has cached."""
@@ -156,7 +157,7 @@ class PermissionRun:
         for key, end in random.sample(RANGES, len(RANGES)):
             if self._is_new("range", Need(READ, key, end), Need(WRITE, key, end)):
                 yield from cases.range_cases(key, end)
-        for keys in random.sample(list(combinations(BOUNDS, 2)), 4):
+        for keys in pairwise(BOUNDS):
             yield from cases.lease_cases(keys)
         for name in NAMES:
             yield from cases.queue_cases(name)
