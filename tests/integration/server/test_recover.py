@@ -4,17 +4,20 @@ import asyncio
 import errno
 import http.server
 import itertools
+import json
 import os
 import re
 import shutil
 import socket
 import threading
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from member_content import ask, describe, fill
 from petcd_commands import run_petcd
 from shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
+from startup_fakes import Peers, infos, url
 
 from petcd.client import methods
 from petcd.client.errors import ClientError
@@ -460,6 +463,33 @@ def test_a_frozen_member_is_not_assumed_lost(scheme, monkeypatch):
         query = peers.query_peers([member], local_id=1, cluster_id=3, timeline=timeline, tls=tls)
         [peer] = asyncio.run(query)
     assert peer.state is peers.State.UNKNOWN and "accepts connections" in peer.problem
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "member_id", "index", "expected"),
+    [
+        ("7", "2", 0, "RUNNING"),
+        ("7", "2", 50, "RUNNING"),
+        ("7", "9", 0, "JOINING"),  # The survivor lists the ID that the member had before.
+        ("7", "9", 50, "UNKNOWN"),
+        ("8", "2", 0, "UNKNOWN"),
+        ("7", "2", None, "UNKNOWN"),
+    ],
+)
+def test_a_member_without_a_member_list_must_report_its_log(
+    cluster_id, member_id, index, expected, monkeypatch
+):
+    client = Peers(monkeypatch, peers)
+    monkeypatch.setattr(peers, "_accepts", AsyncMock(return_value=True))
+    client.serve_members(2, [])
+    pages = {
+        "state": {"cluster_id": cluster_id, "member_id": member_id},
+        "log-position": {"term": index and 2, "index": index},
+    }
+    for name, fields in pages.items():
+        client.serve(f"{url(2)}/petcd/{name}", json.dumps(fields).encode())
+    timeline = timeline_in(MemoryBackend(), cluster_id=7, member_id=1)
+    assert asyncio.run(peers._query(client, *infos(2), 7, timeline)).state.name == expected
 
 
 @needs_root

@@ -82,6 +82,7 @@ _SURVIVOR = re.compile(r"(.+?) *= *([0-9]{1,20})/([0-9]{1,20})")
 _STATES = {
     State.UNREACHABLE: "unreachable, assumed lost",
     State.EMPTY: "running without data",
+    State.JOINING: "joining without data",
     State.RUNNING: "running",
     State.REPAIRING: "waiting to repair its database",
     State.STOPPED: "stopped",

@@ -36,7 +36,7 @@ def with_reports(
     updated = []
     for peer, pair in zip(peers, names, strict=True):
         position = next((stopped[name] for name in pair if name in stopped), None)
-        if peer.state in (State.UNREACHABLE, State.UNKNOWN, State.EMPTY) and position is not None:
+        if peer.state not in (State.RUNNING, State.REPAIRING) and position is not None:
             peer = replace(peer, state=State.STOPPED, position=position)
         elif peer.state is State.UNKNOWN and any(name in lost for name in pair):
             peer = replace(peer, state=State.UNREACHABLE)

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any
 
+from petcd.api.http import STATE_PATH
 from petcd.base.terminal_text import escaped
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.member.timeline import Timeline
@@ -37,6 +38,8 @@ class State(Enum):
     """No peer URL accepts connections."""
     EMPTY = auto()
     """The member has lost its data, has bootstrapped again, and has never had a leader."""
+    JOINING = auto()
+    """The member has lost its data, and joins with a new ID, but has received no log entry."""
     RUNNING = auto()
     """The member runs in the old cluster."""
     REPAIRING = auto()
@@ -112,10 +115,12 @@ async def _query(
         if text == REPAIRING:
             return Peer(member, State.REPAIRING, await _position(client, url))
         if text == str(TimelineMismatch()):
-            if (await _position_fields(client, url)).get("empty") is True:
+            if (await _fields(client, url, LOG_POSITION_PATH)).get("empty") is True:
                 return Peer(member, State.EMPTY)
             problem = f"{url} belongs to another timeline, which may be an earlier recovery"
         elif cluster is None:
+            if text == "[]" and (joining := await _joining(client, url, member, cluster_id)):
+                return joining
             problem = f"{url} did not return a member list (HTTP status {response.status})"
         elif cluster.cluster_id != cluster_id:
             problem = (
@@ -125,6 +130,18 @@ async def _query(
         else:
             return Peer(member, State.RUNNING, await _position(client, url), cluster.members)
     return Peer(member, State.UNKNOWN if problem else State.UNREACHABLE, problem=problem)
+
+
+async def _joining(
+    client: HttpClient, url: str, member: MemberInfo, cluster_id: int
+) -> Peer | None:
+    """Describe a process that has applied no member list yet. Return None if it cannot tell."""
+    state, position = await _fields(client, url, STATE_PATH), await _position(client, url)
+    if position is None or state.get("cluster_id") != format_id(cluster_id):
+        return None
+    if state.get("member_id") == format_id(member.id):
+        return Peer(member, State.RUNNING, position)  # A new voter can vote without a log.
+    return Peer(member, State.JOINING) if position == (0, 0) else None
 
 
 async def _accepts(client: HttpClient, url: str) -> bool:
@@ -140,16 +157,16 @@ async def _accepts(client: HttpClient, url: str) -> bool:
     return True
 
 
-async def _position_fields(client: HttpClient, url: str) -> dict[str, Any]:
+async def _fields(client: HttpClient, url: str, path: str) -> dict[str, Any]:
     with suppress(ExchangeFailed, OSError, ValueError, TypeError):
-        response = await client.fetch(url, "GET", LOG_POSITION_PATH, timeout_s=TIMEOUT_S)
+        response = await client.fetch(url, "GET", path, timeout_s=TIMEOUT_S)
         if response.status == 200:
             return dict(json.loads(response.body))
     return {}
 
 
 async def _position(client: HttpClient, url: str) -> LogPosition | None:
-    fields = await _position_fields(client, url)
+    fields = await _fields(client, url, LOG_POSITION_PATH)
     with suppress(ValueError, KeyError, TypeError):
         return LogPosition(int(fields["term"]), int(fields["index"]))
     return None
