@@ -84,7 +84,7 @@ SUITES = {
     "operations": Suite(
         "sim.startup.operations",
         "whole servers reject an operator's mistakes and unsafe repairs",
-        ci=seeds(23),
+        ci=seeds(30),
         options=("history",),
     ),
     "recovery": Suite(

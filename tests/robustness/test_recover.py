@@ -101,7 +101,9 @@ def test_a_leftover_flag_on_a_member_of_another_release_does_not_stop_the_majori
             assert ctl(member, "get", "key", "--print-value-only") == "acknowledged\n"
 
 
-@pytest.mark.parametrize(("forced", "other"), [("", "0.4.0"), ("", "etcd 3.7"), ("etcd 3.7", "")])
+@pytest.mark.parametrize(
+    ("forced", "other"), [("", "0.4.0"), ("", "0.5.0"), ("", "etcd 3.7"), ("etcd 3.7", "")]
+)
 def test_lost_members_of_another_release_exit_when_they_return_after_a_recovery(forced, other):
     survivor, *lost = members = members_of(forced, other, other)
     with contextlib.closing(Cluster(members)) as cluster:
@@ -115,6 +117,25 @@ def test_lost_members_of_another_release_exit_when_they_return_after_a_recovery(
             process.wait(TIMEOUT_S)  # etcd's exit code varies if it stops during its startup.
             assert "permanently removed" in (member.folder / "log").read_text()
         assert ctl(survivor, "get", "key", "--print-value-only") == "recovered\n"
+
+
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
+def test_a_forced_member_yields_to_a_working_majority_of_another_release(release):
+    stale, *majority = members = members_of("", release, release)
+    with contextlib.closing(Cluster(members)) as cluster:
+        asyncio.run(cluster.start())
+        for member in members:
+            member.kill()
+        stale.flags = ("--force-new-cluster",)
+        asyncio.run(stale.start())
+        stale.kill()
+        for member in majority:
+            member.spawn()
+        wait_until(lambda: all(map(log_position, majority)))
+        ctl(majority[0], "put", "key", "acknowledged")
+        stale.spawn().wait(TIMEOUT_S)
+        assert "has split this member" in (stale.folder / "log").read_text()
+        assert ctl(majority[1], "get", "key", "--print-value-only") == "acknowledged\n"
 
 
 def test_a_write_after_the_stored_commit_index_survives_both_kinds_of_recovery(start):

@@ -55,6 +55,7 @@ class StoredMember:
         timeline = SimpleNamespace(claim=lambda: "claim", peer_claim=lambda: "claim ids")
         timeline.rejects = lambda member_id, claim: claim == "other"
         timeline.has_run_before = lambda claim: False
+        self.store = SimpleNamespace(revision=5)
         self.applier = SimpleNamespace(timeline=timeline)
 
     @property

@@ -3,7 +3,7 @@
     no data, --bootstrap-expect   `decide_bootstrap`   BOOTSTRAP, JOIN or WAIT
     no data, --bootstrap-only     `bootstrap_obstacle`
     data                          `decide_identity`    RUN, REJOIN, WAIT, REMOVED or REFUSE
-    data, --force-new-cluster     `force_obstacle`, and later `is_split_off`
+    data, --force-new-cluster     `force_obstacle`, and later `has_former_quorum`
 
 Bootstrapping. Each empty data directory has a random nonce. Only the member with the lowest name
 proposes the initial members, and only after all of them have reported the same set of nonces. The
@@ -88,6 +88,7 @@ class Report(NamedTuple):
         last_term: The term of the member's last log entry. On a leader, this is the current term.
         is_provisional: The member was forced, and has accepted no write since. None if unknown.
         last_write: The term and index of the member's last write. Empty before petcd 0.5.0.
+        has_writes: False if the member is known to hold no client's write.
         process_id: Identifies the member's process. Empty for petcd 0.3.0.
         voters: The IDs of the voters in the member list. Empty for petcd 0.3.0.
     """
@@ -106,6 +107,7 @@ class Report(NamedTuple):
     last_term: int = 0
     is_provisional: bool | None = False
     last_write: tuple[int, ...] = ()
+    has_writes: bool = True
     process_id: str = ""
     voters: frozenset[int] = frozenset()
 
@@ -388,6 +390,8 @@ def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> st
     """
     for members in lists.values():
         voters = voters_of(members)
+        if [voter.id for voter in voters] == [own_id]:
+            continue  # The flag would remove only learners.
         running = [m for m in voters if m.id == own_id or not lists.keys().isdisjoint(m.peer_urls)]
         if len(running) >= quorum(len(voters)):
             return (
@@ -395,15 +399,6 @@ def force_obstacle(own_id: int, lists: Mapping[str, Sequence[MemberInfo]]) -> st
                 "has a quorum, or has one once this member starts without the flag"
             )
     return ""
-
-
-def is_split_off(stored: Stored, reports: Sequence[Report]) -> bool:
-    """Whether a quorum that lists this forced member serves clients, or has later writes.
-
-    None of that quorum's members stops for a provisional recovery.
-    """
-    kept = [r for r in reports if (r.is_ready and r.has_leader) or r.last_write > stored.last_write]
-    return has_former_quorum(stored, kept)
 
 
 def has_former_quorum(stored: Stored, reports: Sequence[Report]) -> bool:

@@ -2,11 +2,12 @@
 
 A recovery is *provisional* until a write or a membership change follows it. Until then it must not
 stop a removed member that has later writes, because that member's quorum can still keep them.
-`petcd.server.start.force_flag` has the other rules.
+`petcd.server.start.recovery` has the states of a recovery.
 """
 
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import takewhile
 
 from petcd.core.member import apply
 from petcd.core.member.member import Member
@@ -14,7 +15,7 @@ from petcd.core.member.timeline import is_forced_removal
 from petcd.core.member.user_requests import AUTHENTICATE
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.kinds import NO_LIMIT
-from petcd.core.raft.types import Entry, EntryType
+from petcd.core.raft.types import ConfChange, Entry, EntryType
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
 
@@ -29,9 +30,22 @@ _SEARCHED_ENTRIES_MAX = 10_000
 
 def is_provisional(member: Member) -> bool:
     """Whether the last change in the Raft log is this member's own forced recovery."""
-    last = next(_changes_backwards(member), None)
-    is_joining = member.membership.local is None
-    return last is not None and is_forced_removal(decode_conf_change(last)) and not is_joining
+    return bool(provisional_removals(member))
+
+
+def provisional_removals(member: Member) -> frozenset[int]:
+    """Return the IDs that this member's forced recovery has removed, if no change has followed."""
+    if member.membership.local is None:  # A joining member replays another member's recovery.
+        return frozenset()
+    changes = takewhile(is_forced_removal, map(decode_conf_change, _changes_backwards(member)))
+    return frozenset(change.node_id for change in changes if isinstance(change, ConfChange))
+
+
+def has_writes(member: Member) -> bool:
+    """Whether the member may hold a client's write. Only a complete log can rule that out."""
+    if member.store.revision > 1 or member.node.raft.log.first_index() > 1:
+        return True
+    return last_write(member)[0] > 1  # Only a bootstrap writes entries in term 1.
 
 
 def last_write(member: Member) -> tuple[int, int]:

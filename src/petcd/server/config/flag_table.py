@@ -401,7 +401,8 @@ UNSAFE = (
         B,
         "false",
         "Keep the data and remove all other members, making this member a one-member cluster. "
-        "The flag acts once: later starts ignore it while the file member/force exists.",
+        "If the previous start had the flag too, it is ignored while the other voters could be a "
+        "quorum without this member.",
         guard=None,
     ),
     Flag(

@@ -19,7 +19,7 @@ from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import REMOVALS, Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
-from petcd.core.member.forced_recovery import last_write
+from petcd.core.member.forced_recovery import has_writes, last_write
 from petcd.storage.anchors import real_paths
 from petcd.wire.doctor import StateFacts
 
@@ -56,7 +56,7 @@ class MemberState:
         self.candidate: Candidate | None = None
         self.sees: tuple[str, ...] = ()
         self.initial: tuple[Candidate, ...] = ()
-        self.is_provisional: Callable[[], bool] = lambda: False
+        self.is_provisional: Callable[[int], bool] = lambda peer_id: False
         # 128 random bits, so that two processes differ even if their data, flags and clocks do not.
         self.process_id = secrets.token_hex(16)
         self._phase, self._reason = Phase.LOADING, ""
@@ -147,7 +147,8 @@ class MemberState:
         if self.initial and is_forming and (is_initial or not member.applier.users.enabled):
             body["initial"] = self.initial
         if "member" in query:
-            about = _about_requester(member, query, self.is_provisional())
+            is_provisional = self.is_provisional(parse_id(query["member"][0]))
+            about = _about_requester(member, query, is_provisional)
             body.update(about, process_id=self.process_id)
         return body
 
@@ -176,6 +177,7 @@ def _about_requester(
         "standing": standing,
         "provisional": is_provisional,
         "last_write": last_write(member),
+        "has_writes": has_writes(member),
         "shares_timeline": standing in REMOVALS and not is_provisional,  # makes petcd 0.4.0 stop
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": 0 if progress is None else progress.match,

@@ -81,6 +81,7 @@ async def _fetch(client: HttpClient, url: str, target: str, timeout_s: float) ->
 def _report(body: Any) -> Report:
     # With petcd 0.4.0, a shared timeline rules out a forced recovery.
     is_provisional = body.get("provisional", False if body.get("shares_timeline") else None)
+    # petcd 0.5.0 omits "has_writes", but [0, 0] is the start of a complete log.
     return Report(
         is_empty=body["empty"] is True,
         is_ready=body["state"] == Phase.READY,
@@ -97,6 +98,7 @@ def _report(body: Any) -> Report:
         last_term=int(body.get("last_term", 0)),
         is_provisional=None if is_provisional is None else bool(is_provisional),
         last_write=tuple(map(int, body.get("last_write", ()))),
+        has_writes=body.get("has_writes", body.get("last_write") != [0, 0]) is not False,
         process_id=str(body.get("process_id", "")),
         voters=frozenset(parse_id(str(each)) for each in body.get("voters", ())),
     )

@@ -11,9 +11,11 @@ Start reading at `data_on_disk`, which chooses between a restart and a first sta
     identity_review    repeats that check while the member runs, and handles a removal
     discovery          finds the initial members through DNS or a discovery service
     opening            builds the member from the WAL and the database
-    force_flag         lets --force-new-cluster act once
+    force_flag         decides whether --force-new-cluster acts
     force_check        finds out whether the cluster needs that recovery
     force_new_cluster  rewrites the Raft log for --force-new-cluster
+    recovery           the states of a forced recovery while the member runs
+    removed_id         keeps a removed ID from bootstrapping again
     lost_wal           lets a member with a corrupt WAL rejoin with a new ID
     repair             replaces a corrupt database with a peer's (repair_donors, repair_copy)
     host_lookup        resolves peer URLs in order to compare them

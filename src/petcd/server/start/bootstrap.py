@@ -13,19 +13,18 @@ import random
 import secrets
 import struct
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 
 from petcd.base.reasons import NO_WAL
-from petcd.core.cluster import MemberInfo, Membership, format_id
+from petcd.core.cluster import format_id
 from petcd.core.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
 from petcd.server.start.first_start import FirstStart
-from petcd.server.start.force_flag import record_use
 from petcd.server.start.initial_cluster import bootstrap_members_of
 from petcd.server.start.opening import DataUnusable as DataUnusable
 from petcd.server.start.opening import Opened, Opening, wal_start
-from petcd.server.start.repair import check_alarm, members_in
+from petcd.server.start.repair import check_alarm
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, CommitsOutOfOrder
 from petcd.storage.files import OsFiles, UnsyncedFiles
@@ -34,8 +33,7 @@ from petcd.storage.lmdb.conversion import add_checksums, rewrite
 from petcd.storage.lmdb.pages import reorder_commits
 from petcd.storage.snapshots.store import settle
 from petcd.storage.wal.log import Wal
-from petcd.storage.wal.reader import read_wal, valid_snapshots
-from petcd.wire.internal import Metadata
+from petcd.storage.wal.reader import valid_snapshots
 
 # Exceptions that decoding database rows can raise if the rows are corrupt or were not written by
 # petcd.
@@ -102,7 +100,7 @@ def restart(
     """
     opening = Opening(config, random.randrange, progress)
     wal_dir = data_dir.wal_path
-    if _settle_snapshot(data_dir):
+    if settle_snapshot(data_dir):
         log.info("finished installing a snapshot")
     with ExitStack() as open_files:
         backend = open_database(data_dir, log)
@@ -125,11 +123,10 @@ def restart(
                 directory=wal_dir,
             )
         if config.force_new_cluster:
-            record_use(data_dir)
             log.warn(
                 "--force-new-cluster made this member the only member of its cluster",
                 removed_member_ids=[format_id(each) for each in opened.forced_out],
-                advice="remove the flag; until then, later starts ignore it",
+                advice="remove the flag before you add members",
             )
         if not backend.has_checksums:
             log.info("adding checksums to the database", undo="etcdutl remove-checksums")
@@ -159,29 +156,11 @@ def open_database(data_dir: DataDir, log: Logger) -> LmdbBackend:
     return backend
 
 
-def read_members(data_dir: DataDir, log: Logger) -> tuple[Metadata, list[MemberInfo]]:
-    """Return a member's IDs, its stored member list, and the members that unapplied entries name.
-
-    Unlike `restart`, this loads no keys and leaves the WAL unchanged. Raises StorageError.
-    """
-    _settle_snapshot(data_dir)
-    with closing(open_database(data_dir, log)) as backend:
-        replay = read_wal(data_dir.wal_path, wal_start(backend, data_dir.wal_path))
-        own, (applied, _) = Metadata.decode(replay.metadata), load_applied(backend)
-        membership = Membership(backend=backend, cluster_id=own.ClusterID, local_id=own.NodeID)
-        try:
-            membership.load()
-        except UNREADABLE as error:
-            raise BackendCorrupt(data_dir.db_path, f"{type(error).__name__}: {error}") from error
-    unapplied = [entry for entry in replay.entries if entry.index > applied]
-    return own, [*membership.members(), *members_in(unapplied)]
-
-
 def _files(config: ServerConfig) -> OsFiles:
     return UnsyncedFiles() if config.unsafe_no_fsync else OsFiles()
 
 
-def _settle_snapshot(data_dir: DataDir) -> bool:
+def settle_snapshot(data_dir: DataDir) -> bool:
     """Finish or undo a snapshot installation that a crash interrupted.
 
     Returns True if an installation was finished.

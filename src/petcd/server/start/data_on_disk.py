@@ -34,11 +34,12 @@ from petcd.server.start.bootstrap_expect import (
 from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.directory_watch import DirectoryWatch, find_loss
 from petcd.server.start.first_start import FirstStart, first_start
-from petcd.server.start.force_flag import without_used_flag
+from petcd.server.start.force_flag import check_record, record_use
 from petcd.server.start.identity import MustRejoin
 from petcd.server.start.join_steps import Joining, JoinRecord, join_link, read_record, write_record
 from petcd.server.start.late_volume import VOLUME_WAIT_S, is_on_own_volume
 from petcd.server.start.opening import Opened
+from petcd.server.start.removed_id import IdRemoved, check_not_removed
 from petcd.server.start.restarting import Restart, closed_by, in_thread
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.anchors import Held, show_real_paths
@@ -149,7 +150,7 @@ class DataOnDisk:
             config = await self._discover(lock, state)
         state.enter(Phase.LOADING)
         data_dir = self._open_directory(lock)
-        config = without_used_flag(config, data_dir, log)
+        check_record(config, data_dir)
         peers = HttpClient(config.peer_dial_timeout_s, tls.dialing)
         opened: Opened | None = None
         existing: Sequence[MemberInfo] = ()
@@ -159,8 +160,9 @@ class DataOnDisk:
                     restart = Restart(config, data_dir, peers, progress, state, listen, files, log)
                     if (opened := await self._restart_or_set_aside(restart)) is None:
                         data_dir = self._open_directory(lock)
-                        without_used_flag(self._config, data_dir, log)
                 if opened is None:
+                    if config.force_new_cluster:
+                        record_use(data_dir)
                     check_unused(data_dir)
                     self._is_waiting = True
                     first = await self._first_start(config, data_dir, peers, state, was_set_aside)
@@ -224,7 +226,13 @@ class DataOnDisk:
                 wait_s = 0 if is_lost or is_on_own_volume(config.data_dir) else VOLUME_WAIT_S
                 return await self._join(config, data_dir, peers, state, wait_s)
             config = with_members(config, initial)
-        return await first_start(config, peers, log)
+        try:
+            first = await first_start(config, peers, log)
+        except IdRemoved as removal:
+            removal.record(data_dir)
+            raise
+        await check_not_removed(first.identity.NodeID, data_dir, peers)
+        return first
 
     async def _join(
         self,

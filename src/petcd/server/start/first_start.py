@@ -2,7 +2,8 @@
 
 * `--initial-cluster-state new`: the member IDs and the cluster ID are derived from
   --initial-cluster and its token. The member asks its peers whether it has run before, and refuses
-  to start if so, because a member that lost its disk may have forgotten a vote.
+  to start if so, because a member that lost its disk may have forgotten a vote. It also refuses
+  if they have removed its ID (`removed_id`).
 * `--initial-cluster-state existing`: the member fetches the IDs from its peers and finds its own ID
   by peer URL. Here too, the member refuses to start if the peers report that it has run before.
   (etcd admits such a member, which then panics or votes again without its lost state.)
@@ -42,6 +43,7 @@ from petcd.server.start.initial_cluster import (
     initial_members,
 )
 from petcd.server.start.opening import Opened
+from petcd.server.start.removed_id import IdRemoved
 from petcd.server.start.versions import (
     CLUSTER_VERSION_MIN,
     MEMBER_VERSION_MIN,
@@ -84,6 +86,8 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
     clusters = await clusters_at(client, urls, identity.ClusterID)
     for running in clusters:
         check_never_ran(running, local.id)
+        if running.cluster_id == identity.ClusterID and not config.join.urls:
+            _check_still_listed(running, local.id)
         if running.cluster_id == identity_of(config, members, with_auth=not with_auth).ClusterID:
             raise ConfigError(
                 f"another initial member was bootstrapped {'without' if with_auth else 'with'} an "
@@ -95,6 +99,17 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
     if all(running.cluster_id != identity.ClusterID for running in clusters):
         reject_placeholder(config.errors)
     return FirstStart(identity, tuple(members), ())
+
+
+def _check_still_listed(cluster: RemoteCluster, member_id: int) -> None:
+    """Raise IdRemoved if the cluster has removed its initial member `member_id`.
+
+    The log adds all initial members before any member starts, so a list that has a started member
+    cannot lack an initial member through lag.
+    """
+    members = cluster.members
+    if any(each.client_urls for each in members) and all(each.id != member_id for each in members):
+        raise IdRemoved(member_id, (url for each in members for url in each.peer_urls))
 
 
 async def clusters_at(

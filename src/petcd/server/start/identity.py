@@ -198,13 +198,14 @@ def stored_identity(member: Member, applicant: Applicant) -> Stored:
     records = {standing_as(each, applicant) for each in known if each.id == member.id}
     if records and not member.is_removed:
         standing = Standing.MEMBER if Standing.MEMBER in records else Standing.OTHER
+    added = voters_added_by(_unapplied(member))
     return Stored(
         cluster_id=membership.cluster_id,
         member_id=member.id,
         standing=standing,
         last_index=member.node.raft.log.last_index(),
         term=member.term,
-        voters=frozenset({voter.id for voter in voters_of(known)} | _added_voters(member)),
+        voters=frozenset({voter.id for voter in voters_of(known)} | added),
         is_alone={each.id for each in known} == {member.id},
         last_write=last_write(member),
     )
@@ -215,10 +216,10 @@ def _known_members(member: Member) -> list[MemberInfo]:
     return [*member.membership.members(), *members_in(_unapplied(member))]
 
 
-def _added_voters(member: Member) -> set[int]:
-    """Return the IDs that unapplied entries add or promote. `members_in` omits promotions."""
+def voters_added_by(entries: Sequence[Entry]) -> set[int]:
+    """Return the IDs that `entries` add as voters or promote. `members_in` omits promotions."""
     added: set[int] = set()
-    for entry in _unapplied(member):
+    for entry in entries:
         with suppress(ConfChangeCorrupt):
             change = decode_conf_change(entry)
             if isinstance(change, ConfChange) and change.type == ConfChangeType.ADD_NODE:

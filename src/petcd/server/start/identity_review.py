@@ -10,7 +10,7 @@ until a quorum has accepted the member and its recovery, and then once per reque
 | A peer reports a removal that may not count. | more such reports |
 | The member list has other peer URLs than the flags. | the original, of which this is a copy |
 | The member has --join, but no peers. | a cluster with another history |
-| Its recovery is provisional (`force_flag`). | a quorum of the removed peers |
+| Its recovery is provisional (`recovery`). | a quorum of the removed peers |
 
 The review never sets data aside. A member that needs a new ID restarts, and `identity` then obtains
 a confirmation to which the member itself cannot contribute.
@@ -27,12 +27,10 @@ from petcd.core.cluster.startup import (
     Decision,
     Report,
     Standing,
-    has_former_quorum,
-    is_split_off,
     reported_removal,
 )
-from petcd.core.member.forced_recovery import is_provisional
-from petcd.core.raft.errors import AcknowledgedEntriesLost, OtherHistory
+from petcd.core.member.forced_recovery import has_writes
+from petcd.core.raft.errors import AcknowledgedEntriesLost
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState
@@ -40,9 +38,10 @@ from petcd.server.peers.rafthttp.identity import Caller
 from petcd.server.start.force_flag import abandon
 from petcd.server.start.identity import IdentityCheck, MustRejoin
 from petcd.server.start.opening import DataUnusable, Opened
+from petcd.server.start.recovery import Recovery, State
+from petcd.server.start.removed_id import IdRemoved
 from petcd.transport.http1.client import HttpClient
 
-CALLERS_MAX = 32  # more than the members of any real cluster
 _WIPED = (
     "member {:x} has already been bootstrapped, and a peer still has the cluster's data. Mount "
     "this member's data volume, or replace the member. To start over, erase that peer's data"
@@ -75,13 +74,12 @@ class IdentityReview:
         self._die, self._log, self._directory = die, log, opened.directory
         self._joins = bool(config.join.urls)
         self._check = IdentityCheck(config, opened.member, peers)
-        self._provisional_index = -1  # the last index if the recovery was provisional then, or 0
-        self._callers: dict[int, Caller] = {}  # the latest request of each removed peer
-        self._committing: set[int] = set()  # the callers whose commit index has advanced
-        self._older_calls: dict[int, float] = {}  # the time of each older petcd's latest request
-        state.is_provisional = self.is_provisional
         self._rejections: dict[int, tuple[bool | None, float]] = {}  # by peer, with the time
         self._has_news = asyncio.Event()
+        self.recovery = Recovery(
+            config=config, member=opened.member, peers=peers, on_sign=self._has_news.set, log=log
+        )
+        state.is_provisional = self.recovery.is_provisional
         self._is_ending = False
         self._task = self._loop.create_task(self._review())
 
@@ -98,17 +96,8 @@ class IdentityReview:
         may_rejoin = self._joins and self._member.membership.supports(RECONCILER_LEVEL)
         if isinstance(error, AcknowledgedEntriesLost) and may_rejoin:
             self._die(MustRejoin(str(error)))
-        elif isinstance(error, OtherHistory) and self.is_provisional():
-            self._abandon()
         else:
             self._die(error)
-
-    def is_provisional(self) -> bool:
-        """Whether --force-new-cluster has removed this member's peers, and no write followed."""
-        last_index = self._member.node.raft.log.last_index()
-        if self._provisional_index not in (0, last_index):
-            self._provisional_index = last_index if is_provisional(self._member) else 0
-        return bool(self._provisional_index)
 
     def called(self, caller: Caller) -> None:
         """Use what a peer's request reports about that peer.
@@ -122,37 +111,23 @@ class IdentityReview:
             self._end(Decision(Action.REFUSE, _WIPED.format(member.id)))
         elif timeline.rejects(caller.member_id, caller.claim):
             return
-        elif self.is_provisional():
-            self._hold_writes_for(caller)
+        elif self.recovery.is_provisional(caller.member_id):
+            self.recovery.called(caller)
         elif member.membership.get(caller.member_id) is not None:
             member.node.report_commit(caller.committed_index)
 
-    def _hold_writes_for(self, caller: Caller) -> None:
-        """Hold back the first write if the removed peer `caller` may have a quorum.
-
-        That peer may keep running while the recovery is provisional, whereas etcd would stop it
-        now. The first write would stop the peer later, and lose what its quorum has acknowledged
-        meanwhile. A commit index that advances shows such a quorum even if no report arrives.
-        petcd 0.4.0 sends no commit index, so it must either send a report or stop its requests.
-        """
-        previous = self._callers.get(caller.member_id)
-        if previous is not None or len(self._callers) < CALLERS_MAX:
-            self._callers[caller.member_id] = caller
-            if caller.claim and not caller.committed_index:
-                self._older_calls[caller.member_id] = self._loop.time()
-        if previous is not None:
-            if caller.committed_index <= previous.committed_index:
-                return
-            self._committing.add(caller.member_id)
-        if not self._member.holds_proposals:
-            self._log.warn(
-                "holding back writes, because a removed member may still have a quorum",
-                remote_peer_urls=caller.peer_urls,
-                advice="if writes keep timing out, the removed members have accepted newer writes. "
-                "To give those up, stop the removed members and restart this member",
-            )
-        self._member.holds_proposals = True
-        self._has_news.set()
+    def id_removed(self, url: str) -> None:
+        """Handle the removal of this member's ID in the other history at `url` (`removed_id`)."""
+        if self._is_ending or has_writes(self._member):
+            return
+        self.stop()
+        try:
+            if self._directory is not None:
+                IdRemoved(self._member.id, [url]).record(self._directory)
+        except OSError as failure:
+            self._die(failure)
+        else:
+            self._end(Decision(Action.REMOVED))
 
     def rejected(self, peer_id: int, is_provisional: bool | None) -> None:
         """Handle a peer's report of this member's removal. Peers repeat that report."""
@@ -187,17 +162,16 @@ class IdentityReview:
     async def _review(self) -> None:
         config = self._config
         while not self._is_ending:
-            is_settled = self.is_accepted and not self.is_provisional()
+            is_settled = self.is_accepted and not self.recovery.is_provisional()
             with suppress(TimeoutError):
                 pause_s = config.request_timeout_s if is_settled else config.election_timeout_s
                 async with asyncio.timeout(pause_s):
                     await self._has_news.wait()
             self._has_news.clear()
-            if self.is_provisional():
-                await self._yield_to_quorum()
-                continue
-            self._member.holds_proposals = False
-            if not self.is_accepted or self._rejections or self._has_doubt():
+            if self.recovery.is_provisional():
+                if await self.recovery.examine() is State.ABANDONED:
+                    self._abandon()
+            elif not self.is_accepted or self._rejections or self._has_doubt():
                 await self._examine(await self._ask())
 
     async def _examine(self, reports: dict[str, Report]) -> None:
@@ -216,29 +190,6 @@ class IdentityReview:
         decision = await self._check.decide(others)
         if decision.action not in (Action.RUN, Action.WAIT):
             self._end(decision)
-
-    async def _yield_to_quorum(self) -> None:
-        """Stop for a quorum of removed peers, and allow writes once there is no sign of one.
-
-        The members of a quorum that does not serve clients yet either elect a leader or stop.
-        """
-        urls = {url for caller in self._callers.values() for url in caller.peer_urls}
-        reports = list((await self._check.ask(sorted(urls), removed=True)).values())
-        stored = self._check.stored()
-        if is_split_off(stored, reports) and self.is_provisional():
-            self._abandon()
-        elif not self._has_news.is_set():  # Otherwise the reports are outdated.
-            callers = [report for report in reports if report.member_id in self._callers]
-            self._committing -= {
-                each.member_id for each in callers if () < each.last_write <= stored.last_write
-            }
-            since_s = self._loop.time() - self._config.election_timeout_s
-            older = {peer_id for peer_id, at_s in self._older_calls.items() if at_s > since_s}
-            self._member.holds_proposals = self.is_provisional() and (
-                bool(self._committing or older - {each.member_id for each in callers})
-                or any(each.has_leader and each.lists_urls for each in callers)
-                or has_former_quorum(stored, reports)
-            )
 
     def _abandon(self) -> None:
         assert self._directory is not None

@@ -15,19 +15,20 @@ from petcd.api.doctor.data_faults import Fault
 from petcd.base.frozen import Frozen
 from petcd.base.reasons import CORRUPT_DATABASE, IS_CORRUPT
 from petcd.core.cluster import format_id
+from petcd.core.member.forced_recovery import has_writes
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_sockets import Listen
-from petcd.server.start.bootstrap import read_members, restart
+from petcd.server.start.bootstrap import restart
 from petcd.server.start.bootstrap_expect import confirm_members, with_members
 from petcd.server.start.first_start import check_restored
-from petcd.server.start.force_check import why_not_forced
-from petcd.server.start.force_flag import reject
+from petcd.server.start.force_flag import must_act, record_use
 from petcd.server.start.identity import MustRejoin, check_identity
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.lost_wal import may_rejoin
 from petcd.server.start.opening import Opened
+from petcd.server.start.removed_id import check_not_removed
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair
 from petcd.server.start.repair_copy import RepairFailed
 from petcd.server.start.salvage import with_losses
@@ -63,6 +64,12 @@ class Restart(Frozen):
         config, peers, state, log = self.config, self.peers, self.state, self.log
         state.initial = confirm_members(self.data_dir)
         had_database = os.path.exists(self.data_dir.db_path)
+        if config.force_new_cluster:
+            try:
+                is_forced = await must_act(config, self.data_dir, peers, log)
+            except BackendCorrupt as corruption:
+                raise with_losses(corruption) from None
+            config = replace(config, force_new_cluster=is_forced)
         try:
             opened = await self._load_or_repair(with_members(config, state.initial))
         except (WalCorrupt, BackendCorrupt) as error:
@@ -81,7 +88,11 @@ class Restart(Frozen):
                 "use etcdctl member update to change a member's peer URLs",
                 initial_cluster=config.initial_cluster,
             )
-        if not config.force_new_cluster:
+        if config.force_new_cluster:
+            record_use(self.data_dir)
+        else:
+            if not has_writes(opened.member):
+                await check_not_removed(opened.member.id, self.data_dir, peers)
             await check_restored(opened, peers)
             if why := await check_identity(config, opened.member, peers, state, log):
                 raise MustRejoin(why)
@@ -94,11 +105,6 @@ class Restart(Frozen):
         """
         log = self.log
         try:
-            if config.force_new_cluster:
-                own, known = read_members(self.data_dir, log)
-                if why := await why_not_forced(config, own, known, self.peers):
-                    is_alone = all(each.id == own.NodeID for each in known)
-                    raise reject(config, self.data_dir, why, is_alone=is_alone)
             return await self._load(config, checks_alarm=not config.force_new_cluster)
         except BackendCorrupt as corruption:
             if config.force_new_cluster:

@@ -17,7 +17,7 @@ from petcd.embedded import in_process
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
-from petcd.server.start import data_on_disk, identity, repair, restarting
+from petcd.server.start import data_on_disk, force_flag, identity, repair, restarting
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 from petcd.storage.name_swap import exchange
@@ -548,7 +548,7 @@ def test_a_member_that_missed_a_running_majority_stops_for_good(machines, monkey
     async def sees_no_peer(*arguments):
         return ""
 
-    monkeypatch.setattr(restarting, "why_not_forced", sees_no_peer)
+    monkeypatch.setattr(force_flag, "why_not_forced", sees_no_peer)
     c.stop(), a.put()
     for flags in (["--force-new-cluster"], ["--force-new-cluster"], []):
         ended = c.start(*flags).run

@@ -17,7 +17,7 @@ from petcd.core.cluster.startup import (
     decide_bootstrap,
     decide_identity,
     force_obstacle,
-    is_split_off,
+    has_former_quorum,
     may_confirm,
     nonces_seen,
     reported_removal,
@@ -201,6 +201,7 @@ def test_a_provisional_recovery_stops_no_member_that_serves_clients_or_has_later
         ((1, 2, 3, 4, 5), (2,), False),
         ((1, 2, 3, 4, 5), (2, 3), True),
         ((1, 2, 3), (9,), False),  # a learner
+        ((1,), (9,), False),
         ((2, 3, 4), (2,), False),
         ((2, 3, 4), (2, 4), True),
         ((2,), (2,), True),
@@ -211,21 +212,17 @@ def test_force_new_cluster_is_rejected_if_the_survivors_are_a_quorum(voters, run
     assert bool(force_obstacle(1, {f"u{n}": members for n in running})) == is_rejected
 
 
-def test_a_forced_member_yields_only_to_a_working_quorum_that_lists_it():
+def test_only_voters_that_list_a_forced_member_are_its_former_quorum():
     working = LED._replace(lists_urls=True, voters=frozenset({1, 2, 3}))
     own, two, three = (working._replace(member_id=n) for n in (1, 2, 3))
-    assert is_split_off(OWN, [two, three])
-    starting = [each._replace(is_ready=False, last_write=(3, 41)) for each in (two, three)]
-    assert is_split_off(OWN._replace(last_write=(3, 40)), starting)
-    assert not is_split_off(OWN._replace(last_write=(3, 41)), starting)
-    changes = ({"has_leader": False}, {"lists_urls": False}, {"cluster_id": 8}, {"member_id": 9})
-    changes += ({"is_ready": False},)
+    assert has_former_quorum(OWN, [two, three])
+    changes = ({"lists_urls": False}, {"cluster_id": 8}, {"member_id": 9})
     replaced = [working._replace(member_id=n, voters=frozenset({1, 2, 4})) for n in (2, 4)]
-    assert is_split_off(OWN, replaced)
+    assert has_former_quorum(OWN, replaced)
     five = [working._replace(member_id=n, voters=frozenset(range(1, 6))) for n in (2, 3, 4)]
-    assert is_split_off(OWN, five) and not is_split_off(OWN, five[:2])
+    assert has_former_quorum(OWN, five) and not has_former_quorum(OWN, five[:2])
     for third in (own, two, *(three._replace(**change) for change in changes)):
-        assert not is_split_off(OWN, [two, third])
+        assert not has_former_quorum(OWN, [two, third])
 
 
 def test_an_initial_member_waits_while_the_join_urls_lead_to_two_clusters():

@@ -49,7 +49,8 @@ def test_only_the_leader_of_this_cluster_can_report_a_lease_as_missing(
             snap_directory=str(tmp_path),
             on_removed=pytest.fail,
             on_call=lambda caller: None,
-            is_provisional=lambda: False,
+            on_id_removed=lambda url: None,
+            is_provisional=lambda peer_id: False,
             audit=None,
         )
         client = FakeClient()

@@ -3,9 +3,22 @@
 import asyncio
 
 import pytest
-from startup_fakes import JOIN_URL, OWN, Peers, config_of, infos, initial_cluster, url
+from startup_fakes import (
+    JOIN_URL,
+    Peers,
+    StoredMember,
+    config_of,
+    infos,
+    initial_cluster,
+    report,
+    url,
+)
 
+from petcd.core.cluster import MemberInfo
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry
 from petcd.server.start import force_check
+from petcd.server.start.force_check import StoredMembers
 
 
 @pytest.fixture
@@ -13,15 +26,52 @@ def peers(monkeypatch):
     return Peers(monkeypatch, force_check)
 
 
-def is_allowed(peers, config, known=(1, 2, 3)) -> bool:
-    return not asyncio.run(force_check.why_not_forced(config, OWN, infos(*known), peers))
+def is_allowed(peers, config, size=3) -> bool:
+    stored = StoredMembers(StoredMember(size).membership)
+    return not asyncio.run(force_check.why_not_forced(config, stored, peers))
+
+
+@pytest.mark.parametrize(
+    ("voters", "learners", "unapplied", "expected"),
+    [
+        ((1, 2), (), None, True),
+        ((1, 2), (3,), None, True),
+        ((1,), (2,), ("ADD_NODE", 2), True),
+        ((1, 2), (), ("ADD_LEARNER_NODE", 3), True),
+        ((1, 2), (3,), ("ADD_NODE", 3), False),
+        ((1, 2), (), ("REMOVE_NODE", 1), False),
+        ((1, 2, 3), (), None, False),
+        ((1, 2, 3), (), ("REMOVE_NODE", 3), False),
+        ((2,), (1,), None, False),
+        ((), (), None, False),
+    ],
+)
+def test_only_one_of_at_most_two_voters_is_in_every_quorum(voters, learners, unapplied, expected):
+    membership, entries = StoredMember(0).membership, []
+    for number in (*voters, *learners):
+        membership.add(MemberInfo(number, (url(number),), is_learner=number in learners))
+    if unapplied:
+        change = ConfChange(getattr(ConfChangeType, unapplied[0]), unapplied[1], b"", 8)
+        kind, data = encode_conf_change(change)
+        entries.append(Entry(kind, 2, 10, data))
+    assert StoredMembers(membership, entries).is_in_every_quorum == expected
+
+
+@pytest.mark.parametrize("has_writes", [False, True])
+@pytest.mark.parametrize("client_urls", [(), ("http://m1.invalid:2379",)])
+def test_a_peer_without_writes_counts_only_if_it_ran_with_this_member(
+    peers, has_writes, client_urls
+):
+    peers.serve_members(2, [MemberInfo(1, (url(1),), client_urls=client_urls), *infos(2, 3)])
+    peers.reports[url(2)] = report(2, has_writes=has_writes)
+    assert is_allowed(peers, config_of()) == (not has_writes and not client_urls)
 
 
 @pytest.mark.parametrize(("cluster_id", "expected"), [(7, False), (8, True)])
 def test_one_running_peer_of_the_same_cluster_completes_a_quorum(peers, cluster_id, expected):
     peers.serve_members(2, infos(1, 2, 3), cluster_id)
     assert is_allowed(peers, config_of(joins=False)) == expected
-    assert sorted(peers.asked) == [url(2), url(3)]
+    assert set(peers.asked) == {url(2), url(3)}
 
 
 def test_members_that_only_a_peer_knows_are_asked_too(peers):
@@ -34,9 +84,9 @@ def test_members_that_only_a_peer_knows_are_asked_too(peers):
 def test_a_member_that_was_forced_before_asks_its_initial_peers_and_does_not_count_itself(peers):
     config = config_of(initial_cluster=initial_cluster(1, 2, 3))
     peers.serve_members(2, infos(1, 2, 3))
-    assert is_allowed(peers, config, known=[1])
+    assert is_allowed(peers, config, size=1)
     peers.serve_members(3, infos(1, 2, 3))
-    assert not is_allowed(peers, config, known=[1])
+    assert not is_allowed(peers, config, size=1)
 
 
 def test_a_copy_with_its_own_name_and_url_may_run_unless_it_has_join_urls(peers):

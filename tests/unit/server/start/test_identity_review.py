@@ -10,10 +10,10 @@ from skipping_loop import run_skipping
 from startup_fakes import JOIN_URL, Peers, StoredMember, config_of, report, url
 
 from petcd.core.cluster.startup import Standing
-from petcd.core.raft.errors import AcknowledgedEntriesLost, OtherHistory
+from petcd.core.raft.errors import AcknowledgedEntriesLost
 from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.rafthttp.identity import Caller
-from petcd.server.start import identity, identity_review
+from petcd.server.start import identity, identity_review, recovery
 from petcd.server.start.identity import MemberRemoved, MustRejoin
 from petcd.server.start.identity_review import IdentityReview
 from petcd.server.start.opening import DataUnusable
@@ -21,8 +21,21 @@ from petcd.server.start.opening import DataUnusable
 
 @pytest.fixture
 def peers(monkeypatch):
-    monkeypatch.setattr(identity_review, "is_provisional", lambda member: False)
+    monkeypatch.setattr(recovery, "provisional_removals", lambda member: ())
     return Peers(monkeypatch, identity)
+
+
+@pytest.fixture
+def forced(peers, monkeypatch):
+    """Return a function that starts a member whose recovery has removed the members 2 and 3."""
+    monkeypatch.setattr(recovery, "provisional_removals", lambda member: {2, 3})
+    monkeypatch.setattr(recovery, "join_client", peers.join_client)
+    monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable("split"))
+    return functools.partial(Running, 1, joins=False, client=peers)
+
+
+def led(sender, **fields):
+    return report(sender, has_leader=True, lists_urls=True, voters={1, 2, 3}, **fields)
 
 
 def in_virtual_time(test):
@@ -30,13 +43,13 @@ def in_virtual_time(test):
 
 
 class Running:
-    def __init__(self, size=3, *, is_accepted=True, **settings):
+    def __init__(self, size=3, *, is_accepted=True, client=None, **settings):
         self.member, self.state, self.log = StoredMember(size), MemberState(), Mock()
         self.config, self.errors = config_of(**settings), []
         self.review = IdentityReview(
             config=self.config,
             opened=SimpleNamespace(member=self.member, directory=object()),
-            peers=None,
+            peers=client,
             state=self.state,
             die=self.errors.append,
             log=self.log,
@@ -173,27 +186,66 @@ def disk_is_full(*arguments):
     raise OSError("No space left on device")
 
 
-@pytest.mark.parametrize(
-    ("is_provisional", "abandon", "ending"),
-    [
-        (True, lambda *_: DataUnusable("split"), [DataUnusable]),
-        (True, disk_is_full, [OSError]),
-        (False, pytest.fail, []),
-    ],
-)
+@pytest.mark.parametrize("ending", [DataUnusable, OSError, None])
 @in_virtual_time
-async def test_a_forced_member_yields_to_a_serving_quorum_until_its_first_write(
-    peers, monkeypatch, is_provisional, abandon, ending
+async def test_only_a_new_read_of_the_old_cluster_ends_a_recovery_without_writes(
+    peers, forced, monkeypatch, ending
 ):
-    monkeypatch.setattr(identity_review, "is_provisional", lambda member: is_provisional)
-    monkeypatch.setattr(identity_review, "abandon", abandon)
-    running = Running(joins=False)
-    for peer in (2, 3):
-        running.member.membership.remove(peer)
-    for peer, endings in ((2, []), (4, ending)):  # The forced member has never heard of member 4.
+    if ending is OSError:
+        monkeypatch.setattr(identity_review, "abandon", disk_is_full)
+    elif ending is None:
+        monkeypatch.setattr(recovery, "provisional_removals", lambda member: ())
+    running = forced()
+    for peer in (2, 3):  # Voters that were frozen still report their leader.
         running.review.called(Caller(peer, [url(peer)]))
-        peers.reports[url(peer)] = report(peer, has_leader=True, lists_urls=True, voters={1, 2, 4})
-        assert await running.endings() == endings
+        peers.reports[url(peer)] = led(peer, last_write=(3, 20))
+        peers.serve(f"{url(peer)}/readyz", b"", 503)
+    assert await running.endings() == []
+    peers.serve(f"{url(3)}/readyz", b"ok")
+    assert await running.endings() == [ending] * bool(ending)
+    assert running.member.holds_proposals == bool(ending)
+
+
+@in_virtual_time
+async def test_a_learner_counts_only_if_a_quorum_confirms_its_read(peers, forced):
+    running, peers.reports[url(4)] = forced(), led(4)
+    running.review.called(Caller(4, [url(4)], "claim", 9))
+    assert await running.endings(0.1) == [] and not running.member.holds_proposals
+    running.log.warn.assert_not_called()
+    peers.serve(f"{url(4)}/readyz", b"ok")
+    assert await running.endings() == [DataUnusable]
+
+
+@in_virtual_time
+async def test_a_quorum_counts_only_from_its_first_write_on(peers, forced):
+    running = forced()
+    for has_writes in (False, True):
+        for peer in (2, 3):
+            peers.reports[url(peer)] = led(peer, has_writes=has_writes)
+            peers.serve(f"{url(peer)}/readyz", b"ok")
+            running.review.called(Caller(peer, [url(peer)], "claim", 5 + has_writes))
+        assert await running.endings() == [DataUnusable] * has_writes
+        assert running.member.holds_proposals == has_writes
+
+
+@in_virtual_time
+async def test_a_leader_without_writes_leaves_no_evidence_when_it_exits(peers, forced):
+    running, peers.reports[url(2)] = forced(), led(2, has_writes=False)
+    for index in range(1, 60):
+        running.review.called(Caller(2, [url(2)], "claim", index, leader_term=2))
+        await asyncio.sleep(0.1)
+    peers.reports.clear()
+    assert await running.endings() == [] and not running.member.holds_proposals
+
+
+@in_virtual_time
+async def test_a_read_at_a_join_url_counts_only_if_a_quorum_responds(peers, forced):
+    running, peers.reports[JOIN_URL] = forced(joins=True), led(2)
+    peers.serve(f"{JOIN_URL}/readyz", b"ok")  # Possibly the forced member's own response.
+    assert await running.endings() == []
+    peers.reports[url(3)] = led(3)._replace(has_leader=False)
+    running.review.called(Caller(3, [url(3)]))
+    assert await running.endings() == [DataUnusable]
 
 
 @pytest.mark.parametrize(
@@ -210,10 +262,9 @@ async def test_a_forced_member_yields_to_a_serving_quorum_until_its_first_write(
 )
 @in_virtual_time
 async def test_a_forced_member_holds_back_writes_while_removed_peers_may_have_a_quorum(
-    peers, monkeypatch, reporting, fields, commits, holds, holds_after_they_stop
+    peers, forced, reporting, fields, commits, holds, holds_after_they_stop
 ):
-    monkeypatch.setattr(identity_review, "is_provisional", lambda member: True)
-    running, states = Running(1, joins=False), []
+    running, states = forced(), []
     running.review.called(Caller(3, [url(3)], "other"))  # a wiped member's new, empty cluster
     assert not running.member.holds_proposals
     for peer in reporting:
@@ -236,10 +287,9 @@ async def test_a_forced_member_holds_back_writes_while_removed_peers_may_have_a_
 )
 @in_virtual_time
 async def test_an_older_petcd_that_sends_no_report_holds_back_writes_until_it_stops(
-    peers, monkeypatch, claim, has_report, holds
+    peers, forced, claim, has_report, holds
 ):
-    monkeypatch.setattr(identity_review, "is_provisional", lambda member: True)
-    running = Running(1, joins=False)
+    running = forced()
     if has_report:
         peers.reports[url(2)] = report(2, lists_urls=True, voters={1, 2, 3})
     for _ in range(50):
@@ -249,15 +299,25 @@ async def test_an_older_petcd_that_sends_no_report_holds_back_writes_until_it_st
     assert await running.endings(2.1) == [] and not running.member.holds_proposals
 
 
+@pytest.mark.parametrize(
+    ("terms", "endings"),
+    [
+        ([5] * 20, []),  # A leader without a quorum steps down after two election timeouts.
+        ([5] * 10 + [0] * 50 + [5] * 10, []),  # Its timeouts stop while it is frozen.
+        ([5] * 20 + [6] * 20 + [7] * 20, []),
+        ([5] * 45, [DataUnusable]),
+    ],
+)
 @in_virtual_time
-async def test_a_leader_that_a_forced_member_does_not_know_ends_a_provisional_recovery(
-    peers, monkeypatch
-):
-    monkeypatch.setattr(identity_review, "is_provisional", lambda member: True)
-    monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable("split"))
-    running = Running(1)
-    running.review.die(OtherHistory(4, "one-member cluster"))
-    assert await running.endings() == [DataUnusable]
+async def test_heartbeats_end_a_recovery_only_if_they_need_a_quorum(forced, terms, endings):
+    running = forced()
+    for term in terms:
+        if term:
+            running.review.called(Caller(4, [url(4)], leader_term=term))
+            assert running.member.holds_proposals
+        await asyncio.sleep(0.1)
+    assert await running.endings() == endings
+    assert running.member.holds_proposals == bool(endings)
 
 
 @pytest.mark.parametrize(

@@ -60,6 +60,8 @@ class Context:
     audit_snapshot: Callable[[str, str], None]
     """Called after each snapshot upload with the peer URL, and with the error or ""."""
     timeouts: Timeouts = DEFAULT_TIMEOUTS
+    id_removed: Callable[[str], None] = lambda url: None
+    """Called when the peer at this URL has another history, which has removed this member's ID."""
     removal_is_logged: bool = False
     """Whether this member has already logged its own removal from the cluster. Every peer reports
     the removal on every connection attempt, but it is logged only once."""

@@ -38,6 +38,8 @@ MIN_CLUSTER_VERSION = "3.0.0"
 """The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
 PROVISIONAL = b"x-petcd-provisional"
 """The header that reports whether the rejection of a removed member is provisional."""
+REMOVED_ID = b"x-petcd-removed-id"
+"""The header that tells a rejected member of another history that this history removed its ID."""
 _RESTORED = b"x-petcd-restored"
 _TIMELINE = b"x-petcd-timeline"
 _DIRECTORIES = b"x-petcd-directories"
@@ -59,6 +61,7 @@ class Caller(NamedTuple):
     peer_urls: Sequence[str]
     claim: str = ""
     committed_index: int = 0
+    leader_term: int = 0  # if the request carries a heartbeat
 
 
 class Identity(Frozen):
@@ -73,7 +76,7 @@ class Identity(Frozen):
     version: Callable[[], str] = lambda: ETCD_VERSION
     restored_checksum: int | None = None
     timeline: Timeline | None = None
-    is_provisional: Callable[[], bool] = lambda: False
+    is_provisional: Callable[[int], bool] = lambda peer_id: False
     committed_index: Callable[[], int] = lambda: 0
 
     def headers(self, to: int | None = None) -> list[Header]:
@@ -97,9 +100,9 @@ class Identity(Frozen):
             headers.append((_COMMITTED, b"%x" % committed_index))
         return headers + timeline_headers(self.timeline)
 
-    def removal_headers(self) -> list[Header]:
+    def removal_headers(self, peer_id: int) -> list[Header]:
         """Return the additional headers of a response that reports the requester's removal."""
-        return [(PROVISIONAL, b"true" if self.is_provisional() else b"false")]
+        return [(PROVISIONAL, b"true" if self.is_provisional(peer_id) else b"false")]
 
     def rejects(self, sender_id: int, claim: str) -> bool:
         """Whether a peer's claim shows that the peer has another history than this member."""

@@ -61,11 +61,13 @@ class PeerNetwork:
         audit_snapshot: Callable[[str, str], None],
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
         wall: Callable[[], float] = time.time,
+        on_id_removed: Callable[[str], None] = lambda url: None,
     ) -> None:
         """`client` opens the outgoing connections, and `stop` closes it.
 
         `flush_writes` makes the peer port's listener write its buffered Raft messages immediately.
         `on_removed` is called for each report of this member's removal (`Context.removed`).
+        `on_id_removed` is called for such a report from another history (`Context.id_removed`).
         `audit_snapshot` receives the peer URL of each snapshot upload, and its error or "".
         """
         self._loop = asyncio.get_running_loop()
@@ -84,6 +86,7 @@ class PeerNetwork:
             on_removed,
             audit_snapshot,
             timeouts,
+            on_id_removed,
         )
         self._peers: dict[int, Peer] = {}
         self._remotes: dict[int, Pipeline] = {}

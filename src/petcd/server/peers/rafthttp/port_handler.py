@@ -33,6 +33,7 @@ from urllib.parse import unquote
 from petcd.core.cluster import format_id
 from petcd.core.cluster.membership import MemberInfo
 from petcd.core.member.timeline import are_conflicting
+from petcd.core.raft.kinds import MessageType
 from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, Timeouts
 from petcd.server.peers.rafthttp.errors import (
     ClusterIdMismatch,
@@ -43,6 +44,7 @@ from petcd.server.peers.rafthttp.errors import (
 from petcd.server.peers.rafthttp.http_errors import send_error, send_method_not_allowed
 from petcd.server.peers.rafthttp.identity import (
     CLUSTER_ID,
+    REMOVED_ID,
     Caller,
     claim_of,
     names_other_cluster,
@@ -145,6 +147,9 @@ class PortHandler:
             handler(request, respond)
         else:
             headers = self._stream_headers() if handler == self._stream else [self._cluster]
+            sender = self._sender_in_cluster(request)
+            if sender and self._context.events.is_removed(sender.member_id):
+                headers.append((REMOVED_ID, b"true"))
             send_error(respond, *rejection, headers)
 
     def open_sink(
@@ -192,9 +197,12 @@ class PortHandler:
             return 412, str(TimelineMismatch())
         return None
 
+    def _sender_in_cluster(self, request: HttpRequest) -> Caller | None:
+        return sender_of(request) if request.header(CLUSTER_ID) == self._cluster[1] else None
+
     def _incompatible(self, request: HttpRequest) -> tuple[int, str] | None:
         """Return the rejection of a sender that is incompatible with this member, or None."""
-        if (sender := sender_of(request)) and request.header(CLUSTER_ID) == self._cluster[1]:
+        if sender := self._sender_in_cluster(request):
             self._on_call(sender)
         try:
             self._context.identity.check(request)
@@ -227,8 +235,10 @@ class PortHandler:
             self._context.log.warn("failed to unmarshal Raft message", error=str(error))
             send_error(respond, 400, "error unmarshalling raft message", headers)
             return
+        if message.type == MessageType.HEARTBEAT and (sender := sender_of(request)):
+            self._on_call(sender._replace(leader_term=message.term))
         if self._context.events.is_removed(message.from_):
-            headers += self._context.identity.removal_headers()
+            headers += self._context.identity.removal_headers(message.from_)
             send_error(respond, 403, "cannot process message from removed member", headers)
         elif not self._context.received(message):
             send_error(respond, 412, "to field mismatch", headers)
@@ -255,7 +265,7 @@ class PortHandler:
                 "rejected stream from remote peer because it was removed",
                 remote_peer_id_from=format_id(sender),
             )
-            headers += self._context.identity.removal_headers()
+            headers += self._context.identity.removal_headers(sender)
             send_error(respond, 410, "removed member", headers)
         elif (peer := self._network.peer(sender)) is None:
             self._record_sender(request)

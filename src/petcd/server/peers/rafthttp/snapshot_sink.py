@@ -116,7 +116,7 @@ class SnapshotSink:
         if message.type != MessageType.SNAP:
             self.reject(400, "wrong raft message type")
         elif self._context.events.is_removed(message.from_):
-            self._headers += self._context.identity.removal_headers()
+            self._headers += self._context.identity.removal_headers(message.from_)
             self.reject(403, "cannot process message from removed member")
         elif message.to != self._context.identity.member_id:
             self.reject(412, "to field mismatch")

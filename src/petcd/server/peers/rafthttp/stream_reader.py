@@ -25,7 +25,7 @@ from petcd.server.peers.rafthttp.errors import (
     PeerRejected,
     TimelineMismatch,
 )
-from petcd.server.peers.rafthttp.identity import claim_of
+from petcd.server.peers.rafthttp.identity import REMOVED_ID, claim_of
 from petcd.server.peers.rafthttp.responses import STREAM_OF_REMOVED, response_error
 from petcd.server.peers.rafthttp.stream_kind import APPEND, StreamKind
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
@@ -163,6 +163,8 @@ class StreamReader:
             self._schedule_dial()
         else:
             assert self._head is not None, "response ended before its headers"
+            if self._head.header(REMOVED_ID):
+                self._context.id_removed(self.url)
             cluster_id = self._context.identity.cluster_id
             self.failed(response_error(self._head, self._error_body, cluster_id, STREAM_OF_REMOVED))
 
