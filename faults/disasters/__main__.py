@@ -68,6 +68,12 @@ def _options(arguments: list[str]) -> argparse.Namespace:
         help="the server to test: a virtual environment or a directory with an installed wheel, "
         f"or one of {', '.join(REFERENCES)} (default: this checkout)",
     )
+    add(
+        "--reference",
+        action="append",
+        choices=REFERENCES,
+        help="compare only with this server; can be repeated (default: all)",
+    )
     add("--jobs", type=int, default=16, help="number of sequences that run at once")
     add("--list", action="store_true", help="print the steps, and run nothing")
     add("--keep-logs", action="store_true", help="also keep the logs of sequences that pass")
@@ -84,7 +90,7 @@ def _examine(name: str, program: Program, given: argparse.Namespace) -> Result:
         found = run_cached(find_program(other), sequence, index, given.cache.absolute())
         return runs.setdefault(f"{other}, run {index + 1}", found)
 
-    others = [other for other in REFERENCES if other != program.name]
+    others = [other for other in given.reference or REFERENCES if other != program.name]
     try:
         outcome = run_trial(program, sequence, logs)
         erases = any(step.action in (Action.WIPE, Action.DELETE) for step in sequence.steps)
@@ -98,6 +104,7 @@ def _examine(name: str, program: Program, given: argparse.Namespace) -> Result:
 
 def _describe(result: Result, given: argparse.Namespace) -> str:
     program = [] if given.program == CHECKOUT else ["--program", given.program]
+    program += [f"--reference={name}" for name in given.reference or ()]
     lines = [
         f"\nFAILED {result.name}: {'; '.join(result.verdict.failures)}",
         str(_sequence(result.name)),

@@ -38,7 +38,7 @@ class Clients:
         """Write one value to each running member, and return the hosts that acknowledged."""
         calls: dict[Host, tuple[str, Call]] = {}
         for host in hosts:
-            if host.pid:
+            if host.pid and not host.is_unused:
                 self._count += 1
                 self._written_pids.add(host.pid)
                 text = _encoded(value := f"value-{self._count}-end")
@@ -74,7 +74,7 @@ class Clients:
             self.site.pause(PROBE_INTERVAL_S)
             serving = list(self.read())
             self.write(host for host in serving if host.pid not in self._written_pids)
-            awaited = [only] if only else self.site.powered()
+            awaited = [only] if only else [h for h in self.site.powered() if not h.is_learner]
             is_settled = all(host in serving or host.exits >= 2 for host in awaited)
             if is_settled or self.site.now_s > deadline_s:
                 return serving

@@ -10,11 +10,15 @@ from collections.abc import Iterable
 from faults.disasters.steps import Action, Sequence, Step
 
 HOSTS_MAX = 9
+_STARTS = (
+    *(Action.BOOT, Action.BOOT_UNUSED, Action.RECOVER, Action.FORCE),
+    *(Action.ADD, Action.ADD_LEARNER),
+)
 
 
 def draw_sequence(seed: int) -> Sequence:
     rng = random.Random(seed)
-    size, joins = rng.choices((3, 5, 2), (8, 1, 1))[0], rng.random() < 0.5
+    size, joins = rng.choices((3, 5, 2), (6, 2, 2))[0], rng.random() < 0.5
     plan = _Plan(rng, size)
     for _ in range(rng.choices((1, 2, 3), (4, 5, 1))[0]):
         if plan.is_intact:
@@ -33,6 +37,7 @@ class _Plan:
         self.steps: list[Step] = []
         self.members = list(range(1, size + 1))
         self.powered: set[int] = set()
+        self.silent: set[int] = set()
         self.abandoned: list[int] = []  # former members that are off, and still have their data
         self.imaged: set[int] = set()
         self.survivor = 0  # of the latest recovery
@@ -50,10 +55,15 @@ class _Plan:
     def add(self, action: Action, hosts: Iterable[int], peers: Iterable[int] = ()) -> None:
         chosen = set(hosts)
         if action is Action.CUT:
-            chosen &= self.powered
+            chosen &= self.powered | self.silent
             self.powered -= chosen
-        elif action in (Action.BOOT, Action.RECOVER, Action.ADD):
+            self.silent -= chosen
+        elif action is Action.SILENCE:
+            self.powered -= chosen
+            self.silent |= chosen
+        elif action in _STARTS:
             self.powered |= chosen
+            self.silent -= chosen
         elif action is Action.IMAGE:
             self.imaged |= chosen
         if chosen:
@@ -84,6 +94,7 @@ class _Plan:
             self.delete_directories: 1,
             self.late_volumes: 3,
             self.recover: 14 if self.survivor else 7,
+            self.rebuild_hosts: 2.5 * (max(self.members) <= self.size),
             self.force_stale_member: 1.5,
             self.restore: 2.5,
         }
@@ -131,7 +142,10 @@ class _Plan:
     def grow(self, hosts: Iterable[int]) -> None:
         for host in hosts:
             self.add(Action.CUT, [host])
-            self.add(Action.ADD, [host], self.members)
+            for action in (
+                (Action.ADD,) if self.chance(0.75) else (Action.ADD_LEARNER, Action.PROMOTE)
+            ):
+                self.add(action, [host], self.members)
             self.members.append(host)
             self.imaged.discard(host)
 
@@ -160,26 +174,51 @@ class _Plan:
         is_again = self.survivor in self.members and self.chance(0.85)
         self.survivor = self.survivor if is_again else self.rng.choice(self.members)
         others = [host for host in self.members if host != self.survivor]
+        learners = self.new_hosts()[:1] if self.chance(0.3) else []
+        self.add(Action.ADD_LEARNER, learners, self.members)
         if self.chance(0.2):  # The survivor misses the latest writes.
             self.add(Action.CUT, [self.survivor])
         # In a cluster of five, a second survivor can keep running without a quorum.
         running = others[:1] if len(others) > 3 and self.chance(0.5) else []
-        self.add(Action.CUT, set(others) - set(running))
-        self.add(Action.RECOVER, [self.survivor])
+        self.add(Action.SILENCE if self.chance(0.4) else Action.CUT, set(others) - set(running))
+        # With more voters, a second recovery looks like a forgotten flag, and needs an operator.
+        self.add(Action.FORCE if len(self.members) == 2 else Action.RECOVER, [self.survivor])
+        if learners and self.chance(0.6):  # Nobody stops the learner.
+            self.is_intact = False
+            return
         if self.chance(0.4):
             self.add(Action.CLEAR_FLAG, [self.survivor])
             if self.chance(0.5):
                 self.add(Action.CUT, [self.survivor])
                 self.add(Action.BOOT, [self.survivor])
-        self.add(Action.CUT, running)
+        self.add(Action.CUT, running + learners)
         self.members = [self.survivor]
         self.regrow(others)
+        if self.size == 2 and self.is_intact and self.chance(0.4):  # routine under Pacemaker
+            self.recover()
+
+    def rebuild_hosts(self) -> None:
+        """Lose all disks but one. The hosts boot before or after the survivor's recovery."""
+        self.survivor = self.rng.choice(self.members)
+        lost = [host for host in self.members if host != self.survivor]
+        self.add(Action.CUT, self.members)
+        self.add(Action.REINSTALL, lost)
+        if self.chance(0.5):
+            self.add(Action.BOOT_UNUSED, lost)
+        self.add(Action.RECOVER, [self.survivor])
+        self.boot(lost)
+        self.members, self.is_intact = [self.survivor], False
+        if self.chance(0.4):  # The rebuilt hosts are alone for a while.
+            self.power_cut()
+
+    def new_hosts(self) -> list[int]:
+        used = max(host for step in self.steps for host in step.hosts)
+        return list(range(used + 1, HOSTS_MAX + 1))
 
     def regrow(self, former: list[int]) -> None:
         """Add the former members' hosts again, or new hosts, or none."""
-        used = max(host for step in self.steps for host in step.hosts)
         missing = min(self.size, 3) - len(self.members)
-        new = list(range(used + 1, HOSTS_MAX + 1))[:missing]
+        new = self.new_hosts()[:missing]
         added = self.rng.choices((former[:missing], new, []), (4, 3, 2))[0]
         self.abandoned += [host for host in former if host not in added]
         self.grow(added)

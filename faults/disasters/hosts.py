@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -100,6 +101,9 @@ class Host:
         self.cluster_flags: list[str] = []
         self._security_flags = member_flags(logs) if scheme == "https" else []
         self.is_forced = self.is_powered = False
+        self.is_learner = False
+        self.is_unused = False  # No client writes to the member.
+        self.member_name = self.name
         self.was_forced = False  # at the latest start
         self.pid = 0
         self.exits = 0  # in the current step
@@ -117,7 +121,7 @@ class Host:
 
     def identity_flags(self) -> list[str]:
         return [
-            *(f"--name={self.name}", f"--data-dir={self.data}"),
+            *(f"--name={self.member_name}", f"--data-dir={self.data}"),
             f"--initial-advertise-peer-urls={self.peer_url}",
         ]
 
@@ -127,6 +131,18 @@ class Host:
 
     def power_on(self) -> None:
         self.is_powered, self._restart_s = True, 0.0
+        if self.pid:
+            os.kill(self.pid, signal.SIGCONT)
+
+    def silence(self) -> None:
+        """Freeze the member, so that requests time out as they do for a host without power."""
+        self.is_powered = False
+        if self.pid:
+            os.kill(self.pid, signal.SIGSTOP)
+
+    def accepts_peers(self) -> bool:
+        with socket.socket() as probe:
+            return not probe.connect_ex(("127.0.0.1", self.port + 1))
 
     def power_off(self) -> None:
         self.is_powered = False

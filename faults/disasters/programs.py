@@ -19,11 +19,11 @@ from petcd.tools.cluster_files.authority import Authority
 from testkit import etcd_releases
 from testkit.releases import ROOT, extract_commit
 
-RELEASES = {"0.3.0": "79013b06", "0.4.0": "c797d4ab"}
+RELEASES = {"0.3.0": "79013b06", "0.4.0": "c797d4ab", "0.5.0": "bd948adc"}
 REFERENCES = (ETCD, *RELEASES)
 CHECKOUT = "checkout"
 # Increase this number when a change to the trial can change an outcome.
-TRIAL_VERSION = 1
+TRIAL_VERSION = 2
 TRIAL_TIMEOUT_S = 1800.0
 
 

@@ -12,11 +12,15 @@ class Action(StrEnum):
     """What a step does. The value describes the step."""
 
     BOOT = "boot {hosts}"
+    BOOT_UNUSED = "boot {hosts}, to which no client writes until the next step has ended"
+    SILENCE = "freeze {hosts} until the next boot or power cut"
     CUT = "cut the power of {hosts}"
     LEAD = "make {hosts} the leader"
     WRITE = "write many values to {hosts}"
     REBUILD = "rebuild {hosts} from a current snapshot, which leaves no writes in the WAL"
     WIPE = "wipe the disk of {hosts}"
+    REINSTALL = "give {hosts} an empty disk and the original configuration"
+    RENAME = "give {hosts} a new --name"
     DELETE = "delete the data directory of {hosts} while the member runs"
     IMAGE = "take a disk image of {hosts}"
     ROLL_BACK = "roll the disk of {hosts} back to its image"
@@ -26,6 +30,9 @@ class Action(StrEnum):
     SET_FLAG = "add --force-new-cluster to the configuration of {hosts}"
     CLEAR_FLAG = "remove --force-new-cluster from the configuration of {hosts}"
     RECOVER = "recover {hosts} deliberately with --force-new-cluster"
+    FORCE = "restart {hosts} once with --force-new-cluster, as a program does"
+    ADD_LEARNER = "add {hosts} as a learner to the cluster of {peers}"
+    PROMOTE = "promote {hosts} in the cluster of {peers}"
     ADD = "add {hosts} with an empty disk to the cluster of {peers}"
     SNAPSHOT = "save a snapshot of {hosts}"
     RESTORE = "restore the snapshot on {hosts} with a new token"
@@ -81,6 +88,38 @@ def _fixed(text: str, *, joins: bool = False, size: int = 3) -> Sequence:
     return Sequence(size, joins, steps, is_secure=True)
 
 
+# These tools start with one member, and add the others one at a time.
+_ADD_SECOND = "add_learner 2 1, promote 2 1"
+_ADD_BOTH = f"{_ADD_SECOND}, add_learner 3 12, promote 3 12"
+_K3S_RESET = "rename 1, force 1, cut 1, clear_flag 1, boot 1"
+# What each tool does to etcd, according to the source file in the comment.
+TOOLS = {
+    # k3s, pkg/etcd/etcd.go: `--cluster-reset` forces the member under a new name, and exits.
+    "k3s": _fixed(f"{_ADD_BOTH}, cut 123, {_K3S_RESET}, {_ADD_BOTH}", size=1),
+    # With `--cluster-reset-restore-path`, it restores a snapshot first.
+    "k3s-restore": _fixed(
+        f"{_ADD_BOTH}, snapshot 1, cut 123, restore_same_token 1, {_K3S_RESET}, {_ADD_BOTH}", size=1
+    ),
+    # cluster-etcd-operator, bindata/etcd/quorum-restore.sh: a pod with the flag replaces the usual
+    # pod. Its --force-new-cluster-bump-amount is omitted, because etcd 3.7 has no such flag.
+    "openshift": _fixed(f"silence 23, force 1, cut 123, clear_flag 1, boot 1, {_ADD_BOTH}"),
+    # ClusterLabs' resource-agents, heartbeat/podman-etcd: Pacemaker forces the survivor each time.
+    "openshift-two-nodes": _fixed(", ".join([f"cut 2, force 1, {_ADD_SECOND}"] * 2), size=2),
+    # Talos, internal/app/machined/pkg/system/services/etcd.go: one node restores with the default
+    # token, and nodes with empty directories add themselves.
+    "talos": _fixed(
+        "add 2 1, add 3 12, snapshot 1, cut 123, restore_same_token 1, boot 1, add 2 1, add 3 12",
+        size=1,
+    ),
+    # Bitnami's image, libetcd.sh: without a quorum, each pod restores the latest snapshot. In a
+    # healthy cluster, a pod without data removes its old member, and adds itself.
+    "bitnami": _fixed(
+        "snapshot 1, cut 123, restore_same_token 123, boot 1, boot 2, boot 3, cut 3, add 3 12"
+    ),
+    # kubeadm, app/phases/etcd/local.go: `kubeadm join` adds and promotes a learner. It has no
+    # recovery step, so the operator adds the flag to the manifest, and leaves it there.
+    "kubeadm": _fixed(f"{_ADD_BOTH}, cut 23, force 1, {_ADD_BOTH}, cut 1, boot 1", size=1),
+}
 FIXED = {
     "forgotten-flag": _fixed("cut 23, recover 1, add 4 1, add 5 14, cut 145, boot 1, boot 45"),
     "old-hosts-return": _fixed("cut 23, recover 1, boot 23"),
@@ -101,4 +140,8 @@ FIXED = {
         joins=True,
         size=2,
     ),
+    "rebuilt-hosts": _fixed("cut 23, force 1, reinstall 23, boot 23, cut 1, boot 1"),
+    "rebuilt-hosts-boot-first": _fixed("cut 123, reinstall 23, boot_unused 23, force 1"),
+    "surviving-learner": _fixed("add_learner 4 123, silence 12, force 3"),
+    **TOOLS,
 }

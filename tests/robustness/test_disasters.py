@@ -23,11 +23,34 @@ EXPECTED = {
     "late-volume-keeps-vote": "served by m1, m3",
     "late-volumes-appear": "served by m1, m2, m3",
     "one-of-two-is-late": "served by m1, m2",
+    "rebuilt-hosts": "served by m1",
+    "rebuilt-hosts-boot-first": "served by m1",
+    "surviving-learner": "served by m3",
+    "openshift-two-nodes": "served by m1, m2",
+}
+# A restore gives up the writes after its snapshot.
+EXPECTED_OF_TOOLS = {
+    "k3s": "served by m1, m2, m3",
+    "k3s-restore": "served by m1, m2, m3; lost writes of step 6",
+    "openshift": "served by m1, m2, m3",
+    "talos": "served by m1, m2, m3; lost writes of step 4",
+    "bitnami": "served by m1, m2, m3; lost writes of step 2",
+    "kubeadm": "served by m1, m2, m3",
 }
 
 
 @pytest.mark.timeout(600)
 def test_the_fixed_disasters_end_as_expected(tmp_path: Path) -> None:
+    assert {*EXPECTED, *EXPECTED_OF_TOOLS} == set(FIXED)
+    check_outcomes(EXPECTED, tmp_path)
+
+
+@pytest.mark.timeout(600)
+def test_the_recoveries_of_other_tools_end_as_expected(tmp_path: Path) -> None:
+    check_outcomes(EXPECTED_OF_TOOLS, tmp_path)
+
+
+def check_outcomes(expected: dict[str, str], tmp_path: Path) -> None:
     require_tool("ip")
     if subprocess.run([require_tool("unshare"), "-rnm", "true"], check=False).returncode:
         pytest.skip("this system does not allow user namespaces")
@@ -35,8 +58,8 @@ def test_the_fixed_disasters_end_as_expected(tmp_path: Path) -> None:
     def run(name: str) -> str:
         return str(run_trial(Program("petcd"), FIXED[name], tmp_path / name))
 
-    with ThreadPoolExecutor(len(FIXED)) as pool:
-        outcomes = dict(zip(FIXED, pool.map(run, FIXED), strict=True))
-    wrong = [name for name in FIXED if outcomes[name] != EXPECTED[name]]
+    with ThreadPoolExecutor(len(expected)) as pool:
+        outcomes = dict(zip(expected, pool.map(run, expected), strict=True))
+    wrong = [name for name in expected if outcomes[name] != expected[name]]
     transcripts = "\n".join((tmp_path / name / "transcript").read_text() for name in wrong)
-    assert outcomes == EXPECTED, transcripts
+    assert outcomes == expected, transcripts

@@ -45,7 +45,7 @@ def test_a_seed_always_draws_the_same_sequence() -> None:
 
 def test_the_sequences_have_every_action_size_and_kind_of_flags() -> None:
     counts = Counter(action for each in DRAWN for action in {step.action for step in each.steps})
-    assert min(counts[action] for action in Action) >= 3, counts
+    assert min(counts[action] for action in set(Action) - {Action.RENAME}) >= 3, counts
     assert {(each.size, each.joins) for each in DRAWN} == {
         (size, joins) for size in (2, 3, 5) for joins in (False, True)
     }
@@ -59,12 +59,12 @@ def check_steps(sequence: Sequence) -> None:
         hosts = set(step.hosts)
         assert hosts and max(hosts) <= HOSTS_MAX
         match step.action:
-            case Action.BOOT | Action.ADD:
+            case Action.BOOT | Action.BOOT_UNUSED | Action.ADD | Action.ADD_LEARNER:
                 assert not hosts & powered
                 powered |= hosts
-            case Action.RECOVER:
+            case Action.RECOVER | Action.FORCE:
                 powered |= hosts
-            case Action.CUT:
+            case Action.CUT | Action.SILENCE:
                 powered -= hosts
             case Action.IMAGE:
                 imaged |= hosts
@@ -76,7 +76,7 @@ def check_steps(sequence: Sequence) -> None:
             case Action.MOUNT:
                 assert hosts <= unmounted
                 unmounted -= hosts
-            case Action.WIPE | Action.RESTORE | Action.RESTORE_SAME_TOKEN:
+            case Action.WIPE | Action.REINSTALL | Action.RESTORE | Action.RESTORE_SAME_TOKEN:
                 assert not hosts & powered
     assert powered and not unmounted
 
