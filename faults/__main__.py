@@ -1,7 +1,6 @@
 """The command line of `./dev faults`, which injects faults under load and checks the history."""
 
 import argparse
-import shlex
 import sys
 
 import uvloop
@@ -14,8 +13,7 @@ from faults.soak import soak
 from faults.verdict import save_history
 from testkit.etcd_releases import SERIES
 from testkit.go_programs import GoUnavailable
-from testkit.results import CannotRecord, ResultSection
-from testkit.servers import ServerFailed, compiled
+from testkit.servers import ServerFailed
 
 CYCLES_PER_CLUSTER = 20
 
@@ -56,9 +54,6 @@ def options(arguments: list[str]) -> argparse.Namespace:
         default="auto",
         help="also write through etcd's Go client, connected directly to the members or through "
         "petcd's gRPC proxy (default: auto, which is direct if the client can be built)",
-    )
-    parser.add_argument(
-        "--docs", action="store_true", help="write the summary and the commit into the manual"
     )
     chosen = parser.parse_args(arguments)
     unknown = set(chosen.only or ()) - set(BY_NAME)
@@ -107,14 +102,13 @@ def go_client(mode: str) -> GoClient | None:
         return None
 
 
-async def campaign(chosen: argparse.Namespace, go: GoClient | None, summary: list[str]) -> int:
-    """Runs the faults, appends their summary lines to `summary`, and returns the exit code."""
+async def campaign(chosen: argparse.Namespace, go: GoClient | None) -> int:
+    """Runs the faults, prints their summary, and returns the exit code."""
     kinds = chosen.kinds
     if chosen.minutes:
         soaked = await soak(kinds, chosen.minutes, chosen.seed, say, go)
         for line in (*report(soaked.outcome), *soaked.lines()):
             say(line)
-            summary.append(line)
         if soaked.outcome.is_bad:
             say(f"history: {save_history(soaked.outcome.history, chosen.seed)}")
         return int(soaked.outcome.is_bad)
@@ -126,7 +120,6 @@ async def campaign(chosen: argparse.Namespace, go: GoClient | None, summary: lis
         outcome = await run_with_faults(kinds, some, seed, say, go)
         for line in report(outcome):
             say(line)
-            summary.append(line)
         if outcome.is_bad:
             bad += 1
             say(f"history: {save_history(outcome.history, seed)}")
@@ -139,19 +132,9 @@ def say(line: str) -> None:
 
 def main(arguments: list[str]) -> int:
     chosen = options(arguments)
-    name = "+".join(sorted(set(chosen.kinds)))
-    command = shlex.join(["./dev", "faults", *arguments])
-    summary: list[str] = []
     try:
-        section = (
-            ResultSection("contributing/fault-testing.md", name, command) if chosen.docs else None
-        )
-        code = uvloop.run(campaign(chosen, go_client(chosen.go_client), summary))
-        if section:
-            build_name = "compiled" if compiled() else "plain Python"
-            section.write([*summary, f"{'FAILED' if code else 'no violations'} ({build_name})"])
-        return code
-    except (CannotRecord, GoUnavailable, ServerFailed) as error:
+        return uvloop.run(campaign(chosen, go_client(chosen.go_client)))
+    except (GoUnavailable, ServerFailed) as error:
         print(f"faults: {error}", file=sys.stderr)
         return 1
 

@@ -25,7 +25,7 @@ from petcd.server.observability.log import LogLines
 from petcd.server.peers.member_reports import fetch_reports, join_client
 from petcd.server.start.bootstrap import check_unused, has_run
 from petcd.server.start.bootstrap_expect import was_in_cluster
-from petcd.server.start.first_start import first_start
+from petcd.server.start.first_start import first_start_in
 from petcd.server.start.initial_cluster import bootstrap_members
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
 from petcd.storage.datadir import DataDir, remove_unfinished, remove_unused_member
@@ -59,7 +59,7 @@ async def _bootstrap(
         return
     check_unused(data_dir)
     await _check_no_cluster(config, data_dir, peers)
-    start = await first_start(config, peers, log)
+    start = await first_start_in(data_dir, config, peers, log)
     remove_unused_member(data_dir)
     identity, entries = start.identity, _first_entries(start.initial_members)
     password, root_hash = config.initial_root_password, LOCKED

@@ -33,13 +33,12 @@ from petcd.server.start.bootstrap_expect import (
 )
 from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.directory_watch import DirectoryWatch, find_loss
-from petcd.server.start.first_start import FirstStart, first_start
+from petcd.server.start.first_start import FirstStart, first_start_in
 from petcd.server.start.force_flag import check_record, record_use
 from petcd.server.start.identity import MustRejoin
 from petcd.server.start.join_steps import Joining, JoinRecord, join_link, read_record, write_record
 from petcd.server.start.late_volume import VOLUME_WAIT_S, is_on_own_volume
 from petcd.server.start.opening import Opened
-from petcd.server.start.removed_id import IdRemoved, check_not_removed
 from petcd.server.start.restarting import Restart, closed_by, in_thread
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.anchors import Held, show_real_paths
@@ -226,13 +225,7 @@ class DataOnDisk:
                 wait_s = 0 if is_lost or is_on_own_volume(config.data_dir) else VOLUME_WAIT_S
                 return await self._join(config, data_dir, peers, state, wait_s)
             config = with_members(config, initial)
-        try:
-            first = await first_start(config, peers, log)
-        except IdRemoved as removal:
-            removal.record(data_dir)
-            raise
-        await check_not_removed(first.identity.NodeID, data_dir, peers)
-        return first
+        return await first_start_in(data_dir, config, peers, log)
 
     async def _join(
         self,

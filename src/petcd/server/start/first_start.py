@@ -43,7 +43,7 @@ from petcd.server.start.initial_cluster import (
     initial_members,
 )
 from petcd.server.start.opening import Opened
-from petcd.server.start.removed_id import IdRemoved
+from petcd.server.start.removed_id import IdRemoved, check_not_removed
 from petcd.server.start.versions import (
     CLUSTER_VERSION_MIN,
     MEMBER_VERSION_MIN,
@@ -51,6 +51,7 @@ from petcd.server.start.versions import (
     downgrade_advice,
     is_joinable,
 )
+from petcd.storage.datadir import DataDir
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import NameLookups
 from petcd.wire.internal import Metadata
@@ -71,6 +72,19 @@ class FirstStart(Frozen):
     identity: Metadata
     initial_members: tuple[MemberInfo, ...]
     existing_members: tuple[MemberInfo, ...]
+
+
+async def first_start_in(
+    data_dir: DataDir, config: ServerConfig, client: HttpClient, log: LogLines
+) -> FirstStart:
+    """Run `first_start`, and keep a removal on record in `data_dir`. Also raises OSError."""
+    try:
+        first = await first_start(config, client, log)
+    except IdRemoved as removal:
+        removal.record(data_dir)
+        raise
+    await check_not_removed(first.identity.NodeID, data_dir, client)
+    return first
 
 
 async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -> FirstStart:

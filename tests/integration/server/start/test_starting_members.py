@@ -513,6 +513,20 @@ def test_a_forgotten_flag_does_nothing_until_its_record_is_deleted(machines, cap
     assert len(b.stop().start("--force-new-cluster").ready().member_ids()) == 1
 
 
+def test_a_rebuilt_host_remembers_its_removal_also_with_bootstrap_only(machines):
+    a, b = machines("ab")
+    members = f"--initial-cluster=a={a.peer},b={b.peer}"
+    a.start(members), b.start(members).ready(), a.ready().stop()
+    shutil.rmtree(b.stop().directory / "data")
+    a.start("--force-new-cluster").ready()
+    assert "must not bootstrap again" in str(b.start(members).run.exception(TIMEOUT_S))
+    a.stop()
+    log = Logger(level="fatal", style="json", outputs=())
+    data = data_on_disk.DataOnDisk(load_config([*b.flags, members], {}), log)
+    with pytest.raises(ConfigError, match="must not bootstrap again"):
+        asyncio.run(data.bootstrap_only())
+
+
 def test_a_removed_member_stops_although_it_reaches_only_one_peer(machines):
     a, b, c = members = machines("abc")
     form(members)
