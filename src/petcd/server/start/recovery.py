@@ -33,7 +33,6 @@ from petcd.core.member import Member
 from petcd.core.member.forced_recovery import has_writes, last_write, provisional_removals
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.cycle.contradictions import IGNORED_ELECTION_TIMEOUTS
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.member_reports import join_client
 from petcd.server.peers.rafthttp.identity import Caller
@@ -42,6 +41,8 @@ from petcd.server.start.identity import IdentityCheck
 from petcd.transport.http1.client import HttpClient
 
 CALLERS_MAX = 32  # more than the members of any real cluster
+# A leader without a quorum steps down within two. The rest allows for delayed heartbeats.
+LEADING_ELECTION_TIMEOUTS = 4
 # Succeeds only after a linearizable read. Unlike /health, this page is also on the peer port.
 _READ = "/readyz?exclude=non_learner&exclude=data_corruption"
 
@@ -216,7 +217,7 @@ class Recovery:
         return self._now_s() - time_s < self._config.election_timeout_s
 
     def _keeps_leading(self, peer: _Peer) -> bool:
-        period_s = IGNORED_ELECTION_TIMEOUTS * self._config.election_timeout_s
+        period_s = LEADING_ELECTION_TIMEOUTS * self._config.election_timeout_s
         return peer.led_s - peer.leads_since_s >= period_s
 
     async def _reads_at(self, urls: list[str]) -> bool:
