@@ -63,6 +63,16 @@ class Sequence(NamedTuple):
         security = ", TLS and authentication" * self.is_secure
         return "\n".join([f"{self.size} members with {flags}{security}", *lines])
 
+    def without_forgotten_flags(self) -> "Sequence":
+        """Return the sequence in which the operator removes the force flag after each recovery."""
+        steps: list[Step] = []
+        for step in self.steps:
+            steps += [
+                step,
+                *[Step(Action.CLEAR_FLAG, step.hosts)] * (step.action is Action.RECOVER),
+            ]
+        return self._replace(steps=tuple(steps))
+
     def encode(self) -> str:
         steps = [(step.action.name, step.hosts, step.peers) for step in self.steps]
         return json.dumps([self.size, self.joins, steps, self.is_secure])

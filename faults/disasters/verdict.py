@@ -69,11 +69,17 @@ def _harm_beyond(outcome: Outcome, other: Outcome) -> str:
 
 
 def judge(
-    outcome: Outcome, names: Sequence[str], reference: Reference, *, has_wiped_half: bool = False
+    outcome: Outcome,
+    names: Sequence[str],
+    reference: Reference,
+    *,
+    has_wiped_half: bool = False,
+    needs_forgotten_flag: Callable[[], bool] = lambda: False,
 ) -> Verdict:
     """Judge `outcome` against the references `names`, which run only if they are needed.
 
     `has_wiped_half` is whether the sequence erases a disk of a two-member cluster.
+    `needs_forgotten_flag` returns whether etcd is down if no recovery leaves its flag behind.
     """
     verdict = Verdict([], [])
     if outcome.destroyed:
@@ -85,7 +91,7 @@ def judge(
     if outcome.lost or outcome.is_split:
         _judge_harm(outcome, names, reference, verdict)
     if not outcome.serving and ETCD in names:
-        _judge_outage(outcome, reference, verdict, has_wiped_half)
+        _judge_outage(outcome, reference, verdict, has_wiped_half, needs_forgotten_flag)
     return verdict
 
 
@@ -120,7 +126,11 @@ def _judge_harm(
 
 
 def _judge_outage(
-    outcome: Outcome, reference: Reference, verdict: Verdict, has_wiped_half: bool
+    outcome: Outcome,
+    reference: Reference,
+    verdict: Verdict,
+    has_wiped_half: bool,
+    needs_forgotten_flag: Callable[[], bool],
 ) -> None:
     runs = []
     for index in range(RUNS):
@@ -135,5 +145,8 @@ def _judge_outage(
         # The members cannot tell this case from the sequence `one-of-two-is-late`, in which the
         # vote of the empty member loses writes.
         verdict.notes.append(f"is down, while {ETCD} lets one of two members vote without its disk")
+    elif needs_forgotten_flag():
+        # The member cannot tell this case from the sequence `forgotten-flag`.
+        verdict.notes.append(f"is down, while {ETCD} serves only because of a forgotten force flag")
     else:
         verdict.failures.append(f"is down, while {ETCD} serves and loses no more")

@@ -7,7 +7,7 @@ import pytest
 
 from faults.disasters.generator import HOSTS_MAX, draw_sequence
 from faults.disasters.hosts import stored_values
-from faults.disasters.steps import FIXED, Action, Sequence, decode_sequence
+from faults.disasters.steps import FIXED, Action, Sequence, decode_sequence, parse_steps
 from faults.disasters.verdict import ETCD, Outcome, Verdict, decode_outcome, judge
 
 DRAWN = [draw_sequence(seed) for seed in range(1, 151)]
@@ -36,6 +36,13 @@ def test_a_write_that_one_of_two_clusters_serves_is_kept_only_if_the_reference_s
 def test_an_outage_is_listed_if_one_of_two_members_has_lost_its_disk() -> None:
     verdict = judge(DOWN, [ETCD], lambda name, index: UP, has_wiped_half=True)
     assert verdict.notes and not verdict.failures
+
+
+def test_an_outage_is_listed_if_only_a_forgotten_flag_recovers_etcd() -> None:
+    verdict = judge(DOWN, [ETCD], lambda name, index: UP, needs_forgotten_flag=lambda: True)
+    assert verdict.notes and not verdict.failures
+    steps = FIXED["old-hosts-return"].without_forgotten_flags().steps
+    assert steps[2:] == parse_steps("cut 23, recover 1, clear_flag 1, boot 23")
 
 
 def test_a_seed_always_draws_the_same_sequence() -> None:
