@@ -176,7 +176,8 @@ class OwnFacts:
         if (running := self._running()) is None:
             verdict("the data is not loaded")
         elif running.engine.member.holds_proposals:
-            verdict("writes wait until the members that a forced recovery removed are stopped")
+            held = "writes wait until the members that a forced recovery removed are stopped"
+            verdict(held if self._state.is_provisional(0) else "the member has been removed")
         elif running.engine.context.memory.is_short:
             verdict("the member is almost out of memory")
         else:

@@ -84,7 +84,7 @@ class MemberState:
     def reason(self) -> str:
         """Return what the member is waiting for, or ""."""
         member, network = self.member, self._network
-        if member is not None and member.holds_proposals:
+        if member is not None and member.holds_proposals and self.is_provisional(0):
             return "members that --force-new-cluster has removed may still have a quorum"
         if member is None or network is None or member.leader_id:
             return self._reason

@@ -141,7 +141,13 @@ class IdentityReview:
         """End the run, because this member or that peer has applied this member's removal."""
         if not self._is_ending:
             self.stop()
+            self._refuse_writes()
             self._task = self._loop.create_task(self._end_removed(peer_id))
+
+    def _refuse_writes(self) -> None:
+        """A shutdown takes time, in which a quorum of removed members could acknowledge writes."""
+        if not self._member.is_removed:
+            self._member.holds_proposals = True
 
     async def _end_removed(self, peer_id: int) -> None:
         # A rejection does not report whether the removal was automatic. Its sender is asked first,
@@ -235,6 +241,7 @@ class IdentityReview:
         elif decision.action is Action.REFUSE:
             self._die(DataUnusable(decision.reason))
         else:
+            self._refuse_writes()
             self._log.error(
                 "the member has been permanently removed from the cluster",
                 data_dir=self._config.data_dir,

@@ -105,8 +105,9 @@ class Recovery:
 
     def _enter(self, state: State) -> None:
         assert state in _NEXT[self._state], (self._state, state)
+        if State.HELD in (self._state, state):
+            self._member.holds_proposals = state in (State.HELD, State.ABANDONED)
         self._state = state
-        self._member.holds_proposals = state in (State.HELD, State.ABANDONED)
 
     def is_provisional(self, peer_id: int = 0) -> bool:
         """Whether the recovery is not accepted, so that the member `peer_id` may keep running.

@@ -144,6 +144,16 @@ async def test_a_final_rejection_ends_the_member_once(peers, standing, joins, en
     assert peers.asked == [url(2)] * joins
 
 
+@in_virtual_time
+async def test_a_member_proposes_nothing_once_a_peer_has_reported_its_removal(peers):
+    rejected, doubting = Running(), Running(2)
+    rejected.review.rejected(2, False)
+    rejected.review.called(Caller(9, [url(9)]))
+    assert rejected.member.holds_proposals
+    doubting.review.rejected(2, None)
+    assert await doubting.endings() == [MemberRemoved] and doubting.member.holds_proposals
+
+
 @pytest.mark.parametrize(("is_automatic", "ending"), [(False, MemberRemoved), (True, MustRejoin)])
 @in_virtual_time
 async def test_an_applied_removal_needs_no_other_evidence(peers, is_automatic, ending):
