@@ -21,8 +21,8 @@ from faults.disasters.programs import (
     run_cached,
     run_trial,
 )
-from faults.disasters.steps import FIXED, Action, Sequence
-from faults.disasters.verdict import ETCD, Outcome, Verdict, judge
+from faults.disasters.steps import FIXED, Sequence
+from faults.disasters.verdict import Outcome, Verdict, judge
 from testkit.etcd_releases import Unavailable
 from testkit.releases import ROOT, MissingCommit
 
@@ -90,21 +90,10 @@ def _examine(name: str, program: Program, given: argparse.Namespace) -> Result:
         found = run_cached(find_program(other), sequence, index, given.cache.absolute())
         return runs.setdefault(f"{other}, run {index + 1}", found)
 
-    def needs_forgotten_flag() -> bool:
-        variant, cache = sequence.without_forgotten_flags(), given.cache.absolute()
-        return not run_cached(find_program(ETCD), variant, 0, cache).serving
-
     others = [other for other in given.reference or REFERENCES if other != program.name]
     try:
         outcome = run_trial(program, sequence, logs)
-        erases = any(step.action in (Action.WIPE, Action.DELETE) for step in sequence.steps)
-        verdict = judge(
-            outcome,
-            others,
-            reference,
-            has_wiped_half=erases and sequence.size == 2,
-            needs_forgotten_flag=needs_forgotten_flag,
-        )
+        verdict = judge(outcome, others, reference, has_wiped_half=sequence.wipes_half())
     except TrialFailed as error:
         return Result(name, "no verdict", Verdict([str(error)], []), runs)
     if not (verdict.failures or verdict.notes or given.keep_logs):

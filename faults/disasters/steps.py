@@ -63,15 +63,20 @@ class Sequence(NamedTuple):
         security = ", TLS and authentication" * self.is_secure
         return "\n".join([f"{self.size} members with {flags}{security}", *lines])
 
-    def without_forgotten_flags(self) -> "Sequence":
-        """Return the sequence in which the operator removes the force flag after each recovery."""
-        steps: list[Step] = []
-        for step in self.steps:
-            steps += [
-                step,
-                *[Step(Action.CLEAR_FLAG, step.hosts)] * (step.action is Action.RECOVER),
-            ]
-        return self._replace(steps=tuple(steps))
+    def wipes_half(self) -> bool:
+        """Whether a quorum needs an erased member to which etcd would give its old ID and vote.
+
+        That is one of two members, or added members that are at least half of their cluster.
+        """
+        added: set[int] = set()
+        voters = self.size
+        for action, hosts, peers in self.steps:
+            if action in (Action.ADD, Action.PROMOTE):
+                added, voters = added | set(hosts), len(peers) + 1
+            is_half = self.size == 2 or 2 * len(added & set(hosts)) >= voters
+            if is_half and action in (Action.WIPE, Action.DELETE):
+                return True
+        return False
 
     def encode(self) -> str:
         steps = [(step.action.name, step.hosts, step.peers) for step in self.steps]

@@ -69,17 +69,11 @@ def _harm_beyond(outcome: Outcome, other: Outcome) -> str:
 
 
 def judge(
-    outcome: Outcome,
-    names: Sequence[str],
-    reference: Reference,
-    *,
-    has_wiped_half: bool = False,
-    needs_forgotten_flag: Callable[[], bool] = lambda: False,
+    outcome: Outcome, names: Sequence[str], reference: Reference, *, has_wiped_half: bool = False
 ) -> Verdict:
     """Judge `outcome` against the references `names`, which run only if they are needed.
 
-    `has_wiped_half` is whether the sequence erases a disk of a two-member cluster.
-    `needs_forgotten_flag` returns whether etcd is down if no recovery leaves its flag behind.
+    `has_wiped_half` is the result of `Sequence.wipes_half`.
     """
     verdict = Verdict([], [])
     if outcome.destroyed:
@@ -91,7 +85,7 @@ def judge(
     if outcome.lost or outcome.is_split:
         _judge_harm(outcome, names, reference, verdict)
     if not outcome.serving and ETCD in names:
-        _judge_outage(outcome, reference, verdict, has_wiped_half, needs_forgotten_flag)
+        _judge_outage(outcome, reference, verdict, has_wiped_half)
     return verdict
 
 
@@ -126,11 +120,7 @@ def _judge_harm(
 
 
 def _judge_outage(
-    outcome: Outcome,
-    reference: Reference,
-    verdict: Verdict,
-    has_wiped_half: bool,
-    needs_forgotten_flag: Callable[[], bool],
+    outcome: Outcome, reference: Reference, verdict: Verdict, has_wiped_half: bool
 ) -> None:
     runs = []
     for index in range(RUNS):
@@ -144,9 +134,6 @@ def _judge_outage(
     elif has_wiped_half:
         # The members cannot tell this case from the sequence `one-of-two-is-late`, in which the
         # vote of the empty member loses writes.
-        verdict.notes.append(f"is down, while {ETCD} lets one of two members vote without its disk")
-    elif needs_forgotten_flag():
-        # The member cannot tell this case from the sequence `forgotten-flag`.
-        verdict.notes.append(f"is down, while {ETCD} serves only because of a forgotten force flag")
+        verdict.notes.append(f"is down, while {ETCD} serves after the loss of half of the disks")
     else:
         verdict.failures.append(f"is down, while {ETCD} serves and loses no more")

@@ -38,11 +38,10 @@ def test_an_outage_is_listed_if_one_of_two_members_has_lost_its_disk() -> None:
     assert verdict.notes and not verdict.failures
 
 
-def test_an_outage_is_listed_if_only_a_forgotten_flag_recovers_etcd() -> None:
-    verdict = judge(DOWN, [ETCD], lambda name, index: UP, needs_forgotten_flag=lambda: True)
-    assert verdict.notes and not verdict.failures
-    steps = FIXED["old-hosts-return"].without_forgotten_flags().steps
-    assert steps[2:] == parse_steps("cut 23, recover 1, clear_flag 1, boot 23")
+@pytest.mark.parametrize(("wiped", "expected"), [("45", True), ("4", False), ("14", False)])
+def test_only_added_members_count_as_the_wiped_half_of_three(wiped: str, expected: bool) -> None:
+    steps = parse_steps(f"recover 1, add 4 1, add 5 14, wipe {wiped}")
+    assert Sequence(3, False, steps).wipes_half() == expected
 
 
 def test_a_seed_always_draws_the_same_sequence() -> None:
