@@ -19,7 +19,7 @@ def rig():
     mailbox, rig = isolated(Mailbox)
     rig.mailbox, mailbox.transfer = mailbox, rig.transfer
     rig.transfer.take.return_value = []
-    rig.member.configure_mock(id=1, leader_id=2, is_sole_voter=False)
+    rig.member.configure_mock(id=1, leader_id=2, is_sole_voter=False, holds_proposals=False)
     rig.member.membership.is_removed = lambda member_id: member_id == REMOVED
     rig.snapshot_receiver.has_offer = False
     return rig
@@ -67,6 +67,8 @@ def test_a_sole_voter_ignores_unknown_members_and_exits_if_one_leads(rig, kind, 
     rig.member.node.raft.log.last_index.return_value = 5
     with pytest.raises(OtherHistory) if exits else nullcontext():
         assert not reaches_raft(rig, kind)
+    rig.member.holds_proposals = True  # A forced member first looks for proof of a quorum.
+    assert not reaches_raft(rig, kind)
 
 
 def test_only_the_latest_forwarded_proposals_are_remembered(rig, monkeypatch):
