@@ -73,7 +73,7 @@ def judge(
 ) -> Verdict:
     """Judge `outcome` against the references `names`, which run only if they are needed.
 
-    `has_wiped_half` is whether the sequence erases a disk of a two-member cluster.
+    `has_wiped_half` is the result of `Sequence.wipes_half`.
     """
     verdict = Verdict([], [])
     if outcome.destroyed:
@@ -134,6 +134,6 @@ def _judge_outage(
     elif has_wiped_half:
         # The members cannot tell this case from the sequence `one-of-two-is-late`, in which the
         # vote of the empty member loses writes.
-        verdict.notes.append(f"is down, while {ETCD} lets one of two members vote without its disk")
+        verdict.notes.append(f"is down, while {ETCD} serves after the loss of half of the disks")
     else:
         verdict.failures.append(f"is down, while {ETCD} serves and loses no more")

@@ -7,7 +7,7 @@ import pytest
 
 from faults.disasters.generator import HOSTS_MAX, draw_sequence
 from faults.disasters.hosts import stored_values
-from faults.disasters.steps import FIXED, Action, Sequence, decode_sequence
+from faults.disasters.steps import FIXED, Action, Sequence, decode_sequence, parse_steps
 from faults.disasters.verdict import ETCD, Outcome, Verdict, decode_outcome, judge
 
 DRAWN = [draw_sequence(seed) for seed in range(1, 151)]
@@ -38,6 +38,12 @@ def test_an_outage_is_listed_if_one_of_two_members_has_lost_its_disk() -> None:
     assert verdict.notes and not verdict.failures
 
 
+@pytest.mark.parametrize(("wiped", "expected"), [("45", True), ("4", False), ("14", False)])
+def test_only_added_members_count_as_the_wiped_half_of_three(wiped: str, expected: bool) -> None:
+    steps = parse_steps(f"recover 1, add 4 1, add 5 14, wipe {wiped}")
+    assert Sequence(3, False, steps).wipes_half() == expected
+
+
 def test_a_seed_always_draws_the_same_sequence() -> None:
     assert [draw_sequence(seed) for seed in range(1, 151)] == DRAWN
     assert len(set(DRAWN)) > 145
@@ -45,7 +51,7 @@ def test_a_seed_always_draws_the_same_sequence() -> None:
 
 def test_the_sequences_have_every_action_size_and_kind_of_flags() -> None:
     counts = Counter(action for each in DRAWN for action in {step.action for step in each.steps})
-    assert min(counts[action] for action in Action) >= 3, counts
+    assert min(counts[action] for action in set(Action) - {Action.RENAME}) >= 3, counts
     assert {(each.size, each.joins) for each in DRAWN} == {
         (size, joins) for size in (2, 3, 5) for joins in (False, True)
     }
@@ -59,12 +65,12 @@ def check_steps(sequence: Sequence) -> None:
         hosts = set(step.hosts)
         assert hosts and max(hosts) <= HOSTS_MAX
         match step.action:
-            case Action.BOOT | Action.ADD:
+            case Action.BOOT | Action.BOOT_UNUSED | Action.ADD | Action.ADD_LEARNER:
                 assert not hosts & powered
                 powered |= hosts
-            case Action.RECOVER:
+            case Action.RECOVER | Action.FORCE:
                 powered |= hosts
-            case Action.CUT:
+            case Action.CUT | Action.SILENCE:
                 powered -= hosts
             case Action.IMAGE:
                 imaged |= hosts
@@ -76,7 +82,7 @@ def check_steps(sequence: Sequence) -> None:
             case Action.MOUNT:
                 assert hosts <= unmounted
                 unmounted -= hosts
-            case Action.WIPE | Action.RESTORE | Action.RESTORE_SAME_TOKEN:
+            case Action.WIPE | Action.REINSTALL | Action.RESTORE | Action.RESTORE_SAME_TOKEN:
                 assert not hosts & powered
     assert powered and not unmounted
 

@@ -2,7 +2,8 @@
 
 * `--initial-cluster-state new`: the member IDs and the cluster ID are derived from
   --initial-cluster and its token. The member asks its peers whether it has run before, and refuses
-  to start if so, because a member that lost its disk may have forgotten a vote.
+  to start if so, because a member that lost its disk may have forgotten a vote. It also refuses
+  if they have removed its ID (`removed_id`).
 * `--initial-cluster-state existing`: the member fetches the IDs from its peers and finds its own ID
   by peer URL. Here too, the member refuses to start if the peers report that it has run before.
   (etcd admits such a member, which then panics or votes again without its lost state.)
@@ -42,6 +43,7 @@ from petcd.server.start.initial_cluster import (
     initial_members,
 )
 from petcd.server.start.opening import Opened
+from petcd.server.start.removed_id import IdRemoved, check_not_removed
 from petcd.server.start.versions import (
     CLUSTER_VERSION_MIN,
     MEMBER_VERSION_MIN,
@@ -49,6 +51,7 @@ from petcd.server.start.versions import (
     downgrade_advice,
     is_joinable,
 )
+from petcd.storage.datadir import DataDir
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import NameLookups
 from petcd.wire.internal import Metadata
@@ -71,6 +74,19 @@ class FirstStart(Frozen):
     existing_members: tuple[MemberInfo, ...]
 
 
+async def first_start_in(
+    data_dir: DataDir, config: ServerConfig, client: HttpClient, log: LogLines
+) -> FirstStart:
+    """Run `first_start`, and keep a removal on record in `data_dir`. Also raises OSError."""
+    try:
+        first = await first_start(config, client, log)
+    except IdRemoved as removal:
+        removal.record(data_dir)
+        raise
+    await check_not_removed(first.identity.NodeID, data_dir, client)
+    return first
+
+
 async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -> FirstStart:
     """Determine the identity of a member that has no WAL. Raises ConfigError."""
     if config.initial_cluster_state == "existing":
@@ -84,6 +100,8 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
     clusters = await clusters_at(client, urls, identity.ClusterID)
     for running in clusters:
         check_never_ran(running, local.id)
+        if running.cluster_id == identity.ClusterID and not config.join.urls:
+            _check_still_listed(running, local.id)
         if running.cluster_id == identity_of(config, members, with_auth=not with_auth).ClusterID:
             raise ConfigError(
                 f"another initial member was bootstrapped {'without' if with_auth else 'with'} an "
@@ -95,6 +113,17 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
     if all(running.cluster_id != identity.ClusterID for running in clusters):
         reject_placeholder(config.errors)
     return FirstStart(identity, tuple(members), ())
+
+
+def _check_still_listed(cluster: RemoteCluster, member_id: int) -> None:
+    """Raise IdRemoved if the cluster has removed its initial member `member_id`.
+
+    The log adds all initial members before any member starts, so a list that has a started member
+    cannot lack an initial member through lag.
+    """
+    members = cluster.members
+    if any(each.client_urls for each in members) and all(each.id != member_id for each in members):
+        raise IdRemoved(member_id, (url for each in members for url in each.peer_urls))
 
 
 async def clusters_at(
