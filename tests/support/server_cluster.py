@@ -73,6 +73,14 @@ class ServerCluster:
     def engine(self, name):
         return self.servers[name].engine
 
+    def timeline_id(self, name):
+        """Reads on the servers' loop, because only that thread may use a member's database."""
+
+        async def read():
+            return self.engine(name).member.timeline_id
+
+        return self.run(read())
+
     def log_of(self, name):
         with open(f"{self._directory}/{name}.log") as file:
             return file.read()

@@ -58,7 +58,7 @@ class Site:
         self.wal_flags = ("--wal-dir", str(directory / "wal")) if is_wal_separate else ()
         self.start(*names)
         self.before = self.ask("a", lambda call: (fill(call, 2), describe(call))[1])
-        self.timeline_id = self.cluster.engine("a").member.timeline_id
+        self.timeline_id = self.cluster.timeline_id("a")
         self.ids = {name: self.cluster.engine(name).member.id for name in names}
         for name in names:
             self.ask(name, describe)
@@ -189,7 +189,7 @@ def test_the_survivor_becomes_a_new_cluster_and_its_files_are_kept(make):
     assert site.files(copy) == original and str(copy) in output
     assert "1 of its 1 voting members survived" in site.recover("a")[1]
     assert f"as cluster {site.check_recovered()['cluster']}." in output
-    assert site.cluster.engine("a").member.timeline_id not in (0, site.timeline_id)
+    assert site.cluster.timeline_id("a") not in (0, site.timeline_id)
     old = kv.RangeRequest(key=b"key/10", revision=site.before["revision"])
     with pytest.raises(ClientError, match="has been compacted"):
         site.cluster.call("a", methods.RANGE, old, kv.RangeResponse)

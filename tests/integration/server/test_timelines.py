@@ -32,7 +32,7 @@ def cluster(tmp_path):
 
 def timeline(cluster):
     """Returns the timeline ID, which all running members must share."""
-    [shared] = {cluster.engine(name).member.timeline_id for name in cluster.servers}
+    [shared] = {cluster.timeline_id(name) for name in cluster.servers}
     assert shared
     return shared
 
