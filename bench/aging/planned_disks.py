@@ -5,12 +5,17 @@ the bursts of writes, so a backup's age is the real time until its files have th
 """
 
 import asyncio
+import sys
 
+import petcd
 from bench.aging.limited_site import COMMON, OWN, QUOTA_BYTES, SCALE, SHARED, Disks, limited_site
 from bench.aging.site import HOUR_S, Layout
 from bench.aging.verdicts import Settings, Verdict
+from testkit.polling import WaitTimeout
+from testkit.servers import ServerFailed
 
 STEP_S = 12 * HOUR_S
+CHECK_S = 1.1  # more than the interval of a member's checks for compaction
 VALUE_BYTES, PUTS_PER_S, PUTS_PER_TXN = 1_000, 33, 50
 STEP_PUTS = PUTS_PER_S * STEP_S * SCALE
 KEYS = QUOTA_BYTES // 6 // VALUE_BYTES  # The keys grow until they and their history near the quota.
@@ -31,6 +36,11 @@ async def live_on(disks: Disks, settings: Settings) -> Verdict:
         async def is_backed_up() -> bool:
             return all(map(site.is_backed_up, members))
 
+        async def has_room() -> bool:
+            """In real time, the automatic compaction has hours to keep ahead of the writes."""
+            async with site.client() as client:
+                return (await client.maintenance.status()).database_bytes_in_use < QUOTA_BYTES / 4
+
         for step in range(steps):
             key_count = PUTS_PER_TXN + KEYS * step // steps
             async with site.client() as client:
@@ -42,7 +52,9 @@ async def live_on(disks: Disks, settings: Settings) -> Verdict:
             age_s = max(age_s, await site.wait(f"the backup at step {step}", is_backed_up))
             if step % 20 == 10:
                 await site.restart(is_crash=True)
-            await site.advance(STEP_S)
+            await site.advance(CHECK_S)  # History ages only once a member has sampled it.
+            await site.advance(STEP_S + CHECK_S)
+            await site.wait(f"the compaction at step {step}", has_room)
         found = [await site.read_keys(member) for member in members]
         found += await site.restore_keys(members)
         lost = sum(map(site.wrong_keys, found))
@@ -52,7 +64,13 @@ async def live_on(disks: Disks, settings: Settings) -> Verdict:
 
 async def planned_disks(settings: Settings) -> list[Verdict]:
     """Months with default settings on disks of the documented size. Needs root."""
-    async with asyncio.TaskGroup() as group:
-        layouts = LAYOUTS[: 1 if settings.is_quick else None]
-        tasks = [group.create_task(live_on(disks, settings)) for disks in layouts]
-    return [task.result() for task in tasks]
+
+    async def run(disks: Disks) -> Verdict:
+        try:
+            verdict = await live_on(disks, settings)
+        except (ServerFailed, petcd.errors.ClientError, WaitTimeout) as error:
+            verdict = Verdict(str(disks), repr(error), False)
+        print(f"  finished {disks}: {verdict.text}", file=sys.stderr, flush=True)
+        return verdict
+
+    return await asyncio.gather(*map(run, LAYOUTS[: 1 if settings.is_quick else None]))
