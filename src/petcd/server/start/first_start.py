@@ -121,9 +121,10 @@ def _check_still_listed(cluster: RemoteCluster, member_id: int) -> None:
     The log adds all initial members before any member starts, so a list that has a started member
     cannot lack an initial member through lag.
     """
-    members = cluster.members
-    if any(each.client_urls for each in members) and all(each.id != member_id for each in members):
-        raise IdRemoved(member_id, (url for each in members for url in each.peer_urls))
+    # The URL of an unstarted member can lead to another rebuilt host, which would end the record.
+    started = [each for each in cluster.members if each.client_urls]
+    if started and all(each.id != member_id for each in cluster.members):
+        raise IdRemoved(member_id, (url for each in started for url in each.peer_urls))
 
 
 async def clusters_at(
