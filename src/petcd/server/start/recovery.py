@@ -16,7 +16,7 @@ Holding can be undone, so a sign may be outdated. Abandoning lasts, and needs on
 
 * A member of the old cluster completes a linearizable read that this member has just requested.
 * A leader keeps sending heartbeats in one term for longer than it could lead without a quorum. This
-  covers etcd, petcd before 0.5.0, and members to which this member cannot connect. It assumes
+  is only for etcd, petcd before 0.5.0, and members to which this member cannot connect. It assumes
   that the members have similar election timeouts.
 
 The Raft log stores whether a recovery is accepted, and `member/force` whether it is abandoned.
@@ -147,6 +147,7 @@ class Recovery:
         self._has_new_sign = False
         urls = {url for peer in self._peers.values() for url in peer.latest.peer_urls}
         reports = await self._check.ask(sorted(urls), removed=True)
+        self._discount_heartbeats(reports)
         peers, reports = self._witnesses(reports)
         has_quorum = has_former_quorum(self._check.stored(), list(reports.values()))
         sign = "a quorum of the old voters is running" if has_quorum else self._sign(peers, reports)
@@ -216,6 +217,13 @@ class Recovery:
 
     def _is_recent(self, time_s: float) -> bool:
         return self._now_s() - time_s < self._config.election_timeout_s
+
+    def _discount_heartbeats(self, reports: Mapping[str, Report]) -> None:
+        """Require a read from each peer that can serve one, because its timeouts may be longer."""
+        for url, report in reports.items():
+            peer = self._peers.get(report.member_id)
+            if peer and url in peer.latest.peer_urls and report.last_write and report.lists_urls:
+                peer.leads_since_s = peer.led_s
 
     def _keeps_leading(self, peer: _Peer) -> bool:
         period_s = LEADING_ELECTION_TIMEOUTS * self._config.election_timeout_s

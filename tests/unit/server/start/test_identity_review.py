@@ -330,6 +330,22 @@ async def test_heartbeats_end_a_recovery_only_if_they_need_a_quorum(forced, term
     assert running.member.holds_proposals == bool(endings)
 
 
+@pytest.mark.parametrize(("last_write", "endings"), [((2, 9), []), ((), [DataUnusable])])
+@in_virtual_time
+async def test_heartbeats_prove_nothing_if_the_leader_could_prove_its_quorum_by_a_read(
+    peers, forced, last_write, endings
+):
+    running, peers.reports[url(2)] = forced(), led(2, last_write=last_write)
+    peers.serve(f"{url(2)}/readyz", b"", 503)
+    for _ in range(100):  # This leader's election timeout is five seconds.
+        running.review.called(Caller(2, [url(2)], leader_term=5))
+        await asyncio.sleep(0.1)
+        assert running.member.holds_proposals
+    peers.reports.clear()
+    assert await running.endings() == endings
+    assert running.member.holds_proposals == bool(endings)
+
+
 @pytest.mark.parametrize(
     ("error", "joins", "ending"),
     [
