@@ -233,7 +233,7 @@ class Disk:
                 inode.unsynced.clear()
 
     def corrupt(self, corruptions: list[Corruption]) -> None:
-        """Corrupt synced data. No process may be using the disk."""
+        """Corrupt synced data that no unsynced write has changed."""
         for corruption in corruptions:
             self._replace(corruption, corruption.before, corruption.after)
         self.corruptions += corruptions

@@ -3,6 +3,7 @@
 import pytest
 
 from sim.cluster import SCRUB_S, leader_of
+from sim.disk import Corruption
 from sim.member_files import WAL_DIR
 from sim.options import Options
 from sim.simulation import Simulation
@@ -45,12 +46,12 @@ def test_members_replace_corrupt_wal_segments_before_they_restart(is_idle: bool)
     for slot in sim.slots:
         for name in slot.disk.names(WAL_DIR):
             if name.endswith(".wal"):
-                file = slot.disk.open(f"{WAL_DIR}/{name}")
-                file.write(20, b"\xff")
-                file.sync()
+                path = f"{WAL_DIR}/{name}"
+                slot.disk.corrupt([Corruption(path, 20, slot.disk.read(path)[20:21], b"\xff")])
     sim.schedule.run(4.0 + 4 * SCRUB_S)
     for slot in sim.slots:
         slot.end(power_lost=True)
+        slot.disk.corruptions.clear()  # The next start must not undo the corruption.
     for slot in sim.slots:
         slot.start()
     sim.schedule.run(9.0 + 4 * SCRUB_S)
