@@ -16,7 +16,7 @@ from petcd_commands import run_init
 from steady_clients import spaced_ports
 
 import petcd
-from petcd.server import timers
+from petcd.server import space_quota
 from testkit.ports import free_ports
 
 WAIT_S = 90.0
@@ -192,7 +192,9 @@ def test_a_follower_moves_the_leader_and_every_page_flags_failures(page: Browser
 def test_an_alarm_is_shown_on_every_page_and_can_be_cleared(
     page: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(timers, "ALARM_PAUSE_S", 3600.0)  # or the member clears the alarm itself
+    monkeypatch.setattr(
+        space_quota, "ALARM_PAUSE_S", 3600.0
+    )  # or the member clears the alarm itself
     with petcd.Server() as server:
         page.go(f"{server.endpoint}/console/#/keys")
         page.run(

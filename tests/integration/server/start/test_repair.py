@@ -129,10 +129,10 @@ def test_a_state_that_the_disk_does_not_take_changes_nothing(
 ) -> None:
     """A healthy member that was wrongly accused continues with its own data."""
 
-    def write_database(path: str, buckets: Any) -> None:
+    def stage_snapshot(received: str, path: str) -> None:
         raise StorageFailed(path, "No space left on device")
 
-    monkeypatch.setattr(repair_copy, "write_database", write_database)
+    monkeypatch.setattr(repair_copy, "stage_snapshot", stage_snapshot)
     state = state_at(tmp_path, 7, 5)
     with pytest.raises(RepairFailed, match=r"cannot be used: .*No space left on device"):
         stage_copy(data_dir, state)
