@@ -39,6 +39,7 @@ def start(data_dir, port):
         "--listen-client-urls": listen,
         "--advertise-client-urls": listen,
         "--listen-peer-urls": "http://127.0.0.1:0",
+        "--quota-backend-bytes": "-1",  # With a quota, the member raises NOSPACE first.
     }
     arguments = [word for pair in flags.items() for word in pair]
     return subprocess.Popen(

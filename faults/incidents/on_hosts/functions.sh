@@ -60,7 +60,7 @@ delay_packets() {
 
 create_volume() {
   mkdir -p "/.disks/$1" "/$1"
-  mount -t tmpfs -o size=8g,mode=755 none "/.disks/$1"
+  mount -t tmpfs -o size=32g,mode=755 none "/.disks/$1"
   echo "/.disks/$1 /$1 none bind,nofail" >>/etc/fstab
   systemctl daemon-reload
   mount "/$1"
@@ -115,7 +115,7 @@ reset() {
     rm -rf /run/shim.json /tmp/other /tmp/snapshot.db
     for volume in /data /backup; do
       mountpoint -q $volume || { rm -rf ${volume:?}/*; mount $volume; }
-      mount -o remount,size=8g /.disks$volume
+      mount -o remount,size=32g /.disks$volume
     done
   fi
   for path in $(saved_paths); do rm -rf "$path"; cp -a "/saved$path" "$path"; done
