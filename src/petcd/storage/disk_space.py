@@ -100,8 +100,10 @@ def measure(directory: str) -> Disk:
     """Return the disk that holds `directory`, or an unlimited disk if that is unknown. Blocks."""
     with suppress(OSError):
         total, used, free = shutil.disk_usage(directory)
-        if 0 < used + free < NO_LIMIT:  # Some FUSE file systems report no size, or the largest.
-            return Disk(used + free, free, 0 if os.geteuid() else max(0, total - used - free))
+        if 0 < total < NO_LIMIT:  # Some FUSE file systems report no size, or the largest.
+            hidden = max(0, total - used - free)
+            # ext4 reserves a twentieth. More than that can be other volumes' use of a shared pool.
+            return Disk(total - min(hidden, total // 20), free, 0 if os.geteuid() else hidden)
     return Disk()
 
 
