@@ -265,11 +265,12 @@ def test_a_watch_closes_when_its_consumer_stops_reading(page: Browser) -> None:
           const before = await count();
           for await (const created of lines("v3/watch", request)) break;
           const until = Date.now() + 5000;
-          while (await count() !== before && Date.now() < until);
+          while (await count() > before && Date.now() < until);
           return [before, await count()];
         })"""
     )
-    assert streams == [1, 1]
+    before, after = streams  # The browser can still hold a stream of the previous test's page.
+    assert 1 <= after <= before
 
 
 def test_untrusted_strings_are_rendered_as_text_on_every_page(
