@@ -119,7 +119,14 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secure]:
     authority = Authority(folder, days=YEAR)
     flags = ("--heartbeat-interval=800", "--election-timeout=4000")
     members: list[Server] = [
-        SecureMember("petcd", authority, name, *flags, f"--backup-dir={folder / name}")
+        SecureMember(
+            "petcd",
+            authority,
+            name,
+            *flags,
+            "--quota-backend-bytes=100000000",
+            f"--backup-dir={folder / name}",
+        )
         for name in ("m1", "m2", "m3")
     ]
     for member in members:

@@ -68,7 +68,9 @@ def test_a_warning_reaches_doctor_the_console_and_the_metrics_until_its_cause_en
     (hook := tmp_path / "hook").write_text("echo secret; exit 3")
     (logs := tmp_path / "logs").mkdir()
     flags = (f"--backup-dir={tmp_path}/backup", f"--backup-hook=sh {hook}", "--log-level=fatal")
-    with running([Server("petcd", *flags, f"--audit-log={logs}/audit")]) as (member,):
+    with running(
+        [Server("petcd", *flags, "--quota-backend-bytes=100000000", f"--audit-log={logs}/audit")]
+    ) as (member,):
         for ask in (command(member), own_route(member)):
             report = finding(ask, "backup_hook_failing", details="result exit code 3")
             assert "secret" not in json.dumps(report)
