@@ -37,6 +37,7 @@ LOCAL: Attributes = {
     " _epoch _promoted_s _start_s _checkpoint_interval_s",
     "Membership": "changes version_changes publication_requests",
     "Notes": "_trimmed",
+    "Quota": "bytes_max",
     "Store": "counts step_work",
     "Timeline": "_claim _claim_changes directory_id",
     "V2View": "stats _now_s _trimming",
