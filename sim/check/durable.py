@@ -181,7 +181,9 @@ class RecordingWal:
         self._wal.sync()
         self.record.synced()
 
-    def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None:
+    def save_snapshot(
+        self, index: int, term: int, conf_state: ConfState | None, stamp: bytes = b""
+    ) -> None:
         """See `Wal`."""
-        self._wal.save_snapshot(index, term, conf_state)
+        self._wal.save_snapshot(index, term, conf_state, stamp)
         self.record.snapshot(index, term)

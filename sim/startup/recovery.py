@@ -29,6 +29,7 @@ from sim.startup.volume import Volume
 FIRST_WRITES, SECOND_WRITES = (3, 1), (3, 1)
 # The flags --snapshot-count and --snapshot-catchup-entries.
 WHOLE_LOG, SHORT_LOG = (1000, 100), (2, 1)
+MISSED_WRITES = 4  # more than a short log holds
 
 
 class Image(NamedTuple):
@@ -76,12 +77,17 @@ class Recoveries(Faults):
             host.wipe()
             host.config = cluster.flags(host.name)
 
-    def roll_back(self, first_log: tuple[int, int], second_log: tuple[int, int]) -> None:
-        """Return a majority to earlier disks, and start the other host from each later disk."""
+    def roll_back(
+        self, first_log: tuple[int, int], second_log: tuple[int, int], *, installs: bool = False
+    ) -> None:
+        """Return a majority to earlier disks, and start the other host from each later disk.
+
+        With `installs`, a snapshot from the leader replaces that host's log before each copy.
+        """
         cluster, intact = self._cluster, self._random.choice(self._hosts)
         majority, shared = self._others(intact), set(self._evidence.written)
         earlier = {host: host.volume.copy() for host in majority}
-        images = self._run_first_history(intact, first_log)
+        images = self._run_first_history(intact, first_log, installs)
         for host in self._hosts:
             host.stop()
             host.volume = earlier.get(host, host.volume)
@@ -90,7 +96,7 @@ class Recoveries(Faults):
         are_whole = first_log == second_log == WHOLE_LOG
         for writes in SECOND_WRITES:
             self._begin_term(majority, second_log)
-            self._write(writes)
+            self._write(writes * MISSED_WRITES + 3 if installs else writes)
             cluster.wait(COMMIT_S)
             # A rejected probe moves the leader's next probe back, and a snapshot moves it forward.
             for image in images[::-1] if are_whole else images:
@@ -108,16 +114,29 @@ class Recoveries(Faults):
         self._retire(intact)
         self._remove(intact.volume.facts.member_id)
 
-    def _run_first_history(self, intact: Host, log: tuple[int, int]) -> list[Image]:
+    def _run_first_history(self, intact: Host, log: tuple[int, int], installs: bool) -> list[Image]:
         images = []
         for writes in FIRST_WRITES + self._random.choice(((), (1, 1))):
             self._begin_term(self._hosts, log)
             for _ in range(writes):
-                self._write(1)
+                if installs:
+                    self._catch_up_by_snapshot(intact)
+                else:
+                    self._write(1)
                 self._cluster.wait(COMMIT_S)
                 raft = _member(intact).node.raft
                 images.append(Image(intact.volume.copy(), raft.term, raft.log.last_index()))
         return images
+
+    def _catch_up_by_snapshot(self, host: Host) -> None:
+        cluster = self._cluster
+        cluster.network.partition({host.name})
+        cluster.expect("another leader", lambda: cluster.leader() not in (host, None))
+        self._write(MISSED_WRITES)
+        cluster.wait(COMMIT_S)
+        cluster.network.partition(set())
+        last = self._leader().log.last_index()
+        cluster.expect("a catch-up", lambda: _member(host).applied_index >= last)
 
     def _begin_term(self, hosts: list[Host], log: tuple[int, int]) -> None:
         for host in hosts:
@@ -181,7 +200,7 @@ def _has_noticed(host: Host) -> bool:
 
 # Each incident, with the number of members. Consecutive seeds run them in rotation.
 INCIDENTS: tuple[tuple[Callable[[Recoveries], None], int], ...] = (
-    (lambda run: run.roll_back(WHOLE_LOG, WHOLE_LOG), 3),
+    (lambda run: run.roll_back(SHORT_LOG, WHOLE_LOG, installs=True), 3),
     (lambda run: run.lose_quorum(run.force), 3),
     (lambda run: run.roll_back(WHOLE_LOG, SHORT_LOG), 3),
     (lambda run: run.lose_quorum(run.recover), 2),

@@ -39,15 +39,20 @@ def stamp_of(data: bytes) -> bytes:
     return data[start:] if start >= 0 and is_stamp_at(data, start) else b""
 
 
-def proposal_ms(data: bytes) -> int:
-    """Return the time in the stamp of an entry's payload, or 0 if the payload has no stamp."""
+def stamp_field(data: bytes) -> bytes:
+    """Return the last field of a protobuf message if that field is a stamp, and otherwise b""."""
     if not stamp_of(data):
-        return 0
+        return b""
     position, start = 0, len(data) - STAMP_BYTES
     try:
-        while position < start:  # A client's value could resemble a stamp.
+        while position < start:  # A client's value or a member ID could resemble a stamp.
             tag, position = read_varint(data, position)
             position = skip_field(data, position, len(data), tag)
     except (DecodeError, IndexError):
-        return 0
-    return int.from_bytes(data[-_TIME_BYTES:], "big") if position == start else 0
+        return b""
+    return data[start:] if position == start else b""
+
+
+def proposal_ms(data: bytes) -> int:
+    """Return the time in the stamp of an entry's payload, or 0 if the payload has no stamp."""
+    return int.from_bytes(stamp_field(data)[-_TIME_BYTES:], "big")

@@ -13,6 +13,10 @@ trigger them:
 
 A probe therefore carries the index and stamp of a recent entry in its context, which etcd ignores.
 So does the first append afterwards, because a follower may acknowledge more than the probe covered.
+
+The *last stamp* at an index is that of the last stamped entry up to the index. Log matching makes
+the last stamps of one history equal. Each node knows the exact value or none, so a log can keep the
+value of its compacted part: in memory, in the WAL's snapshot record, and in a snapshot's message.
 """
 
 from __future__ import annotations
@@ -25,27 +29,42 @@ from petcd.core.raft.log import RaftLog
 from petcd.core.raft.types import Message
 from petcd.wire.stamp import stamp_of
 
-# How far the leader looks back for a stamp. Between petcd members, only elections add no stamp.
+# How far a node looks back for a stamp. Between petcd members, only elections add no stamp.
 _SEARCHED_ENTRIES_MAX: Final = 16
 
 
 def append_context(log: RaftLog, index: int) -> bytes:
-    """Return the index and stamp of the last stamped entry up to `index`, or b""."""
-    for each in range(index, index - _SEARCHED_ENTRIES_MAX, -1):
+    """Return the last stamp at `index` after the index at which it was found, or b"" if unknown."""
+    first = log.first_index()
+    if not first - 1 <= index <= log.last_index():
+        return b""
+    for each in range(index, max(index - _SEARCHED_ENTRIES_MAX, first - 2), -1):
         if stamp := _stamp_at(log, each):
             return each.to_bytes(8, "big") + stamp
     return b""
+
+
+def last_stamp(log: RaftLog, index: int) -> bytes:
+    """Return the last stamp at `index`, or b"" if it is unknown."""
+    return stamp_of(append_context(log, index))
 
 
 def check_append(log: RaftLog, m: Message) -> None:
     """Raise OtherHistory if the leader's append contradicts `log`."""
     check_term(log, m.from_, m.index, m.log_term)
     if m.context and log.match_term(m.index, m.log_term):
-        _check_stamp(log, m.from_, int.from_bytes(m.context[:8], "big"), m.context[8:])
+        _check_stamp(log, m.from_, m.index, stamp_of(m.context))
     for entry in m.entries:
         check_term(log, m.from_, entry.index, entry.term)
         if log.match_term(entry.index, entry.term):
             _check_stamp(log, m.from_, entry.index, stamp_of(entry.data))
+
+
+def check_snapshot(log: RaftLog, m: Message, index: int, term: int) -> None:
+    """Raise OtherHistory if the leader's snapshot at (index, term) contradicts `log`."""
+    check_term(log, m.from_, index, term)
+    if log.match_term(index, term):
+        _check_stamp(log, m.from_, index, stamp_of(m.context))
 
 
 def check_term(log: RaftLog, leader_id: int, index: int, term: int) -> None:
@@ -57,13 +76,12 @@ def check_term(log: RaftLog, leader_id: int, index: int, term: int) -> None:
 
 
 def _check_stamp(log: RaftLog, leader_id: int, index: int, stamp: bytes) -> None:
-    own = _stamp_at(log, index)
-    if stamp and own and own != stamp:
+    if stamp and last_stamp(log, index) not in (b"", stamp):
         raise OtherHistory(leader_id, f"log entry {index}")
 
 
 def _stamp_at(log: RaftLog, index: int) -> bytes:
-    """The last compacted entry counts, because it can be the only one that both logs have."""
+    """The last compacted entry has the last stamp of all compacted entries."""
     if log.first_index() <= index <= log.last_index():
         return stamp_of(log.slice(index, index + 1, NO_LIMIT)[0].data)
     return log.storage.compacted_stamp() if index == log.storage.first_index() - 1 else b""

@@ -46,7 +46,7 @@ class Storage(Protocol):
         ...
 
     def compacted_stamp(self) -> bytes:
-        """The stamp of the entry before `first_index`, or b"" if it is unknown (see `history`)."""
+        """The last stamp before `first_index`, or b"" if it is unknown (see `history`)."""
         ...
 
     def first_index(self) -> int:
@@ -104,7 +104,7 @@ class MemoryStorage:
         return self._entries[at - 1].term
 
     def compacted_stamp(self) -> bytes:
-        """Return the stamp of the entry before `first_index`, or b"" if it is unknown."""
+        """Return the last stamp before `first_index`, or b"" if it is unknown."""
         return self._offset_stamp
 
     def first_index(self) -> int:
@@ -119,8 +119,8 @@ class MemoryStorage:
         """Return the latest snapshot."""
         return self._snapshot
 
-    def apply_snapshot(self, snapshot: Snapshot, last_data: bytes = b"") -> None:
-        """Replace the log with `snapshot`. `last_data` is the payload of its last entry, if known.
+    def apply_snapshot(self, snapshot: Snapshot, stamp: bytes = b"") -> None:
+        """Replace the log with `snapshot`. `stamp` is its last stamp, if known.
 
         Raises `SnapshotOutOfDate` if the storage already holds a snapshot with the same or a higher
         index.
@@ -132,7 +132,7 @@ class MemoryStorage:
         self._entries = []
         self._offset = snapshot.metadata.index
         self._offset_term = snapshot.metadata.term
-        self._offset_stamp = stamp_of(last_data)
+        self._offset_stamp = stamp
 
     def create_snapshot(self, index: int, conf_state: ConfState | None, data: bytes) -> Snapshot:
         """Create, store and return a snapshot at `index`. The entries remain until `compact`.
@@ -158,7 +158,10 @@ class MemoryStorage:
         if index > self.last_index():
             broken(f"compact {index} is out of bound lastindex({self.last_index()})")
         self._offset_term = self.term(index)
-        self._offset_stamp = stamp_of(self._entries[index - self._offset - 1].data)
+        for position in range(index - self._offset - 1, -1, -1):
+            if stamp := stamp_of(self._entries[position].data):
+                self._offset_stamp = stamp
+                break
         self._entries = self._entries[index - self._offset :]
         self._offset = index
 

@@ -68,7 +68,9 @@ class WriteAheadLog(Protocol):
 
     def sync(self) -> None: ...
 
-    def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None: ...
+    def save_snapshot(
+        self, index: int, term: int, conf_state: ConfState | None, stamp: bytes = b""
+    ) -> None: ...
 
     def release_to(self, index: int) -> None: ...
 
@@ -76,7 +78,9 @@ class WriteAheadLog(Protocol):
 
     def verify(self) -> Iterator[None]: ...
 
-    def rewrite(self, index: int, term: int, conf_state: ConfState, entries: list[Entry]) -> str:
+    def rewrite(
+        self, index: int, term: int, conf_state: ConfState, entries: list[Entry], stamp: bytes = b""
+    ) -> str:
         """Store the log after a snapshot again. Return why that was impossible, or ""."""
 
     def close(self) -> None: ...
@@ -197,7 +201,7 @@ class Opening:
                 entries, hard_state, applied, identity.NodeID, urls
             )
         position = SnapshotMetadata(conf_state, *start)
-        storage.apply_snapshot(Snapshot(b"", position), replay.start_data)
+        storage.apply_snapshot(Snapshot(b"", position), replay.start_stamp)
         storage.append(entries)
         storage.set_hard_state(hard_state)
         member = self._assemble(backend, storage, identity)

@@ -24,6 +24,7 @@ class MemoryWal:
     def __init__(self, metadata: bytes) -> None:
         self.metadata = metadata
         self.start = (0, 0)
+        self._start_stamp = b""
         self.bytes_written = 0
         self._unsynced: list[tuple[HardState | None, list[Entry]]] = []
         self._entries: list[Entry] = []  # Their indexes are consecutive.
@@ -56,10 +57,12 @@ class MemoryWal:
             # does neither, a snapshot has replaced the log, so drop all stored entries.
             del held[kept if 0 <= kept <= len(held) else 0 :]
 
-    def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None:
+    def save_snapshot(
+        self, index: int, term: int, conf_state: ConfState | None, stamp: bytes = b""
+    ) -> None:
         """Record that a snapshot up to `index` is durable."""
         self.sync()
-        self.start = (index, term)
+        self.start, self._start_stamp = (index, term), stamp
 
     def release_to(self, index: int) -> None:
         """Drop the entries before `index`, but keep any that are newer than the last snapshot."""
@@ -75,9 +78,11 @@ class MemoryWal:
         """Return no steps, since there are no files to read."""
         return iter(())
 
-    def rewrite(self, index: int, term: int, conf_state: ConfState, entries: list[Entry]) -> str:
+    def rewrite(
+        self, index: int, term: int, conf_state: ConfState, entries: list[Entry], stamp: bytes = b""
+    ) -> str:
         """Replace the stored entries with `entries`, which follow the snapshot at `index`."""
-        self.save_snapshot(index, term, conf_state)
+        self.save_snapshot(index, term, conf_state, stamp)
         self._entries = entries[:]
         return ""
 
@@ -95,4 +100,5 @@ class MemoryWal:
         replay.metadata = self.metadata
         replay.hard_state = self._hard_state
         replay.entries = [entry for entry in self._entries if entry.index > self.start[0]]
+        replay.start_stamp = self._start_stamp
         return replay

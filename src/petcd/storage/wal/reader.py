@@ -53,6 +53,7 @@ from petcd.storage.wal.segment import (
 )
 from petcd.storage.wal.tail import corruption_at
 from petcd.wire.fast.hot import DecodeError, parse_raft_entry
+from petcd.wire.stamp import stamp_field
 
 # The reader treats an entry as corrupt if its term exceeds the term of the last hard state by more
 # than this. Real terms grow by one per election. Such a jump occurs when a hard state record is
@@ -69,18 +70,18 @@ class Replay:
         entries: The contiguous entries after the start. Entries above ``hard_state.commit`` may
             still be overwritten.
         snapshots: All snapshot records that were read.
-        start_data: The payload of the entry at the start position, or b"" if the WAL lacks it.
+        start_stamp: The last stamp at the start position, or b"" if the WAL lacks it.
         torn_bytes: The size of the torn tail that was skipped, or 0 for a clean end.
     """
 
-    __slots__ = ("entries", "hard_state", "metadata", "snapshots", "start_data", "torn_bytes")
+    __slots__ = ("entries", "hard_state", "metadata", "snapshots", "start_stamp", "torn_bytes")
 
     def __init__(self) -> None:
         self.metadata = b""
         self.hard_state = HardState()
         self.entries: list[Entry] = []
         self.snapshots: list[SnapshotRecord] = []
-        self.start_data = b""
+        self.start_stamp = b""
         self.torn_bytes = 0
 
 
@@ -197,14 +198,12 @@ class WalReader:
                     else:
                         entries.clear()
                         self._term_at_start = term if index == start else 0
-                        if index == start and term == self.start_term:
-                            self.replay.start_data = payload
                     self.last_index = index
                 elif kind == STATE:
                     closed = True
                     self._take_state(data, offset)
                 elif kind == SNAPSHOT:
-                    self._take_snapshot(parse_snapshot(data))
+                    self._take_snapshot(parse_snapshot(data), stamp_field(data))
                 elif kind == METADATA:
                     self._take_metadata(data, offset)
                     has_header = True
@@ -241,7 +240,7 @@ class WalReader:
             raise self._corrupt(offset, "a hard state has unexpected fields")
         self.replay.hard_state = state
 
-    def _take_snapshot(self, snapshot: SnapshotRecord) -> None:
+    def _take_snapshot(self, snapshot: SnapshotRecord, stamp: bytes) -> None:
         self.replay.snapshots.append(snapshot)
         self.last_index = max(self.last_index, snapshot.index)
         if snapshot.index == self.start_index:
@@ -249,7 +248,7 @@ class WalReader:
                 raise WalSnapshotNotFound(self.directory, self.start_index, self.start_term)
             if not self.matched and self._term_at_start not in (0, snapshot.term):
                 self.replay.entries.clear()
-            self.matched = True
+            self.matched, self.replay.start_stamp = True, stamp
 
     def _take_metadata(self, data: bytes, offset: int) -> None:
         if self._has_metadata and data != self.replay.metadata:

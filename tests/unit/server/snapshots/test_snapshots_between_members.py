@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from petcd.core.raft.history import last_stamp
 from petcd.core.raft.types import Message, MessageType, Snapshot
 from petcd.server.snapshots.sender import CATCH_UP_S, INSTALL_BYTES_PER_S_MIN
 from petcd.storage.backend import BUCKETS
@@ -103,6 +104,18 @@ def test_a_member_that_lags_beyond_the_log_gets_a_snapshot(trio: Any) -> None:
     trio.start(name)
     put_many(trio, 3, b"again")
     agree(trio)
+
+
+def test_an_installed_snapshot_keeps_its_last_stamp_through_a_restart(trio: Any) -> None:
+    name = lose_one(trio)
+    seen = installs(trio)
+    trio.net.heal()
+    trio.run(5.0)
+    [(_, index)] = seen
+    [stamp] = {last_stamp(trio[each].member.node.raft.log, index) for each in "abc"}
+    trio.crash(name)
+    trio.start(name)
+    assert trio[name].member.raft_storage.compacted_stamp() == stamp != b""
 
 
 def test_one_snapshot_is_enough_however_long_it_takes_to_get_it_ready(trio: Any) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import ProposalDropped
-from petcd.core.raft.history import check_append, check_term
+from petcd.core.raft.history import check_append, check_snapshot, check_term
 from petcd.core.raft.kinds import NONE, MessageType, ReadOnlyOption
 from petcd.core.raft.logger import DEBUG, ERROR, INFO
 from petcd.core.raft.membership import restore_snapshot
@@ -107,7 +107,7 @@ def handle_snapshot(r: Raft, m: Message) -> None:
     for example because it is outdated, acknowledge this node's commit index instead."""
     snapshot = Snapshot() if m.snapshot is None else m.snapshot
     meta = snapshot.metadata
-    check_term(r.log, m.from_, meta.index, meta.term)
+    check_snapshot(r.log, m, meta.index, meta.term)
     restored = restore_snapshot(r, snapshot)
     if r.logger.level <= INFO:
         r.logger.info(
