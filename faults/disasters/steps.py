@@ -64,19 +64,16 @@ class Sequence(NamedTuple):
         return "\n".join([f"{self.size} members with {flags}{security}", *lines])
 
     def wipes_half(self) -> bool:
-        """Whether a quorum needs an erased member to which etcd would give its old ID and vote.
-
-        That is one of two members, or added members that are at least half of their cluster.
-        """
-        added: set[int] = set()
-        voters = self.size
+        """Whether a step erases at least half of the voters, and no recovery or restore follows."""
+        voters, is_wiped = set(range(1, self.size + 1)), False
         for action, hosts, peers in self.steps:
-            if action in (Action.ADD, Action.PROMOTE):
-                added, voters = added | set(hosts), len(peers) + 1
-            is_half = self.size == 2 or 2 * len(added & set(hosts)) >= voters
-            if is_half and action in (Action.WIPE, Action.DELETE):
-                return True
-        return False
+            if action in (Action.RECOVER, Action.FORCE, Action.RESTORE, Action.RESTORE_SAME_TOKEN):
+                voters, is_wiped = set(hosts), False
+            elif action in (Action.ADD, Action.PROMOTE):
+                voters = {*hosts, *peers}
+            elif action in (Action.WIPE, Action.DELETE):
+                is_wiped |= 2 * len(voters & set(hosts)) >= len(voters)
+        return is_wiped
 
     def encode(self) -> str:
         steps = [(step.action.name, step.hosts, step.peers) for step in self.steps]

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 ETCD = "etcd-3.7"
+LAST_RELEASE = "0.5.0"
 RUNS = 3
 CRASH_LOOP = 2  # crashes in one run
 
@@ -131,7 +132,7 @@ def _judge_outage(
             return
     if harm := next(filter(None, (_harm_beyond(run, outcome) for run in runs)), ""):
         verdict.notes.append(f"is down, while {ETCD} serves but {harm}")
-    elif has_wiped_half:
+    elif has_wiped_half and not all(reference(LAST_RELEASE, n).serving for n in range(RUNS)):
         # The members cannot tell this case from the sequence `one-of-two-is-late`, in which the
         # vote of the empty member loses writes.
         verdict.notes.append(f"is down, while {ETCD} serves after the loss of half of the disks")

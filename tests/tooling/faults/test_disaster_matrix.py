@@ -33,15 +33,25 @@ def test_a_write_that_one_of_two_clusters_serves_is_kept_only_if_the_reference_s
     assert verdict_of(outcome, [UP] * 3, [outcome]).failures
 
 
-def test_an_outage_is_listed_if_one_of_two_members_has_lost_its_disk() -> None:
-    verdict = judge(DOWN, [ETCD], lambda name, index: UP, has_wiped_half=True)
+def test_an_outage_after_lost_disks_is_accepted_only_if_the_last_release_is_down_too() -> None:
+    verdict = judge(DOWN, [ETCD], lambda name, _: UP if name == ETCD else DOWN, has_wiped_half=True)
     assert verdict.notes and not verdict.failures
+    assert judge(DOWN, [ETCD], lambda name, _: UP, has_wiped_half=True).failures
 
 
-@pytest.mark.parametrize(("wiped", "expected"), [("45", True), ("4", False), ("14", False)])
-def test_only_added_members_count_as_the_wiped_half_of_three(wiped: str, expected: bool) -> None:
-    steps = parse_steps(f"recover 1, add 4 1, add 5 14, wipe {wiped}")
-    assert Sequence(3, False, steps).wipes_half() == expected
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        ("wipe 12", True),
+        ("wipe 1", False),
+        ("wipe 12, force 3", False),
+        ("recover 1, wipe 23", False),
+        ("recover 1, add 4 1, wipe 4", True),
+        ("recover 1, add 4 1, add 5 14, wipe 4", False),
+    ],
+)
+def test_only_voters_since_the_last_recovery_count_as_the_wiped_half(steps, expected) -> None:
+    assert Sequence(3, False, parse_steps(steps)).wipes_half() == expected
 
 
 def test_a_seed_always_draws_the_same_sequence() -> None:
