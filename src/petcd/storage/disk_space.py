@@ -6,7 +6,7 @@ A member exits if its WAL or its database cannot grow, so the space goes to thes
     a reserve, for the next writes    `reserve_bytes`; no copy and no backup takes it
     the WAL                           `wal_bytes`
     the database                      `pages_bytes_max`, which `lmdb.file_space` enforces
-    one copy of the database          `DiskSpace`: a defragmentation, a catch-up or a download
+    one copy of the database          `DiskSpace`: defragmentation, catch-up, download, verification
     the backup                        what `member_claim` leaves; see `backup.space`
 
 `planned_bytes` gives the disk that holds all of these at a full quota. The plan consists only of

@@ -129,7 +129,9 @@ class BackupService:
             failed=self._failed,
             diverged=set(),
             data_bytes=lambda: self._runtime.in_use_bytes,
-            claim=MemberClaim(directory.path, config, engine.opened.backend, quota_bytes),
+            claim=MemberClaim(
+                directory.path, config, engine.opened.backend, quota_bytes, self._verifier
+            ),
         )
         self._capture = Capture(engine, environment, self)
         # The entries that --force-new-cluster replays may never have been committed before.

@@ -32,6 +32,7 @@ class Verifier:
     `timeline` returns the member's timeline, or "" while it is not restorable yet. `failed` is
     called after each failed attempt.
     `verified_s` is the Unix time of the last success, or 0. `is_failing` tells the last result.
+    `scratch` is the temporary directory of the latest verification, or "".
     """
 
     def __init__(
@@ -43,6 +44,7 @@ class Verifier:
     ) -> None:
         self.verified_s = 0.0
         self.is_failing = False
+        self.scratch = ""
         self._config = config
         self._timeline = timeline
         self._failed = failed
@@ -76,7 +78,7 @@ class Verifier:
             # The member removes the scratch directory, because a killed command cannot.
             parent = self._config.verify_directory or None
             with TemporaryDirectory(prefix="petcd-verify-", dir=parent) as scratch:
-                command = self._command(scratch)
+                self.scratch, command = scratch, self._command(scratch)
                 return run_command(command, timeout_s=TIMEOUT_S, cancelled=self._closed)
         except OSError as error:
             return f"cannot use the scratch directory: {error}"

@@ -35,6 +35,7 @@ from petcd.storage.backup.planning import Plan, plan_from
 from petcd.storage.backup.reading import read_records
 from petcd.storage.backup.records import End, Hash, Record, Rows
 from petcd.storage.backup.replay import Progress, open_plan
+from petcd.storage.disk_space import DiskSpace
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database
 
@@ -249,7 +250,8 @@ def _restore(
     ):
         path = os.path.join(directory, "db")
         compacted = None if expected is None else expected.compact_revision
-        write_database(path, state.buckets(compact_revision=compacted))
+        space = DiskSpace(directory)  # A member may be using the same disk.
+        write_database(path, state.buckets(compact_revision=compacted), expect=space.demand)
         found = None if expected is None else _hash_of(path, expected)
     if expected is None or found == expected.value:
         report.checks.append(Check(state.timeline, plan.revision, found, len(plan.steps) - 1))

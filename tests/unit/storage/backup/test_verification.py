@@ -8,6 +8,7 @@ import pytest
 from petcd.storage.backup.ancestry import choose_lineage
 from petcd.storage.backup.catalog import read_timeline
 from petcd.storage.backup.encryption import Keys
+from petcd.storage.backup.errors import BackupError
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.retention import expire
@@ -36,6 +37,13 @@ def test_the_newest_hash_is_compared_from_a_snapshot_and_through_segments(tmp_pa
     assert (report.files, report.problems, report.warnings) == (6, [], [])
     assert [check[:3] for check in report.checks] == [("t", revision, value)] * 2
     assert report.checks[1].segments >= 2
+
+
+def test_the_test_restore_stops_before_it_fills_the_disk(tmp_path: Path, monkeypatch) -> None:
+    write_backup(tmp_path)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: (1 << 30, (1 << 30) - 100, 100))
+    with pytest.raises(BackupError, match="No space left on device"):
+        verify(str(tmp_path), None)
 
 
 def test_hashes_match_after_any_entry_including_compactions_and_empty_stores(
