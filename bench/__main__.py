@@ -27,6 +27,7 @@ from bench.loads import proxy, storm
 from bench.measures import BY_NAME
 from bench.neighbours import command as neighbours
 from bench.overload import command as overload
+from bench.recipes import command as recipes
 from bench.report import Report, Runs, machine, text, write_json, write_pages
 from bench.scale import command as scale
 from bench.usage import command as usage
@@ -50,6 +51,7 @@ SUITES = {
     "backup": (backup.options, backup.run),
     "scale": (scale.options, scale.run),
     "growth": (growth.options, growth.run),
+    "recipes": (recipes.options, recipes.run),
     "aging": (aging.options, aging.run),
     "usage": (usage.options, usage.run),
 }

@@ -21,7 +21,7 @@ SECTIONS = {
     "Leases and watches": "Lease Watch",
     "Cluster administration": "Members Maintenance AllLeases Users Roles",
     "Recipes": "Lock Election Singleton Leadership Registry Registration Service Balancer Cache "
-    "Queue Job Topic Message Group Barrier DoubleBarrier Counter",
+    "Queue Job JobCounts JobInfo Topic Message Group Barrier DoubleBarrier Counter",
     "Embedded server": "Server Clock",
     "Result types": " ".join(f"results.{name}" for name in petcd.results.__all__),
 }

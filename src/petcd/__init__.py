@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from petcd.client.blocking.recipes.topic import Group, Message, Topic
     from petcd.client.blocking.watches import Watch
     from petcd.client.codecs import BYTES, JSON, TEXT, Codec
+    from petcd.client.job_reports import JobCounts, JobInfo
     from petcd.client.results import Event, KeyValue
     from petcd.client.settings import Tls
     from petcd.client.transactions import Delete, Get, Key, Put, Txn
@@ -112,6 +113,8 @@ __all__ = [
     "Get",
     "Group",
     "Job",
+    "JobCounts",
+    "JobInfo",
     "Key",
     "KeyValue",
     "Leadership",
@@ -144,6 +147,7 @@ _HOMES = {
     "client.blocking.client": ("Client",),
     "client.blocking.leases": ("Lease",),
     "client.codecs": ("BYTES", "JSON", "TEXT", "Codec"),
+    "client.job_reports": ("JobCounts", "JobInfo"),
     "client.results": ("Event", "KeyValue"),
     "client.settings": ("Tls",),
     "client.transactions": ("Delete", "Get", "Key", "Put", "Txn"),

@@ -123,6 +123,8 @@ ROOT = Group(
                     Entry("push", "Add jobs to a queue", _QUEUE + "PUSH"),
                     Entry("pull", "Take a job from a queue and process it", _QUEUE + "PULL"),
                     Entry("list", "List the jobs in a queue", _QUEUE + "LIST"),
+                    Entry("status", "Count the jobs of a queue by state", _QUEUE + "STATUS"),
+                    Entry("purge", "Delete the jobs of a queue", _QUEUE + "PURGE"),
                     Entry("revive", "Requeue the dead-letter jobs of a queue", _QUEUE + "REVIVE"),
                 ),
             ),
@@ -137,6 +139,7 @@ ROOT = Group(
                     Entry(
                         "pull", "Process a topic's messages in a consumer group", _TOPIC + "PULL"
                     ),
+                    Entry("status", "Show the lag of a topic's consumer groups", _TOPIC + "STATUS"),
                 ),
             ),
             Entry(

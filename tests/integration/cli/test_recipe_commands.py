@@ -66,7 +66,7 @@ def test_a_job_that_fails_too_often_is_dead_until_it_is_revived(command: Run) ->
 class LateQueue:
     """Has one job, which is lost while it is worked on."""
 
-    value = b"to ann"
+    value, error = b"to ann", None
 
     def __init__(self) -> None:
         self.jobs = [self]

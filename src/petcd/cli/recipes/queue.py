@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+
 from petcd.base.go_text.units import SECOND
-from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
-from petcd.cli.framework.flags import DURATION, UINT, Flag
+from petcd.cli.framework.flags import BOOL, DURATION, STRING, UINT, Flag
 from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
 from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, values
+from petcd.cli.recipes.counts import print_counts
+from petcd.cli.recipes.outages import reporting_outages
 from petcd.cli.recipes.worker import FLAGS, check_command, work
+from petcd.client.blocking.recipes.group import Group
+from petcd.client.blocking.recipes.queue import Queue
+from petcd.client.codecs import to_bytes
 from petcd.client.errors import ClientError
 from petcd.tools.keys.names import shown
 
@@ -26,7 +34,7 @@ def push(session: Session) -> None:
     ):
         try:
             for job in values(session):
-                queue.push(job, priority=flags.integer("priority"))
+                queue.push(job, priority=flags.integer("priority"), delay=flags.seconds("delay"))
                 pushed += 1
         except ClientError as error:
             before = f"; {pushed} earlier job(s) were pushed" if pushed else ""
@@ -40,25 +48,59 @@ def pull(session: Session) -> None:
     with (
         open_client(session, f"{name}/") as client,
         client.queue(name, ttl=ttl, attempts=attempts) as queue,
+        reporting_outages(session, queue),
     ):
         work(session, queue, command)
 
 
-def list_jobs(session: Session) -> None:
-    name, is_json = name_of(session, "queue"), wants_json(session.flags)
-    jobs, claims, dead = f"{name}/jobs/", f"{name}/claims/", f"{name}/dead/"
+@contextmanager
+def _open_queue(session: Session) -> Iterator[Queue[bytes]]:
+    """Open the named queue, or the existing consumer group TOPIC/groups/GROUP."""
+    name = name_of(session, "queue")
+    topic, _, group = name.rpartition("/groups/")
     with open_client(session, f"{name}/") as client:
-        taken = {kv.key.removeprefix(claims) for kv in client.scan(prefix=claims, keys_only=True)}
-        for prefix in (jobs, dead):
-            for kv in client.scan(prefix=prefix):
-                place = kv.key.removeprefix(prefix)
-                state = "dead" if prefix == dead else "taken" if place in taken else "waiting"
-                priority = int(place.partition("/")[0])
-                if is_json:
-                    job = {"priority": priority, "state": state, "value": kv.value}
-                    session.console.line(json_record(job))
-                else:
-                    session.console.line(f"{priority:<3} {state:<7} {shown(kv.value)}")
+        is_group = topic and client.get(f"{name}/position") is not None
+        with closing(client.topic(topic).group(group) if is_group else client.queue(name)) as queue:
+            yield queue
+
+
+def _only_name(session: Session) -> None:
+    if session.args[1:]:
+        raise CommandError(
+            BAD_ARGUMENTS, f"unexpected argument {session.args[1]!r}: name one queue"
+        )
+
+
+def list_jobs(session: Session) -> None:
+    is_json = wants_json(session.flags)
+    with _open_queue(session) as queue:
+        for job in queue.jobs():
+            state = "taken" if job.state == "running" else job.state  # Scripts match this word.
+            error = None if job.last_error is None else to_bytes(job.last_error)
+            if is_json:
+                fields = {"priority": job.priority, "state": state, "value": job.value}
+                errors = {} if error is None else {"last_error": error}
+                session.console.line(json_record({**fields, **errors}))
+            elif error is not None and session.flags.boolean("errors"):
+                session.console.line(
+                    f"{job.priority:<3} {state:<7} {shown(job.value)}\t{shown(error)}"
+                )
+            else:
+                session.console.line(f"{job.priority:<3} {state:<7} {shown(job.value)}")
+
+
+def status(session: Session) -> None:
+    _only_name(session)
+    with _open_queue(session) as queue:
+        print_counts(
+            session, {session.args[0]: queue.counts()}, are_groups=isinstance(queue, Group)
+        )
+
+
+def purge(session: Session) -> None:
+    _only_name(session)
+    with _open_queue(session) as queue:
+        session.console.line(queue.purge(session.flags.string("states").split(",")))
 
 
 def revive(session: Session) -> None:
@@ -88,6 +130,7 @@ rejects new jobs.""",
             "job priority from 0 to 999; lower numbers are delivered first",
             guard=None,
         ),
+        Flag("delay", DURATION, 0, "least time before the job is delivered", guard=None),
         Flag(
             "max-jobs",
             UINT,
@@ -122,10 +165,41 @@ LIST = Command(
     """
 Prints the priority, state and content of each job in the queue <name>, in delivery order.
 
-The state is "waiting", "taken" (a worker is processing the job) or "dead" (the job used up its
+The state is "waiting", "delayed", "taken" (the job is running) or "dead" (the job used up its
 delivery attempts and is in the dead-letter queue).""",
-    (("% queue list mails", "list all jobs"),),
+    (
+        ("% queue list mails", "list all jobs"),
+        ("% queue list --errors mails", "also show why jobs failed"),
+    ),
+    (Flag("errors", BOOL, False, "print each job's last error after a tab", guard=None), WRITE_OUT),
+)
+STATUS = Command(
+    "status <name>",
+    status,
+    """
+Prints the numbers of waiting, delayed, running and dead jobs in the queue <name>.""",
+    (("% queue status mails", "count the jobs"),),
     (WRITE_OUT,),
+)
+PURGE = Command(
+    "purge <name>",
+    purge,
+    """
+Deletes the waiting and delayed jobs of the queue <name>, and prints their number. Running jobs are
+never deleted. To purge a consumer group, use the name TOPIC/groups/GROUP.""",
+    (
+        ("% queue purge mails", "delete the waiting and delayed jobs"),
+        ("% queue purge --states dead mails", "empty the dead-letter queue"),
+    ),
+    (
+        Flag(
+            "states",
+            STRING,
+            "waiting,delayed",
+            "comma-separated states of the jobs to delete: waiting, delayed, dead",
+            guard=None,
+        ),
+    ),
 )
 REVIVE = Command(
     "revive <name>",

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator
 
-from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
+from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, DURATION, UINT, Flag
 from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
 from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, values
+from petcd.cli.recipes.counts import print_counts
+from petcd.cli.recipes.outages import reporting_outages
 from petcd.cli.recipes.queue import WEEK
 from petcd.cli.recipes.worker import FLAGS, check_command, work
+from petcd.client.blocking.client import Client
 
 AFTER = Flag(
     "after",
@@ -37,10 +41,16 @@ def publish(session: Session) -> None:
 def subscribe(session: Session) -> None:
     name, flags = name_of(session, "topic"), session.flags
     left, is_json = flags.integer("count"), wants_json(flags)
-    with open_client(session, f"{name}/") as client, client.topic(name) as topic:
+    with (
+        open_client(session, f"{name}/") as client,
+        client.topic(name) as topic,
+        reporting_outages(session, topic),
+    ):
         for message in topic.subscribe(_after(session)):
             if is_json:
                 fields = {"position": message.position, "value": message.value}
+                if message.skipped:
+                    fields["skipped"] = message.skipped
                 session.console.line(json_record(fields))
             else:
                 position = [message.position] if flags.boolean("positions") else []
@@ -62,8 +72,25 @@ def pull(session: Session) -> None:
         open_client(session, f"{name}/") as client,
         client.topic(name, ttl=ttl) as topic,
         topic.group(group_name, after=_after(session), attempts=attempts) as group,
+        reporting_outages(session, group),
     ):
         work(session, group, command)
+
+
+def status(session: Session) -> None:
+    name = name_of(session, "topic")
+    with open_client(session, f"{name}/") as client, client.topic(name) as topic:
+        groups = list(_groups(client, f"{name}/groups/"))
+        if missing := [group for group in session.args[1:] if group not in groups]:
+            raise CommandError(ERROR, f"the topic {name!r} has no consumer group {missing[0]!r}")
+        counts = {group: topic.group(group).counts() for group in session.args[1:] or groups}
+        print_counts(session, counts, are_groups=True)
+
+
+def _groups(client: Client[bytes], prefix: str) -> Iterator[str]:
+    for pair in client.scan(prefix=prefix, keys_only=True):
+        if pair.key.endswith("/position"):
+            yield pair.key.removeprefix(prefix).removesuffix("/position")
 
 
 def _after(session: Session) -> int | None:
@@ -102,7 +129,8 @@ SUBSCRIBE = Command(
 Prints each message of the topic <name> on its own line, until Ctrl-C or SIGTERM.
 
 Every subscriber receives all messages in the same order. To resume later, save the last position
-and pass it to --after. The subscriber then misses only messages that are no longer retained.""",
+and pass it to --after. The subscriber then misses only messages that are no longer retained, and
+prints their number to stderr.""",
     (
         ("% topic subscribe prices", "print new messages"),
         ("% topic subscribe --after 0 --positions prices", "start at the oldest retained message"),
@@ -125,4 +153,14 @@ message that no other worker has taken, and processes it as `petcd queue pull` p
 --after applies only to the first worker, which creates the group.""",
     (("% topic pull --each visits billing -- ./bill", "run one worker of the group billing"),),
     (AFTER, *FLAGS),
+)
+STATUS = Command(
+    "status <name> [group ...]",
+    status,
+    """
+Prints the numbers of waiting, delayed, running and dead messages for each consumer group of the
+topic <name>. The lag is the number of messages that the group has not finished. Skipped messages
+were deleted before the group read them.""",
+    (("% topic status visits", "show how far each group is behind"),),
+    (WRITE_OUT,),
 )

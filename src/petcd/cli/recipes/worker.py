@@ -57,6 +57,8 @@ def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
         signal.signal(signal.SIGTERM, lambda *_: queue.stop())
     while True:
         job = queue.pull(flags.seconds("wait") or None)
+        if job is None and (error := queue.error):  # The queue may not be empty.
+            raise CommandError(ERROR, f"timed out waiting for a job: {error}")
         if job is None and (is_endless or queue.state == "closed"):
             return
         if job is None:
@@ -80,7 +82,10 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str], *, delays: bo
             session.console.flush()
     except BaseException as error:
         with suppress(ClientError):  # if requeueing fails, the job is redelivered after --ttl
-            job.again(job.retry_delay if delays and isinstance(error, Failed) else 0)
+            if isinstance(error, Failed):
+                job.again(job.retry_delay if delays else 0, error=str(error))
+            else:
+                job.again()
         raise
     try:
         is_done = job.done()

@@ -3,12 +3,13 @@
 //     NAME/LEASE              a waiter of a lock or election, attached to the lease whose hexadecimal ID ends the key
 //     NAME/read/LEASE         a reader of a read-write lock; NAME/write/LEASE is a writer
 //     NAME/jobs/PRIORITY/...  a job; NAME/claims/... is a worker's claim, and NAME/dead/... a dead-lettered job
+//     TOPIC/groups/GROUP/position   a consumer group, which is also a queue
 //     services/NAME/ADDRESS   {"Op": 0, "Addr": ADDRESS, "Metadata": ...}; a namespace may precede it
 //
 // Every search covers all keys that the user can read. The state of a lock or queue comes from its own
 // key range, so the state does not depend on which keys the search has seen.
 
-import { call, pages, read, search, timeToLive } from "./api.js";
+import { call, get, pages, read, search, timeToLive } from "./api.js";
 import { endOf, fromBase64, textOf } from "./bytes.js";
 import { parseJson } from "./integers.js";
 import { idOf } from "./leases.js";
@@ -19,6 +20,8 @@ const SERVICES = "services/";
 const WAITER = /^(.*)\/(-?[0-9a-f]{1,16})$/s;
 const SIDE = /^(.*)\/(read|write)$/s;
 const JOB = /^(.*)\/(jobs|dead)\/\d{3}\/[^/]+$/s;
+const GROUP = /^(.+)\/groups\/.*$/s;
+const POSITION = /^(.+\/groups\/.*)\/position$/s;
 const KEYS_PER_READ = 2000;
 const KEYS_PER_REQUEST = 100; // reading this many key names takes about as long as one more request
 const GRANTED_DIGITS = 12; // a lease ID that the cluster chose has at least this many hexadecimal digits
@@ -98,15 +101,16 @@ export async function lockState({ name, isReadWrite }, shown) {
 
 // -- queues ---------------------------------------------------------------------------------------
 
-/** Return the names of all queues that have a job or a dead-lettered job, sorted. */
+/** Return the names of all consumer groups, and of all queues that have a job or a dead-lettered job, sorted. */
 export async function findQueues(signal) {
   const names = new Set();
-  for (const text of ["/jobs/", "/dead/"]) {
+  for (const text of ["/jobs/", "/dead/", "/position"]) {
     for (const { start, end } of may.readRanges()) {
       for (let next = start; next !== null && (end === "\0" || next < end);) {
         const page = await search({ start: next, end }, text, false, signal);
         const jobs = page.found.map(({ key }) => JOB.exec(key));
         jobs.filter(Boolean).forEach(([, name]) => names.add(name));
+        page.found.map(({ key }) => POSITION.exec(key)).filter(Boolean).forEach(([, name]) => names.add(name));
         const last = page.next && jobs.at(-1);
         const after = last ? endOf(`${last[1]}/${last[2]}/`) : ""; // skip the other jobs of a long queue
         next = page.next && after > page.next ? after : page.next;
@@ -116,15 +120,48 @@ export async function findQueues(signal) {
   return [...names].sort();
 }
 
-/** Return the numbers of a queue's jobs that are `waiting`, `taken` by a worker, and `dead`. */
+/** Return the topic of a queue whose name is that of a consumer group. */
+export const topicOf = (name) => GROUP.exec(name)?.[1];
+
+/** Return the numbers of `waiting`, `delayed`, `running` and `dead` jobs, and a group's `lag` and `skipped` messages.
+ * The rules are those of the Python client's `inventory` and `group` modules. */
 export async function queueState(name) {
-  const claims = await under(`${name}/claims/`, { keys_only: true });
-  const then = { count_only: true, revision: claims.revision };
-  const [jobs, dead] = [await under(`${name}/jobs/`, then), await under(`${name}/dead/`, then)];
-  // An expired job is deleted before its claim, so a claim counts only if its job exists.
-  const held = await mapInTurns(claims.kvs, ({ key }) => read(`${name}/jobs/${key.slice(`${name}/claims/`.length)}`, "", then));
-  const taken = held.filter((job) => job.count).length;
-  return { waiting: jobs.count - taken, taken, dead: dead.count };
+  const { count, revision } = await under(`${name}/jobs/`, { count_only: true });
+  const dead = (await under(`${name}/dead/`, { count_only: true, revision })).count;
+  const held = { delayed: 0, running: 0 };
+  const claims = `${name}/claims/`;
+  let stored = []; // the latest page of job keys
+  let isLastPage = false;
+  for await (const page of pages(claims, endOf(claims), revision, KEYS_PER_READ)) {
+    for (const { key, value, lease } of page.kvs) {
+      const job = `${name}/jobs/${key.slice(claims.length)}`;
+      if (!isLastPage && !(job <= stored.at(-1))) {
+        stored = (await read(job, endOf(`${name}/jobs/`), { keys_only: true, limit: KEYS_PER_READ / 4, revision })).kvs.map((kv) => kv.key);
+        isLastPage = stored.length < KEYS_PER_READ / 4;
+      }
+      // An expired job is deleted before its claim, so a claim counts only if its job exists.
+      if (lease !== "0" && stored.includes(job)) held[value ? "running" : "delayed"]++;
+    }
+  }
+  const group = await groupState(name, revision);
+  const unfinished = count + (group?.unread ?? 0);
+  return { waiting: unfinished - held.delayed - held.running, ...held, dead, lag: group && unfinished, skipped: group?.skipped };
+}
+
+/** Return the numbers of a consumer group's `unread` and `skipped` messages, or null for another queue. */
+async function groupState(name, revision) {
+  const topic = topicOf(name);
+  const position = topic && (await get(`${name}/position`, revision))?.value;
+  if (!/^\d+$/.test(position)) return null;
+  // A count ignores filters. Keys sort almost by position, so list only the messages on the wrong side.
+  const [messages, after] = [`${topic}/messages/`, BigInt(position)];
+  const middle = messages + after.toString(16).padStart(16, "0");
+  const late = await read(messages, middle, { keys_only: true, revision, min_create_revision: after + 1n });
+  const early = await read(middle, endOf(messages), { keys_only: true, revision, max_create_revision: after || 1n });
+  const unread = early.count - early.kvs.length + late.kvs.length;
+  const [, counted, passed, skipped = 0] = /^(\d+) (-?\d+) (\d+)$/.exec((await get(`${name}/progress`, revision))?.value) ?? [];
+  const published = counted === position && (await get(`${topic}/published`, revision));
+  return { unread, skipped: Number(skipped) + (published ? Math.max(Number(published.version) - Number(passed) - unread, 0) : 0) };
 }
 
 // -- services -------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@ import { button, fill, h } from "./dom.js";
 import { idOf, revokeButton } from "./leases.js";
 import { Listing } from "./listing.js";
 import { may } from "./permissions.js";
-import { findLocks, findQueues, findServices, lockState, queueState } from "./recipe_keys.js";
+import { findLocks, findQueues, findServices, lockState, queueState, topicOf } from "./recipe_keys.js";
 import { t } from "./words.js";
 
 const KEYS_SHOWN = 5;
@@ -31,7 +31,7 @@ export class RecipesPage {
       title: t("Locks and elections"), heads: [t("Name"), t("Held by"), t("Since revision"), t("Waiting"), ""], row: (lock) => this.#lockRow(lock),
       hint: t("The keys of a semaphore do not record its number of seats. If a semaphore has several seats, its first waiters are holders too."),
     });
-    this.queues = new Listing({ title: t("Queues"), heads: [t("Name"), t("Waiting"), t("In progress"), t("Dead-lettered")], row: queueRow });
+    this.queues = new Listing({ title: t("Queues"), heads: [t("Name"), t("Waiting"), t("Delayed"), t("Running"), t("Dead-lettered"), t("Group lag"), t("Skipped")], row: queueRow });
     this.services = new Listing({ title: t("Services"), heads: [t("Name"), t("Instances"), t("Addresses")], row: serviceRow });
     this.element = h("div", { class: "page recipes" },
       h("header", { class: "bar" }, h("h1", {}, t("Locks, queues and services")), this.filter, button(t("Refresh"), () => this.show())),
@@ -98,9 +98,13 @@ export class RecipesPage {
 }
 
 async function queueRow(name) {
-  if (!mayReadAll(name, ["jobs/", "claims/", "dead/"])) return denied(name, 3);
-  const { waiting, taken, dead } = await queueState(name);
-  return h("tr", {}, h("td", {}, h("b", {}, show(name))), number(t("Waiting"), waiting), number(t("In progress"), taken), number(t("Dead-lettered"), dead));
+  const topic = topicOf(name);
+  const mayReadTopic = !topic || (mayReadAll(name, ["position", "progress"]) && mayReadAll(topic, ["messages/", "published"]));
+  if (!mayReadAll(name, ["jobs/", "claims/", "dead/"]) || !mayReadTopic) return denied(name, 6);
+  const { waiting, delayed, running, dead, lag, skipped } = await queueState(name);
+  return h("tr", {}, h("td", {}, h("b", {}, show(name))),
+    number(t("Waiting"), waiting), number(t("Delayed"), delayed), number(t("Running"), running), number(t("Dead-lettered"), dead),
+    number(t("Group lag"), lag ?? "–"), number(t("Skipped"), skipped ?? "–"));
 }
 
 function serviceRow({ path, name, instances }) {

@@ -1,69 +1,187 @@
-"""Finds the unclaimed jobs at the front of a queue.
+"""Finds the first unclaimed jobs of a queue without reading the claimed jobs before them.
+
+A job and its claim have the same place (see `job_keys`). A range of places with as many claims as
+jobs therefore has no unclaimed job, and two counts suffice to skip it. A range with different
+counts is split until one page covers it. The worker remembers where it found jobs, and cuts the
+next search at these places, so most searches take one request.
+
+A search only proposes jobs, and the claim's transaction decides, so no count can cause a double
+delivery. A stale claim, whose job has expired or which has no lease, can offset one unclaimed job
+in the counts. The search reads the start of each range, where jobs expire first, and the jobs after
+the last claim, and it cuts ranges at the stale claims that it finds. A stale claim that it misses
+delays one job until the range's counts change or the claim ends, which also wakes idle workers.
 
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker
-therefore reads only a window at the front, and moves the window when it has no unclaimed job left.
+therefore reads only a window at the front.
 
 `petcd.client.blocking.recipes.backlog` is generated from this file.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from itertools import pairwise
+from typing import Any, NamedTuple
 
+from petcd.client.aio.recipes import job_keys
 from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.job_keys import END, QueueKeys
 from petcd.client.requests import kv, txn
-from petcd.client.results import KeyValue
+from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Get, Txn
 
-EXTRA_CANDIDATES = 8
-"""How many jobs a worker reads on its first attempt to find an unclaimed job.
+PROBE_JOBS = 3
+"""How many jobs and claims are read from a range that probably has no unclaimed job."""
+PAGE_JOBS = 32
+"""A range with fewer claims is read instead of split."""
+PARTS = 6
+"""The number of parts into which one request splits a range."""
+CUTS_MAX = 4
+"""The number of places that a worker remembers. Each adds two reads to a search's request."""
+WINDOW_JOBS = 1000
+"""The intended number of jobs in the window. It is narrowed when it has twice as many."""
 
-If all of them are claimed, the worker reads further pages of jobs. The size of those pages is
-`EXTRA_CANDIDATES` plus the number of claimed jobs in the queue.
-"""
-WINDOW_JOBS = 500
-"""The number of jobs in a new window. A window is narrowed when it has twice as many."""
+
+class Span:
+    """The first jobs and claims of the places from `start` to `end`, read at one revision."""
+
+    def __init__(
+        self, keys: QueueKeys, start: str, end: str, *, jobs: Page[bytes], claims: Page[bytes]
+    ) -> None:
+        self.start, self.end = start, end
+        self.jobs, self.claims = jobs.count, claims.count
+        pairs = {keys.place(each.key): each for each in jobs}
+        leases = {each.key.removeprefix(keys.claims): each.lease for each in claims}
+        self.rest = min(
+            max(pairs) + "\0" if jobs.more else end, max(leases) + "\0" if claims.more else end
+        )
+        """The pages show all jobs and claims before this place."""
+        seen = [place for place in pairs if place < self.rest]
+        claimed = [place for place in leases if place < self.rest]
+        self.free = [pairs[place] for place in seen if not leases.get(place)]
+        self.passed = seen.index(keys.place(self.free[0].key)) if self.free else len(seen)
+        """The number of claimed jobs before the first free job, or else before `rest`."""
+        self.stale = [place for place in claimed if place not in pairs or not leases[place]]
+        self.jobs_left, self.claims_left = jobs.count - len(seen), claims.count - len(claimed)
+        self.is_balanced = self.jobs_left == self.claims_left and not (
+            self.stale and self.stale[-1] == claimed[-1]  # More stale claims may follow.
+        )
+        self.next_job = next((place for place in pairs if place >= self.rest), self.rest)
+
+
+class Front(NamedTuple):
+    """The result of a search."""
+
+    free: list[KeyValue[bytes]]
+    """The first unclaimed jobs, without their values."""
+    revision: int
+    """The revision of the first read. Only a watch from there sees every job that was missed."""
+    passed: int = 0
+    """The number of claimed jobs before `free`."""
+    available: int = 0
+    """The number of unclaimed jobs in the range that begins with `free`."""
 
 
 class Backlog:
-    """The jobs under the key prefix `jobs`, whose claims are under the key prefix `claims`."""
+    """One worker's searches of a queue. Only one search may run at a time."""
 
-    def __init__(self, context: RecipeContext[Any], *, jobs: str, claims: str) -> None:
+    def __init__(self, context: RecipeContext[Any], keys: QueueKeys) -> None:
         self._context = context
-        self._jobs = jobs
-        self._claims = claims
-        self._end = self._window_end = jobs[:-1] + "0"
+        self._keys = keys
+        self._cuts: list[str] = []
+        """The remembered places, least recently used first."""
+        self._window_end = END
+        self._revision = 0
 
-    async def free(self, until: float) -> tuple[list[KeyValue[bytes]], int]:
-        """Return the unclaimed jobs nearest the front of the queue (keys only), and a revision.
-
-        If there are no unclaimed jobs, the caller must watch for changes after that revision.
-        """
-        start, limit, since = self._jobs, EXTRA_CANDIDATES, 0
+    async def front(self, limit: int, until: float) -> Front:
+        """Find the first unclaimed jobs. `limit` is the number that the caller would like."""
+        start, since, passed = "", 0, 0
         while True:
             end = self._window_end
-            claims = Get(prefix=self._claims)  # With `keys_only`, etcd 3.7 omits the leases.
-            jobs = Get(start=start, end=end, keys_only=True, limit=limit)
-            call = txn.transaction(self._context.raw, Txn([], [claims, jobs]))
-            result = await self._context.send(call, until)
-            # Return the revision of the first page, not the last. A job that is added between two
-            # pages may sort before the later page's start key, and only a watch from the earlier
-            # revision finds that job.
-            since = since or result.revision
-            claimed, page = result.responses
-            taken = {each.key.removeprefix(self._claims) for each in claimed if each.lease}
-            free = [each for each in page if each.key.removeprefix(self._jobs) not in taken]
-            if free and page.count > 2 * WINDOW_JOBS:
-                await self._narrow(free[0].key, until)
-            if free or (not page.more and end == self._end):
-                return free, since
-            if page.more:
-                start = page[-1].key + "\0"
-            else:
-                start, self._window_end = end, self._end
-            limit = len(taken) + EXTRA_CANDIDATES
+            cuts = sorted(cut for cut in self._cuts if start < cut < end)
+            spans = await self._read([start, *cuts, end], PROBE_JOBS, limit, until)
+            since = since or self._revision
+            for span in spans[:-1]:
+                if not span.jobs and not span.claims:
+                    self._cuts.remove(span.end)
+            while spans:
+                span = spans.pop(0)
+                passed += span.passed
+                if span.free:
+                    self._found(span, passed)
+                    return Front(span.free, since, passed, span.jobs - span.claims)
+                if span.stale and span.start:
+                    self._remember(span.stale[0])
+                if span.jobs_left and (span.end == end or not span.is_balanced):
+                    spans[:0] = await self._split(span, limit, until)
+                else:
+                    passed += span.jobs_left
+            if end == END:
+                return Front([], since)
+            start, self._window_end = end, END
 
-    async def _narrow(self, first: str, until: float) -> None:
-        wanted = Get(start=first, end=self._window_end, keys_only=True, limit=WINDOW_JOBS)
-        if page := await self._context.send(kv.page(self._context.raw, wanted), until):
-            self._window_end = page[-1].key + "\0"
+    async def sample(self, first: str, start: str, limit: int, until: float) -> tuple[Span, int]:
+        """Read up to `limit` jobs of one priority from the place `start`. Also return the number
+        of jobs between the places `first` and `start`."""
+        keys = self._keys
+        end = max(min(job_keys.priority_end(first), self._window_end), start + "\0")
+        before = Get(start=keys.jobs + first, end=keys.jobs + start + "\0", count_only=True)
+        reads = [before, *keys.pages(start, end, jobs=limit, claims=limit // 4)]
+        counted, jobs, claims = await self._send(reads, until)
+        return Span(keys, start, end, jobs=jobs, claims=claims), counted.count
+
+    async def _split(self, span: Span, limit: int, until: float) -> list[Span]:
+        """Read the part of `span` that its pages did not show."""
+        start, end = span.next_job, span.end
+        if span.claims_left < PAGE_JOBS and end != self._window_end:
+            return await self._read([start, end], 0, span.claims_left + 1, until)
+        if end == self._window_end:  # New jobs usually follow the last claim.
+            first, last = self._keys.claims + start, self._keys.claims + end
+            wanted = Get(start=first, end=last, descending=True, keys_only=True, limit=1)
+            (page,) = await self._send([wanted], until)
+            cuts = [each.key.removeprefix(self._keys.claims) + "\0" for each in page]
+            for cut in cuts:
+                self._remember(cut)
+            return await self._read([start, *cuts, end], PROBE_JOBS, limit, until)
+        width = job_keys.distance(start, end, self._revision)
+        places = {job_keys.later(start, width * part // PARTS + 1) for part in range(1, PARTS)}
+        cuts = sorted(cut for cut in {*places, job_keys.priority_end(start)} if start < cut < end)
+        return await self._read([start, *cuts, end], 1, 1 if cuts else 2 * PAGE_JOBS, until)
+
+    async def _read(
+        self, bounds: list[str], limit: int, last_limit: int, until: float
+    ) -> list[Span]:
+        """Read the ranges between `bounds` in one request. The last range has its own limit."""
+        reads: list[Get] = []
+        for start, end in pairwise(bounds):
+            size = last_limit if end == bounds[-1] else limit
+            reads += self._keys.pages(start, end, jobs=size, claims=size)
+        pages = iter(await self._send(reads, until))
+        return [
+            Span(self._keys, start, end, jobs=next(pages), claims=next(pages))
+            for start, end in pairwise(bounds)
+        ]
+
+    async def _send(self, reads: list[Get], until: float) -> list[Page[bytes]]:
+        result = await self._context.send(txn.transaction(self._context.raw, Txn([], reads)), until)
+        self._revision = result.revision
+        return result.responses
+
+    def _found(self, span: Span, passed: int) -> None:
+        """Move a cut to the first free job of `span`, and the window along with it."""
+        first = self._keys.place(span.free[0].key)
+        if span.start in self._cuts and span.start not in span.stale:
+            self._cuts.remove(span.start)
+        if passed >= PROBE_JOBS:
+            self._remember(first)
+        slides = span.end == self._window_end < job_keys.priority_end(first)
+        if slides or span.jobs - span.claims > 2 * WINDOW_JOBS:
+            width = job_keys.distance(first, span.end, self._revision)
+            end = job_keys.later(first, int(width * min(WINDOW_JOBS / span.jobs, 2)) + 1)
+            newest = job_keys.later(first, job_keys.distance(first, END, self._revision) + 1)
+            self._window_end = min(end, newest) if width else END
+
+    def _remember(self, place: str) -> None:
+        cuts = [*(cut for cut in self._cuts if cut != place), place]
+        if len(cuts) > CUTS_MAX:  # Keep the last place, which is the most expensive to find.
+            cuts.remove(min(cuts[:2]) if cuts[0] == max(cuts) else cuts[0])
+        self._cuts = cuts

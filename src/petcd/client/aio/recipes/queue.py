@@ -1,15 +1,17 @@
 """A distributed job queue with priorities, at-least-once delivery and a dead-letter queue.
 
-    NAME/jobs/PRIORITY/REVISION-ID   the job, encoded by the client's codec
+    NAME/jobs/PRIORITY/REVISION-ID   the job, encoded by the queue's codec
     NAME/claims/...                  a worker's claim on a job, attached to the worker's lease
     NAME/dead/...                    a job that exceeded its delivery attempts
+    NAME/errors/...                  the last error of a job, attached to the job's lease
     NAME/waiters/<lease in hex>      an idle worker
 
 Workers claim jobs in order of priority and then age, and only one worker at a time holds the claim
 on a job. If that worker dies or is partitioned for `ttl` seconds, its claim expires and the job is
 redelivered. Once `Job.done` has returned True, the job is never delivered again. The module
 `job_keys` describes how deliveries are counted. A claim key without a lease, which a copy of the
-keys can leave behind, belongs to no worker and is overwritten.
+keys can leave behind, belongs to no worker and is overwritten. A delayed job has an empty claim on
+a lease that nobody renews. `candidates` describes how competing workers depart from the order.
 
 Idle workers wait in a semaphore, and only its holders watch for jobs, so a job does not wake every
 worker. The semaphore only saves requests: a worker that ignores it can still claim any job.
@@ -23,27 +25,33 @@ priority. The `max_age` and `max_jobs` limits keep a queue without workers from 
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Collection
 from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes import job_keys
-from petcd.client.aio.recipes.backlog import EXTRA_CANDIDATES, Backlog
+from petcd.client.aio.recipes.backlog import Backlog, Front
 from petcd.client.aio.recipes.batching import BATCH_CALLS
-from petcd.client.aio.recipes.context import RecipeContext, check_limits
+from petcd.client.aio.recipes.candidates import Candidate, Candidates
+from petcd.client.aio.recipes.context import RecipeContext, check_limits, whole_number
 from petcd.client.aio.recipes.idle_worker import IdleWorker
+from petcd.client.aio.recipes.inventory import Inventory
 from petcd.client.aio.recipes.job import Claims, Sent
 from petcd.client.aio.recipes.job import Job as Job
+from petcd.client.aio.recipes.job_keys import PRIORITY, PRIORITY_MAX
 from petcd.client.aio.recipes.key_count import KeyCount
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
-from petcd.client.durations import Duration
-from petcd.client.requests import kv
+from petcd.client.codecs import to_text
+from petcd.client.durations import Duration, to_seconds
+from petcd.client.job_reports import JobCounts, JobInfo
+from petcd.client.requests import kv, leases, txn
 from petcd.client.results import Event, KeyValue, Page
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
@@ -52,7 +60,13 @@ if TYPE_CHECKING:
 
 V = TypeVar("V")
 
-PRIORITY, PRIORITY_MAX = 5, 999
+
+class _Push(NamedTuple):
+    priority: int
+    data: bytes
+    timer: int
+    """The ID of a lease that lasts at least until `due`, or 0 if the job has no delay."""
+    due: float
 
 
 class Queue(Stateful, Generic[V]):
@@ -81,14 +95,17 @@ class Queue(Stateful, Generic[V]):
         self._attempts_max = attempts
         self._jobs_max = max_jobs
         self._age_s = max_age
-        self._jobs = f"{name}/jobs/"
-        self._claims = f"{name}/claims/"
-        self._dead = f"{name}/dead/"
+        self._keys = keys = job_keys.QueueKeys(name)
+        self._jobs, self._claims, self._dead = keys.jobs, keys.claims, keys.dead
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
         self._held = Claims(context, name, ttl=ttl, attempts=attempts, retry_delay=retry_delay)
         self.writer = self._held.writer
-        self._backlog = Backlog(context, jobs=self._jobs, claims=self._claims)
+        self._backlog = Backlog(context, keys)
+        self._candidates = Candidates(context, keys, self._backlog)
+        self._inventory = Inventory(context, keys)
+        self._error: e.ClientError | None = None
+        """Why the last search failed. A pull that times out does not raise this error."""
         self._count = KeyCount(context, self._jobs, BATCH_CALLS)
         self._batcher = context.batcher(name, "push", max_jobs, max_age)
         self._searching = context.io.lock()
@@ -100,50 +117,70 @@ class Queue(Stateful, Generic[V]):
         pulls = self._pulls.own()
         if self._is_closed or self._is_stopped:
             return "draining" if pulls or self._held.running() else "closed", None
-        if pulls:
-            return max(pulls, key=lambda pull: pull.error is not None).status()
-        return "running" if self._has_run else "starting", None
+        error = next((pull.error for pull in pulls if pull.error), self._error)
+        if not (self._has_run or any(pull.has_run for pull in pulls)):
+            return "starting", error
+        return "running" if error is None else "recovering", error
 
     # -- pushing -----------------------------------------------------------------------------------
 
     async def push(
-        self, value: V | str | bytes, *, priority: int = PRIORITY, timeout: Duration | None = None
+        self,
+        value: V | str | bytes,
+        *,
+        priority: int = PRIORITY,
+        delay: Duration = 0,
+        timeout: Duration | None = None,
     ) -> None:
         """Add a job to the queue. Internal retries never create a duplicate.
 
         Concurrent calls through one client are combined into one transaction.
 
         Args:
-            value: The job's payload, which the client's codec encodes.
+            value: The job's payload, which the queue's codec encodes.
             priority: From 0 to 999. Jobs with lower numbers are delivered first.
+            delay: The least number of seconds before the job is delivered.
             timeout: Time limit in seconds. `None` uses the client's timeout.
 
         Raises:
             ResourceExhausted: The queue already holds `max_jobs` jobs.
-            InvalidArgument: `priority` is out of range.
+            InvalidArgument: `priority` is not a whole number in its range, or `delay` is negative
+                or not below `max_age`.
             OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
         """
         if not 0 <= priority <= PRIORITY_MAX:
             raise e.invalid(f"priority={priority}: must be from 0 (first) to {PRIORITY_MAX} (last)")
-        until = self._context.deadline(timeout)
-        data = self._context.view.codec.encode(value)
-        await self._batcher.run(self._push_all, (priority, data), until, len(data))
+        priority = whole_number("priority", priority)
+        if not 0 <= (delay := to_seconds(delay)) < self._age_s:
+            limit = f"max_age={self._age_s:g}, after which the job expires"
+            raise e.invalid(f"delay={delay:g}: must be 0 or more seconds, and less than {limit}")
+        context, until = self._context, self._context.deadline(timeout)
+        data, due = context.view.codec.encode(value), context.io.lease_time() + delay
+        timer = (await context.send(leases.grant(delay), until))[0] if delay else 0
+        try:
+            job = _Push(priority, data, timer, due)
+            await self._batcher.run(self._push_all, job, until, len(data))
+        except (e.ResourceExhausted, e.InvalidArgument, e.PermissionDenied):
+            if timer:
+                with suppress(e.ClientError):
+                    await context.once(leases.revoke(timer), until)
+            raise
 
-    async def _push_all(
-        self, jobs: list[tuple[int, bytes]], until: float
-    ) -> list[e.ClientError | None]:
+    async def _push_all(self, jobs: list[_Push], until: float) -> list[e.ClientError | None]:
         """Push as many of `jobs` as fit, in one write. Return an error for each of the others."""
         before = await self._count.read(self._jobs_max - len(jobs), until)
-        fitting = jobs[: max(self._jobs_max - before.keys, 0)]
+        fitting = jobs[: int(min(max(self._jobs_max - before.keys, 0), len(jobs)))]
         if fitting:
 
             def pushing(age: int, lease: AsyncLease) -> Txn:
                 name = f"{before.revision:016x}-{self.writer.new_name(lease)}"
                 names = [name, *(f"{name}.{index:02}" for index in range(1, len(fitting)))]
-                puts = [
-                    Put(f"{self._jobs}{priority:03}/{name}", data, lease=age)
-                    for name, (priority, data) in zip(names, fitting, strict=True)
-                ]
+                puts, now = [], self._context.io.lease_time()
+                for name, job in zip(names, fitting, strict=True):
+                    place = f"{job.priority:03}/{name}"
+                    puts.append(Put(self._jobs + place, job.data, lease=age))
+                    if job.timer and now < job.due:  # A slow push can outlast the timer.
+                        puts.append(Put(self._claims + place, b"", lease=job.timer))
                 return Txn([], [*puts, self.writer.headroom()])
 
             written = await self.writer.write_expiring(pushing, self._age_s, until)
@@ -155,9 +192,64 @@ class Queue(Stateful, Generic[V]):
             for index in range(len(jobs))
         ]
 
+    # -- inspecting and purging --------------------------------------------------------------------
+
     async def size(self) -> int:
-        """Return the number of jobs, including claimed jobs but not dead-lettered jobs."""
+        """Return the number of waiting, delayed and running jobs. For a group, this is its lag."""
+        while True:
+            with suppress(e.Compacted):
+                return await self._size()
+
+    async def _size(self) -> int:
         return (await self._page(Get(prefix=self._jobs, count_only=True))).count
+
+    async def counts(self) -> JobCounts:
+        """Count the waiting, delayed, running and dead jobs at one revision.
+
+        Unlike `size`, this reads one key for each delayed or running job.
+        """
+        while True:
+            with suppress(e.Compacted):
+                return await self._counts(await self._context.revision(self._jobs))
+
+    async def _counts(self, revision: int) -> JobCounts:
+        return await self._inventory.counts(revision)
+
+    async def jobs(self) -> AsyncIterator[JobInfo[V]]:
+        """List the jobs with their states and last errors, without claiming them.
+
+        Returns:
+            An iterator over the jobs in delivery order, and then the dead jobs. It reads one page
+            at a time, so it is not a snapshot.
+        """
+        async for job in self._live_jobs():
+            yield job
+        async for job in self._inventory.jobs(dead=True):
+            yield job
+
+    def _live_jobs(self) -> AsyncIterator[JobInfo[V]]:
+        return self._inventory.jobs(dead=False)
+
+    async def purge(self, states: str | Collection[str] = ("waiting", "delayed")) -> int:
+        """Delete jobs. Running jobs, and jobs that are pushed during the call, are kept.
+
+        Args:
+            states: One or more of `"waiting"`, `"delayed"` and `"dead"`.
+
+        Returns:
+            The number of deleted jobs.
+
+        Raises:
+            InvalidArgument: `states` has another value.
+        """
+        states = [states] if isinstance(states, str) else list(states)
+        for state in states:
+            if state not in ("waiting", "delayed", "dead"):
+                raise e.invalid(f"cannot purge {state!r} jobs: choose waiting, delayed or dead")
+        return await self._purge(states)
+
+    async def _purge(self, states: list[str]) -> int:
+        return await self._inventory.purge(self.writer, states)
 
     # -- pulling -----------------------------------------------------------------------------------
 
@@ -236,10 +328,13 @@ class Queue(Stateful, Generic[V]):
             if not await self._searching.acquire(self._context.finite(until), holder):
                 raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
             found = await self._claim_any(sent, until)
+            self._error = None
             self._searching.release(holder)
-        except BaseException:
+        except BaseException as error:
             self._searching.release(holder)
             self._held.undo(sent)
+            if isinstance(error, e.ClientError):
+                self._error = error
             raise
         return found
 
@@ -249,41 +344,40 @@ class Queue(Stateful, Generic[V]):
             self._held.revoke_lost()
             await self._context.revoke_abandoned(until)
             started = self._context.io.now()
-            free, revision = await self._free(until)
-            if not free:
-                return revision
-            # Try the first unclaimed job. After a failed claim, choose at random among the first
-            # few unclaimed jobs, so that competing workers do not collide again.
-            choices = min(len(free), 1 + conflicts * EXTRA_CANDIDATES)
-            job = await self._claim(free[int(self._context.io.random() * choices)], sent, until)
+            candidate = await self._candidates.choose(self._front, until)
+            if isinstance(candidate, int):
+                return candidate
+            job = await self._claim(candidate, sent, until)
             if job is None:
-                conflicts += 1
-                await self._context.back_off(conflicts // 2, started, until)
-            elif job.attempts <= self._attempts_max:
-                return job
+                self._candidates.lost(candidate)
+                if (conflicts := conflicts + 1) > 1:
+                    await self._context.back_off(conflicts // 2, started, until)
             else:
-                pair = job.pair
-                dead = Put(self._held.dead_letter_key(pair.key), pair.raw_value, lease=pair.lease)
-                await self._held.end(job, [Delete(pair.key), dead], until)
+                self._candidates.won()
+                if job.attempts <= self._attempts_max:
+                    return job
+                await self._held.end(job, self._held.dead_lettering(job), until)
             sent.clear()
 
-    async def _free(self, until: float) -> tuple[list[KeyValue[bytes]], int]:
-        return await self._backlog.free(until)
+    async def _front(self, limit: int, until: float) -> Front:
+        return await self._backlog.front(limit, until)
 
-    async def _claim(self, found: KeyValue[bytes], sent: Sent, until: float) -> Job[V] | None:
-        """Claim the job `found`. Return None if another worker was faster or the job has expired.
+    async def _claim(self, candidate: Candidate, sent: Sent, until: float) -> Job[V] | None:
+        """Claim a job. Return None if another worker was faster, or the job is no longer next.
 
         The claim is recorded in `sent` before it is sent, so that the caller can undo it.
         """
+        found = candidate.pair
         key, claim = found.key, self._held.claim_of(found.key)
+        reads = [Get(key), Get(self._keys.error(key))] if job_keys.deliveries(found) else [Get(key)]
 
         def claiming(lease: AsyncLease) -> Txn:
             name = self.writer.new_name(lease)
             sent[:] = [(lease, key, name)]
             self._held.delivered.setdefault(lease, set())
             return Txn(
-                [Key(key).revision == found.revision, Key(claim).lease == 0],
-                [Put(claim, name, lease=lease), Put(key, keep_lease=True), Get(key)],
+                [Key(key).revision == found.revision, Key(claim).lease == 0, *candidate.when],
+                [Put(claim, name, lease=lease), Put(key, keep_lease=True), *reads],
             )
 
         try:
@@ -295,13 +389,15 @@ class Queue(Stateful, Generic[V]):
         lease = sent[-1][0]
         if written is None or lease.lost:  # The lease can expire during a process pause.
             return None
-        if written.responses:
-            pair = written.responses[2]
-        else:
-            pair = await self._context.send(kv.get(self._context.raw, key), until)
-            if pair is None:  # The job reached `max_age` in the meantime.
-                return None
-        return Job(self, self._context.with_codec(pair), lease, written.revision)
+        responses = written.responses[2:-1]
+        if not responses:
+            call = txn.transaction(self._context.raw, Txn([], reads))
+            responses = (await self._context.send(call, until)).responses
+        pair, *errors = responses
+        if pair is None:  # The job reached `max_age` in the meantime.
+            return None
+        text = next((to_text(each.raw_value) for each in errors if each), None)
+        return Job(self, self._context.with_codec(pair), lease, written.revision, last_error=text)
 
     def _may_be_work(self, event: Event[Any]) -> bool:
         if event.key.startswith(self._jobs):
@@ -332,7 +428,7 @@ class Queue(Stateful, Generic[V]):
         return [self._context.with_codec(pair) for pair in page]
 
     async def revive(self) -> int:
-        """Move all dead-lettered jobs back to the queue, and reset their attempt counts.
+        """Move all dead-lettered jobs back to the queue, and reset their attempts and errors.
 
         Returns:
             The number of jobs that were moved.
@@ -342,7 +438,11 @@ class Queue(Stateful, Generic[V]):
             key = self._jobs + job_keys.original(pair.key).removeprefix(self._dead)
             back = Txn(
                 [Key(pair.key).revision == pair.revision],
-                [Delete(pair.key), Put(key, pair.raw_value, lease=pair.lease)],
+                [
+                    Delete(pair.key),
+                    Delete(self._keys.error(key)),
+                    Put(key, pair.raw_value, lease=pair.lease),
+                ],
             )
             revived += await self.writer.write(back, self._context.deadline(None)) is not None
         return revived

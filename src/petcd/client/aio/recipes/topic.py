@@ -1,13 +1,11 @@
 """Publish/subscribe with retained messages and consumer groups.
 
-    NAME/messages/REVISION-ID    the message, encoded by the client's codec
-    NAME/groups/GROUP/position   the position of the last message copied to the group's queue
-    NAME/groups/GROUP/...        the group's job queue, with the key layout of the `queue` module
+    NAME/messages/REVISION-ID    the message, encoded by the topic's codec
+    NAME/published               a key whose version counts the messages (see `message_log`)
+    NAME/groups/GROUP/...        a consumer group (see `group`)
 
 A message's position is the create revision of its key, so positions increase and all subscribers
-see the same order. When a consumer finds no unclaimed job in its group's queue, it copies the next
-messages into the queue and advances the group's `position` key in one transaction. Only consumers
-copy messages, so a group without consumers uses almost no space.
+see the same order.
 
 `petcd.client.blocking.recipes.topic` is generated from this file.
 """
@@ -18,29 +16,27 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
-from petcd.client.aio.leases import AsyncLease
-from petcd.client.aio.recipes.batching import BATCH_BYTES, BATCH_CALLS
+from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes.context import RecipeContext, check_limits
-from petcd.client.aio.recipes.key_count import KeyCount
-from petcd.client.aio.recipes.queue import PRIORITY, Queue
+from petcd.client.aio.recipes.group import Group as Group
+from petcd.client.aio.recipes.message_log import MessageLog, Start, report_skipped
+from petcd.client.aio.recipes.publisher import Publisher
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
-from petcd.client.aio.recipes.writer import Writer
+from petcd.client.codecs import to_text
 from petcd.client.durations import Duration, to_seconds
-from petcd.client.requests import kv, txn
-from petcd.client.results import Event, KeyValue, Page
-from petcd.client.transactions import Get, Key, Put, Txn
+from petcd.client.results import KeyValue, Page
+
+if TYPE_CHECKING:
+    from petcd.client.aio.lifecycle import Status
 
 V = TypeVar("V")
 
 PAGE_MESSAGES = 500
 """Messages per page when a subscriber replays retained messages."""
-SPARE_SHARE = 0.02
-"""A publisher does not delete old messages on every publish. It waits until the topic has more than
-`max_messages` * (1 + `SPARE_SHARE`) messages."""
 
 
 class Message(Generic[V]):
@@ -50,48 +46,25 @@ class Message(Generic[V]):
         position (int): The message's position, which increases with each message. Pass it as
             `after` to resume a subscription.
         pair (KeyValue): The message's key and value in the store.
+        skipped (int): How many messages the subscriber has newly missed, because they were deleted
+            before it read them.
     """
 
-    def __init__(self, pair: KeyValue[V]) -> None:
+    def __init__(self, pair: KeyValue[V], skipped: int = 0) -> None:
+        self.skipped = skipped
         self.position = pair.create_revision
         self.pair = pair
 
     @property
     def value(self) -> V:
-        """The published value. Raises `BadValue` if the client's codec cannot decode it."""
+        """The published value. Raises `BadValue` if the topic's codec cannot decode it."""
         return self.pair.value
 
     def __repr__(self) -> str:
         return f"Message({self.pair.raw_value!r:.60}, position={self.position})"
 
 
-class Start:
-    """The position after which a subscription or a new group starts.
-
-    If `after` is None, the position is the store's revision, which is requested immediately.
-    """
-
-    def __init__(self, context: RecipeContext[Any], key: str, after: int | None) -> None:
-        self._context = context
-        self._key = key
-        self._after = after
-        self._requested = context.start(self._request) if after is None else None
-
-    async def _request(self) -> None:
-        with suppress(e.ClientError):  # `position` tries again, and reports the error.
-            self._after = await self._context.revision(self._key)
-
-    async def position(self, until: float) -> int:
-        """Return the position. Raises ClientError."""
-        if self._after is None and self._requested is not None:
-            await self._context.wait(self._requested, until)
-            self._requested = None
-        if self._after is None:
-            self._after = await self._context.revision(self._key, until)
-        return self._after
-
-
-class Topic(Generic[V]):
+class Topic(Stateful, Generic[V]):
     """A publish/subscribe topic, returned by `client.topic`. Tasks or threads may share it."""
 
     def __init__(
@@ -105,18 +78,28 @@ class Topic(Generic[V]):
         self._age_s = max_age
         if not name:  # `publish` would delete the oldest keys with the prefix /messages/.
             raise e.invalid("the name of a topic cannot be empty")
-        self.messages = f"{name}/messages/"
+        self._log = MessageLog(context, name)
+        self.messages = self._log.prefix
         """The key prefix of the topic's messages."""
-        self._writer = Writer(context, name, ttl)
-        self._count = KeyCount(context, self.messages, 1)
+        self._publisher = Publisher(
+            context, self._log, ttl=ttl, max_messages=max_messages, max_age=max_age
+        )
         self._subscriptions = Waits(context)
         self._closes = 0
+        self._idle: Status = "starting", None
+        """The status while there is no subscription."""
+
+    def _status(self) -> Status:
+        waits = [wait for wait in self._subscriptions.own() if not wait.is_ended]
+        return max(waits, key=lambda wait: wait.error is not None).status() if waits else self._idle
 
     async def publish(self, value: V | str | bytes, *, timeout: Duration | None = None) -> int:
         """Publish a message. Internal retries never create a duplicate.
 
+        Concurrent calls share the server's commits, and may get their positions in any order.
+
         Args:
-            value: The message's payload, which the client's codec encodes.
+            value: The message's payload, which the topic's codec encodes.
             timeout: Time limit in seconds. `None` uses the client's timeout.
 
         Returns:
@@ -126,43 +109,19 @@ class Topic(Generic[V]):
             OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
         """
         until = self._context.deadline(timeout)
-        data = self._context.view.codec.encode(value)
-        before = await self._count.read(self._messages_max * (1 + SPARE_SHARE) - 1, until)
-
-        def publishing(age: int, lease: AsyncLease) -> Txn:
-            key = f"{self.messages}{before.revision:016x}-{self._writer.new_name(lease)}"
-            return Txn([], [Put(key, data, lease=age)])
-
-        written = await self._writer.write_expiring(publishing, self._age_s, until)
-        assert written is not None
-        await self._trim(before.keys + 1, until)
-        return written.revision
-
-    async def _trim(self, count: int, until: float) -> None:
-        """Delete the oldest messages, down to `max_messages`. Errors are ignored.
-
-        `count` is the current number of messages. Nothing is deleted unless `count` exceeds
-        `max_messages` by more than the fraction `SPARE_SHARE`.
-        """
-        if count <= self._messages_max * (1 + SPARE_SHARE):
-            return
-        with suppress(e.ClientError):
-            wanted = Get(prefix=self.messages, limit=count - self._messages_max, keys_only=True)
-            oldest = await self._page(wanted, until)
-            # Recompute how many messages exceed the limit, because another publisher may have
-            # deleted old messages in the meantime.
-            extra = min(oldest.count - self._messages_max, len(oldest))
-            if extra > 0:
-                end = oldest[extra - 1].key + "\0"
-                left = until - self._context.io.now()
-                await self._context.client.delete(start=self.messages, end=end, timeout=left)
+        closes = self._closes
+        position = await self._publisher.publish(self._context.view.codec.encode(value), until)
+        if closes == self._closes:
+            self._idle = "running", None
+        return position
 
     def subscribe(self, after: int | None = None) -> AsyncIterator[Message[V]]:
         """Receive the topic's messages in order, until the topic or the client is closed.
 
         No message is delivered twice. A message is skipped only if it was trimmed or expired before
-        the subscriber read it. If the cluster is reset or restored to an earlier revision, the
-        subscription starts again with the oldest retained message.
+        the subscriber read it, which is logged and counted in `Message.skipped`. If the cluster is
+        reset or restored to an earlier revision, the subscription starts again with the oldest
+        retained message.
 
         Args:
             after: Start after this position. 0 replays all retained messages. `None` delivers only
@@ -180,18 +139,23 @@ class Topic(Generic[V]):
             if closes != self._closes:  # The topic was closed before the first read.
                 return
             after, reached = await wait.retry(start.position), 0
+            passed, skipped = None, 0
             while True:
                 try:
-                    page = await wait.retry(partial(self.behind, after, PAGE_MESSAGES))
+                    if passed is None:
+                        passed = await wait.retry(partial(self._log.passed, after, wait.what))
+                    read = partial(self._log.read, after, passed, PAGE_MESSAGES)
+                    page, passed, missed = await wait.retry(read)
                     wait.running()
                     if page.revision < reached:  # A reset or restored cluster reuses positions.
-                        after = reached = 0
+                        after, reached, passed = 0, 0, None
                         continue
-                    reached = page.revision
+                    reached, skipped = page.revision, skipped + missed
+                    report_skipped(wait.what, missed)
                     for pair in page:
                         wait.check()
-                        after = pair.create_revision
-                        yield Message(self._context.with_codec(pair))
+                        yield Message(self._context.with_codec(pair), skipped)
+                        after, passed, skipped = pair.create_revision, passed + 1, 0
                     if page.more:
                         continue
                     watch = self._context.client.watch(
@@ -201,7 +165,8 @@ class Topic(Generic[V]):
                     with wait.watching(watch), suppress(e.Compacted):
                         async for event in watch:
                             after = reached = event.revision
-                            yield Message(event.kv)
+                            yield Message(self._context.with_codec(event.kv), skipped)
+                            passed, skipped = passed + 1, 0
                 except e.ClientError as error:
                     await wait.recover(error)
         except (e.ClientClosed, WaitOver):
@@ -211,16 +176,7 @@ class Topic(Generic[V]):
 
     async def behind(self, position: int, limit: int, until: float | None = None) -> Page[bytes]:
         """Read up to `limit` undecoded messages after `position`. For internal use."""
-        wanted = Get(
-            prefix=self.messages,
-            min_create_revision=position + 1,
-            sort="create_revision",
-            limit=limit,
-        )
-        return await self._page(wanted, until)
-
-    async def _page(self, wanted: Get, until: float | None) -> Page[bytes]:
-        return await self._context.send(kv.page(self._context.raw, wanted), until)
+        return await self._log.after(position, limit, until)
 
     def group(
         self, name: str, *, after: int | None = None, attempts: int = 5, retry_delay: Duration = 2
@@ -247,7 +203,7 @@ class Topic(Generic[V]):
                         print(message.value)
             ```
         """
-        queue = f"{self._name}/groups/{name}"
+        queue = f"{self._name}/groups/{to_text(name) if isinstance(name, bytes) else name}"
         return Group(
             self._context,
             queue,
@@ -262,10 +218,11 @@ class Topic(Generic[V]):
         """End this object's subscriptions, and revoke the lease that it uses to deduplicate
         retries. Messages are kept."""
         self._closes += 1
+        self._idle = "closed", None
         try:
             await self._subscriptions.end()
         finally:
-            await self._writer.close()
+            await self._publisher.writers.owner.close()
 
     async def __aenter__(self) -> Self:
         guard_block(self, self._context.io, self.close)
@@ -282,73 +239,3 @@ class Topic(Generic[V]):
 
     def __repr__(self) -> str:
         return f"Topic({self._name!r})"
-
-
-class Group(Queue[V]):
-    """A consumer group, returned by `Topic.group`: a `Queue` whose jobs are a topic's messages."""
-
-    _topic: Topic[V]
-    _start: Start
-
-    def feed_from(self, topic: Topic[V], after: int | None) -> Self:
-        """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
-        self._topic, self._start = topic, Start(self._context, f"{self._name}/position", after)
-        self._watched = (self._watched[0], topic.messages[:-1] + "0")
-        return self
-
-    async def __aenter__(self) -> Self:
-        # Create the group now, so that it keeps its position even if this consumer never pulls.
-        with suppress(*e.TRANSIENT):
-            await self._position(self._context.deadline(None))
-        return await super().__aenter__()
-
-    async def _free(self, until: float) -> tuple[list[KeyValue[bytes]], int]:
-        while True:
-            free, revision = await super()._free(until)
-            if free or not await self._feed(until):
-                return free, revision
-
-    async def _feed(self, until: float) -> bool:
-        """Copy the topic's next messages to the group's queue. Return False if there are none.
-
-        Several consumers of the group may call this concurrently. A compare-and-swap on the group's
-        position key lets only one of them succeed.
-        """
-        position = await self._position(until)
-        key = position.key
-        page = await self._topic.behind(int(position.raw_value), BATCH_CALLS, until)
-        age = await self.writer.expiry_lease(self._age_s, until) if page else 0
-        jobs: list[Put] = []
-        moved_bytes, last = 0, 0
-        for pair in page:
-            moved_bytes += len(pair.raw_value)
-            if jobs and moved_bytes > BATCH_BYTES:
-                break
-            last = pair.create_revision
-            jobs.append(Put(f"{self._jobs}{PRIORITY:03}/{last:016x}", pair.raw_value, lease=age))
-        if jobs:
-            moved = Txn(
-                [Key(key).revision == position.revision],
-                [*jobs, Put(key, b"%d" % last), self.writer.headroom()],
-            )
-            # It does not matter whether this transaction was applied if its response is lost: the
-            # next call reads the group's position key again. It also replaces a missing lease.
-            with suppress(e.OutcomeUnknown, e.NotFound):
-                await self.writer.write(moved, until)
-        return bool(jobs)
-
-    async def _position(self, until: float) -> KeyValue[bytes]:
-        """Return the group's position key, and create the key if the group is new."""
-        key, raw = f"{self._name}/position", self._context.raw
-        while (position := await self._context.send(kv.get(raw, key), until)) is None:
-            after = await self._start.position(until)
-            if after and after > await self._context.revision(key, until):
-                after = 0  # The position is from before a reset of the cluster.
-            first = Put(key, b"%d" % after)
-            await self._context.send(txn.create(raw, first), until)
-        return position
-
-    def _may_be_work(self, event: Event[Any]) -> bool:
-        if event.key.startswith(self._topic.messages):
-            return event.kind == "put"
-        return super()._may_be_work(event)

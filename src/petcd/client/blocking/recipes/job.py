@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from math import inf
+from math import inf, isnan
+from traceback import format_exception_only
 from types import TracebackType
 from typing import Any, Generic, Protocol, Self, TypeVar
 
@@ -36,6 +37,8 @@ V = TypeVar("V")
 
 RETRY_DELAY_MAX_S = 300
 """The retry delay stops doubling at this value."""
+ERROR_CHARS_MAX = 1000
+"""A longer error text is shortened to this length, and then ends with "..."."""
 Sent = list[tuple[Lease, str, str]]
 """The claims that a pull has sent and may have to undo: lease, job key and the claim's value."""
 
@@ -52,10 +55,20 @@ class Job(Generic[V]):
 
     Attributes:
         attempts (int): How many times the job has been delivered, including this time.
+        last_error (str | None): The last error that a worker recorded in an earlier delivery.
         pair (KeyValue): The job's key and value in the store.
     """
 
-    def __init__(self, queue: _Queue, pair: KeyValue[V], lease: Lease, token: int) -> None:
+    def __init__(
+        self,
+        queue: _Queue,
+        pair: KeyValue[V],
+        lease: Lease,
+        token: int,
+        *,
+        last_error: str | None = None,
+    ) -> None:
+        self.last_error = last_error
         self.token = token
         """A fencing token that increases each time the job is delivered."""
         self.attempts = job_keys.deliveries(pair)
@@ -66,7 +79,7 @@ class Job(Generic[V]):
 
     @property
     def value(self) -> V:
-        """The value that was pushed. Raises `BadValue` if the client's codec cannot decode it."""
+        """The value that was pushed. Raises `BadValue` if the queue's codec cannot decode it."""
         return self.pair.value
 
     @property
@@ -96,19 +109,26 @@ class Job(Generic[V]):
         Raises:
             OutcomeUnknown: The write could not be confirmed. It may have been applied.
         """
-        return self._claims.finish(self, [Delete(self.pair.key)])
+        key = self.pair.key
+        # Only the holder of the claim records an error, so none has appeared since the pull.
+        errors = [] if self.last_error is None else [Delete(self._claims.keys.error(key))]
+        return self._claims.finish(self, [Delete(key), *errors])
 
-    def again(self, delay: Duration = 0) -> bool:
+    def again(self, delay: Duration = 0, *, error: BaseException | str | None = None) -> bool:
         """Requeue the job, so that any worker can pull it.
 
         Args:
             delay: The least number of seconds before the job is delivered again.
+            error: Why the job failed. Up to 1,000 characters are stored as its `last_error`. If
+                this was the last attempt, the job moves to the dead-letter queue immediately.
 
         Returns:
             `True` if the job was requeued. `False` if the claim had expired, or expired while the
             cluster was unreachable; the job is redelivered in that case too.
         """
-        return self._claims.give_back(self, to_seconds(delay))
+        if isnan(delay := to_seconds(delay)) or delay == inf:
+            raise e.invalid(f"delay={delay}: must be a finite number of seconds")
+        return self._claims.give_back(self, delay, None if error is None else _text(error))
 
     def __enter__(self) -> Self:
         guard_block(self, self._claims._context.io, partial(self._claims.drop_claim, self))
@@ -126,8 +146,10 @@ class Job(Generic[V]):
         if self._block.is_inherited:
             return
         try:
-            delay = self.retry_delay if isinstance(error, Exception) else 0
-            self._settle(self.done if kind is None else partial(self.again, delay))
+            if isinstance(error, Exception):
+                self._settle(partial(self.again, self.retry_delay, error=error))
+            else:
+                self._settle(self.done if kind is None else self.again)
         except e.ClientClosed:
             if kind is None:  # Otherwise propagate the block's exception.
                 raise
@@ -140,12 +162,25 @@ class Job(Generic[V]):
         wait = Wait(context, self._lease.remaining(), f"finishing job {self.pair.key!r}")
         wait.running()
         try:
-            wait.persist(action)
+            is_held = self.token in self._claims.delivered.get(self._lease, ())
+            if not wait.persist(action) and is_held:
+                LOGGER.warning("job %r may be delivered again: its claim expired", self.pair.key)
         except e.ClientClosed:
             raise
         except (e.ClientError, WaitOver):
             LOGGER.warning("job %r may be delivered again: %s", self.pair.key, wait.error)
             context.io.finish_later(partial(self._claims.drop_claim, self))
+
+
+def _text(error: BaseException | str) -> bytes:
+    text = (
+        "".join(format_exception_only(error)).strip()
+        if isinstance(error, BaseException)
+        else str(error)
+    )
+    if len(text) > ERROR_CHARS_MAX:
+        text = text[: ERROR_CHARS_MAX - 3] + "..."
+    return text.encode(errors="backslashreplace")
 
 
 class Claims:
@@ -165,7 +200,7 @@ class Claims:
         self.is_closing = False
         """Whether the last running job has to revoke the lease."""
         self._context = context
-        self._jobs, self._claims, self._dead = f"{name}/jobs/", f"{name}/claims/", f"{name}/dead/"
+        self.keys = job_keys.QueueKeys(name)
         self._attempts_max = attempts
         self._retry_delay = retry_delay
         self._running: dict[Job[Any], tuple[Owner, object, Signal]] = {}
@@ -177,7 +212,7 @@ class Claims:
 
     def claim_of(self, key: str) -> str:
         """Return the claim key for a job key."""
-        return self._claims + key.removeprefix(self._jobs)
+        return self.keys.claim(key)
 
     def retry_delay(self, attempts: int) -> float:
         """Return the delay after a job's delivery number `attempts` has failed."""
@@ -313,8 +348,8 @@ class Claims:
         left = self._context.send(txn.transaction(self._context.raw, leaving))
         return not left.succeeded and not any(left.responses)
 
-    def give_back(self, job: Job[V], delay: float) -> bool:
-        """Requeue a job by ending its claim after `delay` seconds.
+    def give_back(self, job: Job[V], delay: float, reason: bytes | None = None) -> bool:
+        """Requeue a job by ending its claim after `delay` seconds, and record why it failed.
 
         Transient errors are retried until the claim's lease is lost. Return False if the claim or
         its lease was lost first.
@@ -323,10 +358,7 @@ class Claims:
             while not job.lost:
                 with suppress(*e.TRANSIENT):
                     until = self._context.until(job._lease.remaining() + 2 * ATTEMPT_MIN_S)
-                    if delay > 0:
-                        with suppress(e.ResourceExhausted, e.NotFound):
-                            return self._hold_back(job, delay, until)
-                    return self.end(job, [], until)
+                    return self._give_back(job, delay, reason, until)
             return False
         except BaseException as error:
             if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
@@ -335,10 +367,36 @@ class Claims:
         finally:
             self._returned(job)
 
-    def _hold_back(self, job: Job[V], delay: float, until: float) -> bool:
-        timer, _ = self._context.send(leases.grant(delay), until)
-        holding = Txn([job.guard], [Put(self.claim_of(job.pair.key), b"", lease=timer)])
-        return self.writer.write(holding, until) is not None
+    def _give_back(self, job: Job[V], delay: float, reason: bytes | None, until: float) -> bool:
+        """Try once. If the store has no room, omit first the reason and then the delay."""
+        pair, claim = job.pair, self.claim_of(job.pair.key)
+        if delay <= 0 and reason is None:
+            return self.end(job, [], until)
+        failing: list[Delete | Put] = []
+        if reason is not None:
+            failing = [Put(self.keys.error(pair.key), reason, lease=pair.lease)]
+            if job.attempts >= self._attempts_max:
+                failing, delay = [*failing, *self.dead_lettering(job)], 0
+        try:
+            ending: Delete | Put = Delete(claim)
+            if delay > 0:
+                timer, _ = self._context.send(leases.grant(delay), until)
+                ending = Put(claim, b"", lease=timer)
+            # A job that has expired meanwhile needs neither an error nor a delay.
+            if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
+            return self.writer.write(Txn([job.guard], [if_stored]), until) is not None
+        except (e.ResourceExhausted, e.NotFound, e.PermissionDenied) as error:
+            if reason is None and isinstance(error, e.PermissionDenied):
+                raise
+            omitted = "delay" if reason is None else "error text"
+            LOGGER.warning("requeueing job %r without its %s: %s", pair.key, omitted, error)
+            return self._give_back(job, 0 if reason is None else delay, None, until)
+
+    def dead_lettering(self, job: Job[V]) -> list[Delete | Put]:
+        """Return the operations that move a job to the dead-letter queue."""
+        pair = job.pair
+        dead = Put(self.dead_letter_key(pair.key), pair.raw_value, lease=pair.lease)
+        return [Delete(pair.key), dead]
 
     def drop_claim(self, job: Job[V]) -> None:
         """Requeue a job whose `with` block was interrupted.
@@ -354,12 +412,8 @@ class Claims:
     def end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
         """Try once to delete a job's claim together with the operations in `then`."""
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
-        try:
-            return self.writer.write(ending, until) is not None
-        except e.ResourceExhausted:  # A full store accepts deletions, but not the writer's marker.
-            call = txn.transaction(self._context.raw, ending)
-            return (self._context.once(call, until)).succeeded
+        return self.writer.delete(ending, until)
 
     def dead_letter_key(self, key: str) -> str:
         """Return the dead-letter key for a job key."""
-        return self._dead + key.removeprefix(self._jobs)
+        return self.keys.dead + self.keys.place(key)

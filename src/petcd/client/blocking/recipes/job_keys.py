@@ -5,6 +5,9 @@
     NAME/jobs/PRIORITY/REVISION-ID              a job
     NAME/jobs/PRIORITY/REVISION-ID~COUNT.CLAIM  a job whose last claim was undone
 
+The part after `NAME/jobs/` is the job's place. Its claim and its last error have the same place
+under their own prefixes.
+
 Each claim rewrites the job's key, so the key's version counts the deliveries. A version cannot be
 lowered. To undo a claim whose job no worker has seen, the queue therefore moves the job to a new
 key, which sorts like the old key and records the COUNT of earlier deliveries.
@@ -16,8 +19,70 @@ import re
 from typing import Any
 
 from petcd.client.results import KeyValue
+from petcd.client.transactions import Get
 
+PRIORITY, PRIORITY_MAX = 5, 999
+END = "\U0010ffff"
+"""A place after all jobs."""
+_PLACE = re.compile(r"(\d{3}/)([0-9a-f]{16})")
 _MOVED = re.compile(r"~(\d{1,9})\.[0-9a-f]+\Z")
+
+
+class QueueKeys:
+    """The key prefixes of the queue `name`."""
+
+    def __init__(self, name: str) -> None:
+        self.jobs, self.claims = f"{name}/jobs/", f"{name}/claims/"
+        self.dead, self.errors = f"{name}/dead/", f"{name}/errors/"
+
+    def place(self, key: str) -> str:
+        """Return the place of a job or a dead job."""
+        return key.removeprefix(self.jobs if key.startswith(self.jobs) else self.dead)
+
+    def claim(self, key: str) -> str:
+        """Return the key of a job's claim."""
+        return self.claims + self.place(key)
+
+    def error(self, key: str) -> str:
+        """Return the key of a job's last error, which stays the same when the job moves."""
+        return self.errors + original(self.place(key))
+
+    def pages(self, start: str, end: str, *, jobs: int, claims: int) -> list[Get]:
+        """Return the reads of the first jobs and the first claims in a range of places."""
+        return [
+            Get(start=self.jobs + start, end=self.jobs + end, keys_only=True, limit=jobs),
+            # With `keys_only`, etcd 3.7 omits the leases.
+            Get(start=self.claims + start, end=self.claims + end, limit=claims),
+        ]
+
+
+def priority(place: str) -> int:
+    """Return the priority of a place."""
+    digits = place.partition("/")[0]
+    return int(digits) if digits.isdecimal() else PRIORITY
+
+
+def priority_end(place: str) -> str:
+    """Return a place after all jobs that have the priority of `place`."""
+    return place.partition("/")[0] + "0"
+
+
+def distance(start: str, end: str, revision: int) -> int:
+    """Return the revisions from `start` to `end`, or to `revision` if the priorities differ."""
+    first, last = _PLACE.match(start), _PLACE.match(end)
+    if first is None:
+        return 0
+    return max(
+        (int(last[2], 16) if last and last[1] == first[1] else revision) - int(first[2], 16), 0
+    )
+
+
+def later(place: str, revisions: int) -> str:
+    """Return the first place of the jobs that were pushed `revisions` after the job at `place`."""
+    found = _PLACE.match(place)
+    if found is None:
+        return place
+    return max(f"{found[1]}{min(int(found[2], 16) + revisions, 2**63):016x}", place)
 
 
 def deliveries(pair: KeyValue[Any]) -> int:

@@ -5,9 +5,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
-from petcd.client.codecs import to_bytes
+from petcd.client.codecs import Codec, to_bytes, to_text
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.errors import invalid
 
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from petcd.client.blocking.recipes.topic import Topic
 
 V = TypeVar("V")
+W = TypeVar("W")
 WEEK_S = 7 * 24 * 3600
 Text = str | bytes
 
@@ -389,6 +390,7 @@ class Recipes(Generic[V]):
 
         return Cache(self._recipe_context(), prefix)
 
+    @overload
     def queue(
         self,
         name: str,
@@ -398,7 +400,33 @@ class Recipes(Generic[V]):
         max_jobs: int = 100_000,
         max_age: Duration = WEEK_S,
         retry_delay: Duration = 2,
-    ) -> Queue[V]:
+        codec: None = None,
+    ) -> Queue[V]: ...
+
+    @overload
+    def queue(
+        self,
+        name: str,
+        *,
+        ttl: Duration = 10,
+        attempts: int = 5,
+        max_jobs: int = 100_000,
+        max_age: Duration = WEEK_S,
+        retry_delay: Duration = 2,
+        codec: Codec[W],
+    ) -> Queue[W]: ...
+
+    def queue(
+        self,
+        name: str,
+        *,
+        ttl: Duration = 10,
+        attempts: int = 5,
+        max_jobs: int = 100_000,
+        max_age: Duration = WEEK_S,
+        retry_delay: Duration = 2,
+        codec: Codec[Any] | None = None,
+    ) -> Queue[Any]:
         """Create a distributed job queue with priorities and at-least-once delivery.
 
         A job can be delivered more than once, so job handlers should be idempotent.
@@ -414,6 +442,7 @@ class Recipes(Generic[V]):
                 default. The deletion may happen up to 10% of `max_age` late.
             retry_delay: Seconds before a job whose `with` block raised an exception is delivered
                 again. The delay doubles with each attempt, up to 5 minutes. 0 disables it.
+            codec: Converts the jobs' values. `None` uses the client's codec.
 
         Returns:
             The queue. Close it, or use it as a context manager, to requeue the jobs that this
@@ -434,14 +463,36 @@ class Recipes(Generic[V]):
         from petcd.client.blocking.recipes.queue import Queue
 
         return Queue(
-            self._recipe_context(),
-            name,
+            self._recipe_context().using(codec),
+            _text(name),
             ttl=to_seconds(ttl),
             attempts=attempts,
             max_jobs=max_jobs,
             max_age=to_seconds(max_age),
             retry_delay=to_seconds(retry_delay),
         )
+
+    @overload
+    def topic(
+        self,
+        name: str,
+        *,
+        ttl: Duration = 10,
+        max_messages: int = 10_000,
+        max_age: Duration = WEEK_S,
+        codec: None = None,
+    ) -> Topic[V]: ...
+
+    @overload
+    def topic(
+        self,
+        name: str,
+        *,
+        ttl: Duration = 10,
+        max_messages: int = 10_000,
+        max_age: Duration = WEEK_S,
+        codec: Codec[W],
+    ) -> Topic[W]: ...
 
     def topic(
         self,
@@ -450,7 +501,8 @@ class Recipes(Generic[V]):
         ttl: Duration = 10,
         max_messages: int = 10_000,
         max_age: Duration = WEEK_S,
-    ) -> Topic[V]:
+        codec: Codec[Any] | None = None,
+    ) -> Topic[Any]:
         """Create a publish/subscribe topic that retains its messages.
 
         Every subscriber receives the messages in the same order, and can replay retained messages.
@@ -464,6 +516,7 @@ class Recipes(Generic[V]):
                 messages beyond its own limit, so all publishers must pass the same number.
             max_age: Seconds after which a message is deleted, one week by default. The deletion
                 may happen up to 10% of `max_age` late.
+            codec: Converts the messages' values. `None` uses the client's codec.
 
         Returns:
             The topic. Close it, or use it as a context manager, to revoke the lease that it uses
@@ -483,12 +536,17 @@ class Recipes(Generic[V]):
         from petcd.client.blocking.recipes.topic import Topic
 
         return Topic(
-            self._recipe_context(),
-            name,
+            self._recipe_context().using(codec),
+            _text(name),
             ttl=to_seconds(ttl),
             max_messages=max_messages,
             max_age=to_seconds(max_age),
         )
+
+
+def _text(name: Text) -> str:
+    """Decode a name in bytes, which would otherwise be formatted into keys as `b'name'`."""
+    return to_text(name) if isinstance(name, bytes) else name
 
 
 def _lock_queue(name: Text, suffix: str = "", *, before: str = "", seats: int = 1) -> LockQueue:

@@ -16,9 +16,10 @@ session lease), so the key is deleted after the process exits or the writer is g
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
+from itertools import count
 from typing import Any, NamedTuple
 from weakref import finalize
 
@@ -38,6 +39,8 @@ Keys that must be deleted after a maximum age are attached to a shared lease. Wi
 100 s, all keys written in the first 10 s after the lease was granted use that lease, and later keys
 get a new lease. A key can therefore outlive its maximum age by up to this fraction.
 """
+POOL_WRITERS = 256
+"""The most transactions that a `WriterPool` has in flight. Each needs a marker key."""
 
 
 class Written(NamedTuple):
@@ -58,6 +61,7 @@ class Writer:
     def __init__(self, context: RecipeContext[Any], name: str, ttl: float) -> None:
         self._context = context
         self._below = f"{name}/writers/"
+        self._suffix = ""
         self._ttl = ttl
         self._busy = context.io.lock()
         self._lease: Lease | None = None
@@ -87,6 +91,21 @@ class Writer:
                 raise
         return lease
 
+    def share_session(self, missing: Lease | None, until: float) -> Lease:
+        """Return the session lease to another writer, which found that `missing` is gone."""
+        holder = object()
+        try:
+            if not self._busy.acquire(self._context.finite(until), holder):
+                raise e.DeadlineExceeded("waiting for an earlier write on this object", local=True)
+            if self._lease is missing:
+                self._lease = None
+            lease = self._session(until)
+            self._busy.release(holder)
+        except BaseException:
+            self._busy.release(holder)
+            raise
+        return lease
+
     def _forget(self, lease: Lease) -> None:
         if finalizer := self._leases.pop(lease, None):
             finalizer.detach()
@@ -109,6 +128,14 @@ class Writer:
             self._busy.release(holder)
             raise
         return written
+
+    def delete(self, wanted: Txn, until: float) -> bool:
+        """Like `write`, for a transaction that frees space. Return whether its conditions held."""
+        try:
+            return self.write(wanted, until) is not None
+        except e.ResourceExhausted:  # A full store accepts deletions, but not the marker.
+            call = txn.transaction(self._context.raw, wanted)
+            return (self._context.once(call, until)).succeeded
 
     def _write_with_retries(
         self, wanted: Txn | Callable[[Lease], Txn], until: float
@@ -163,7 +190,7 @@ class Writer:
                 return written
 
     def _call(self, wanted: Txn, lease: Lease) -> Any:
-        key = f"{self._below}{lease.id:x}"
+        key = f"{self._below}{lease.id:x}{self._suffix}"
         marker = Put(key, b"%d" % self._number, lease=lease)
         once = Txn(
             [Key(key).version == self._count, *wanted.when], [*wanted.then, marker], [Get(key)]
@@ -269,6 +296,48 @@ class Writer:
             for lease in ending:
                 lease.abandon()
             raise
+
+
+class _PooledWriter(Writer):
+    """A writer with its own marker key, on the session lease of `owner`."""
+
+    def __init__(self, owner: Writer, name: str, index: int) -> None:
+        super().__init__(owner._context, name, owner._ttl)
+        self._owner = owner
+        self._suffix = f".{index}" if index else ""
+        self._shared: Lease | None = None
+
+    def _session(self, until: float) -> Lease:
+        lease = self._lease
+        if lease is None or not self._owner.is_on(lease):
+            lease = self._owner.share_session(self._shared, until)
+            self._count, self._lease, self._shared = 0, lease, lease
+        return lease
+
+
+class WriterPool:
+    """Writers for concurrent transactions. They share the session lease of `owner`."""
+
+    def __init__(self, context: RecipeContext[Any], name: str, ttl: float) -> None:
+        self.owner = Writer(context, name, ttl)
+        self._name = name
+        self._writers: dict[int, Writer] = {}
+        self._idle: dict[Writer, None] = {}
+        self._turns = count()
+
+    @contextmanager
+    def borrow(self) -> Iterator[Writer]:
+        """Yield an idle writer, or else a new one. A full pool yields its writers in turn, which
+        is safe because each writer sends one transaction at a time."""
+        try:
+            writer, _ = self._idle.popitem()
+        except KeyError:
+            index = next(self._turns) % POOL_WRITERS
+            writer = self._writers.setdefault(index, _PooledWriter(self.owner, self._name, index))
+        try:
+            yield writer
+        finally:
+            self._idle[writer] = None
 
 
 def _let_expire(lease: Lease) -> None:

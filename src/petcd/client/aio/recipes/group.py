@@ -1,0 +1,191 @@
+"""A consumer group: a queue whose jobs are the messages of a topic.
+
+    TOPIC/groups/GROUP/position   the position of the last message copied to the group's queue
+    TOPIC/groups/GROUP/progress   "POSITION PASSED SKIPPED": the numbers of messages that were
+                                  published up to POSITION, and that the group has missed
+    TOPIC/groups/GROUP/...        the group's queue, with the key layout of the `queue` module
+
+When a consumer finds no unclaimed job, it copies the next messages into the queue and advances both
+keys in one transaction. A group without consumers therefore uses almost no space. Releases before
+0.6.0 advance only `position`, so PASSED is valid only if the two positions are equal.
+
+`petcd.client.blocking.recipes.group` is generated from this file.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, NamedTuple, Protocol, Self, TypeVar
+
+from petcd.client import errors as e
+from petcd.client.aio.recipes.backlog import Front
+from petcd.client.aio.recipes.batching import BATCH_BYTES, BATCH_CALLS
+from petcd.client.aio.recipes.inventory import PAGE_KEYS
+from petcd.client.aio.recipes.job_keys import PRIORITY
+from petcd.client.aio.recipes.message_log import MessageLog, Start, report_skipped
+from petcd.client.aio.recipes.queue import Queue
+from petcd.client.job_reports import JobCounts, JobInfo
+from petcd.client.requests import txn
+from petcd.client.results import Event
+from petcd.client.transactions import Get, Key, Put, Txn
+
+V = TypeVar("V")
+_PROGRESS = re.compile(rb"(\d+) (-?\d+) (\d+)")
+
+
+class _Topic(Protocol):
+    _log: MessageLog
+
+
+class _Progress(NamedTuple):
+    position: int
+    passed: int | None = None
+    skipped: int = 0
+    revision: int = 0
+    """The revision of the position key, or 0 if the group does not exist yet."""
+
+
+class Group(Queue[V]):
+    """A consumer group, returned by `Topic.group`: a `Queue` whose jobs are a topic's messages.
+
+    Messages that are deleted before the group reads them are logged, and counted by `counts`.
+    """
+
+    _log: MessageLog
+    _start: Start
+
+    def feed_from(self, topic: _Topic, after: int | None) -> Self:
+        """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
+        self._log, self._start = topic._log, Start(self._context, f"{self._name}/position", after)
+        self._watched = (self._watched[0], self._log.prefix[:-1] + "0")
+        return self
+
+    async def __aenter__(self) -> Self:
+        # Create the group now, so that it keeps its position even if this consumer never pulls.
+        with suppress(*e.TRANSIENT):
+            await self._join(self._context.deadline(None))
+        return await super().__aenter__()
+
+    @property
+    def _reader(self) -> str:
+        return f"the consumer group {self._name!r}"
+
+    async def _front(self, limit: int, until: float) -> Front:
+        while True:
+            front = await super()._front(limit, until)
+            if front.free or not await self._feed(front.revision, until):
+                return front
+
+    async def _feed(self, searched: int, until: float) -> bool:
+        """Copy the topic's next messages to the queue, which had no free job at the revision
+        `searched`. Return whether the queue is worth searching again.
+
+        Several consumers of the group may call this concurrently. A compare-and-swap on the group's
+        position key lets only one of them succeed.
+        """
+        old = await self._join(until)
+        if old.revision > searched:
+            return True
+        position, passed = old.position, old.passed
+        if passed is None:
+            passed = await self._log.passed(position, self._reader, until)
+        page, passed, skipped = await self._log.read(position, passed, BATCH_CALLS, until)
+        if not page and not skipped and old.passed is not None:
+            return False
+        age = await self.writer.expiry_lease(self._age_s, until) if page else 0
+        jobs: list[Put] = []
+        moved_bytes = 0
+        for pair in page:
+            moved_bytes += len(pair.raw_value)
+            if jobs and moved_bytes > BATCH_BYTES:
+                break
+            position = pair.create_revision
+            key = f"{self._jobs}{PRIORITY:03}/{position:016x}"
+            jobs.append(Put(key, pair.raw_value, lease=age))
+        moving = self._advance(old, position, passed + len(jobs), skipped)
+        moving = Txn(moving.when, [*jobs, *moving.then, self.writer.headroom()])
+        # It does not matter whether this transaction was applied if its response is lost: the
+        # next call reads the group's position key again. It also replaces a missing lease.
+        with suppress(e.OutcomeUnknown, e.NotFound):
+            if await self.writer.write(moving, until) is None:
+                return True  # The consumer that was faster reports the skipped messages.
+        report_skipped(self._reader, skipped)
+        return True
+
+    def _advance(self, old: _Progress, position: int, passed: int, skipped: int) -> Txn:
+        key, progress = f"{self._name}/position", f"{position} {passed} {old.skipped + skipped}"
+        puts = [Put(key, b"%d" % position), Put(f"{self._name}/progress", progress)]
+        return Txn([Key(key).revision == old.revision], puts)
+
+    async def _join(self, until: float) -> _Progress:
+        """Return the group's progress, and create the group if it is new."""
+        while not (progress := await self._progress(0, until)).revision:
+            passed = await self._log.passed(progress.position, self._reader, until)
+            creating = self._advance(progress, progress.position, passed, 0)
+            await self._context.send(txn.transaction(self._context.raw, creating), until)
+        return progress
+
+    async def _progress(self, revision: int, until: float) -> _Progress:
+        reads = [Get(f"{self._name}/{key}", revision=revision) for key in ("position", "progress")]
+        result = await self._context.send(txn.transaction(self._context.raw, Txn([], reads)), until)
+        stored, counted = result.responses
+        if stored is None:
+            after = await self._start.position(until)
+            if after and after > await self._context.revision(self._jobs, until):
+                after = 0  # The position is from before a reset of the cluster.
+            return _Progress(after)
+        position = max(int(stored.raw_value), 0)
+        if not (found := counted and _PROGRESS.fullmatch(counted.raw_value)):
+            return _Progress(position, None, 0, stored.revision)
+        passed = int(found[2]) if int(found[1]) == position else None
+        return _Progress(position, passed, int(found[3]), stored.revision)
+
+    async def _unread(self, revision: int) -> tuple[_Progress, int, int]:
+        """Return the progress, and the numbers of retained and deleted messages after it."""
+        progress = await self._progress(revision, self._context.deadline(None))
+        retained = await self._log.count_after(progress.position, revision, None)
+        if progress.passed is None or not (published := await self._log.published(revision, None)):
+            return progress, retained, 0
+        return progress, retained, max(published - progress.passed - retained, 0)
+
+    async def _size(self) -> int:
+        jobs = await self._page(Get(prefix=self._jobs, count_only=True))
+        progress = await self._progress(jobs.revision, self._context.deadline(None))
+        return jobs.count + await self._log.count_after(progress.position, jobs.revision, None)
+
+    async def _counts(self, revision: int) -> JobCounts:
+        jobs = await super()._counts(revision)
+        progress, retained, deleted = await self._unread(revision)
+        return replace(jobs, waiting=jobs.waiting + retained, skipped=progress.skipped + deleted)
+
+    async def _live_jobs(self) -> AsyncIterator[JobInfo[V]]:
+        async for job in super()._live_jobs():
+            yield job
+        position = (await self._progress(0, self._context.deadline(None))).position
+        while page := await self._log.after(position, PAGE_KEYS, None):
+            for pair in page:
+                yield JobInfo(self._context.with_codec(pair), "waiting", PRIORITY)
+            if not page.more:
+                return
+            position = page[-1].create_revision
+
+    async def _purge(self, states: list[str]) -> int:
+        """Also move the position past the unread messages, which other groups still get."""
+        retained = 0
+        while "waiting" in states:
+            with suppress(e.Compacted):
+                revision = await self._context.revision(self._jobs)
+                old, retained, deleted = await self._unread(revision)
+                published = await self._log.published(revision, None)
+                moving = self._advance(old, revision, published, deleted)
+                if await self.writer.write(moving, self._context.deadline(None)):
+                    break
+        return retained + await super()._purge(states)
+
+    def _may_be_work(self, event: Event[Any]) -> bool:
+        if event.key.startswith(self._log.prefix):
+            return event.kind == "put"
+        return super()._may_be_work(event)

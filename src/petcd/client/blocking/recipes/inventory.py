@@ -1,0 +1,116 @@
+# Generated from petcd/client/aio/recipes/inventory.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
+"""Counts, lists and deletes the jobs of a queue by state.
+
+A job is delayed if its claim has an empty value, running if its claim has another value, and
+otherwise waiting. A claim without a lease or without a job is ignored. The web console applies the
+same rules in `recipe_keys.js`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+from typing import Any, Generic, TypeVar
+
+from petcd.client import errors as e
+from petcd.client.blocking.recipes import job_keys
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.job_keys import QueueKeys
+from petcd.client.blocking.recipes.writer import Writer
+from petcd.client.codecs import to_text
+from petcd.client.job_reports import JobCounts, JobInfo, JobState
+from petcd.client.requests import kv, txn
+from petcd.client.results import KeyValue, Page
+from petcd.client.transactions import Delete, Get, Key, Txn
+
+V = TypeVar("V")
+
+PAGE_KEYS, PURGE_JOBS = 100, 40
+"""The jobs per read and per deletion. By default, a transaction may have 128 operations."""
+
+
+def _state(claim: KeyValue[bytes] | None) -> JobState:
+    if claim is None or not claim.lease:
+        return "waiting"
+    return "running" if claim.raw_value else "delayed"
+
+
+class Inventory(Generic[V]):
+    """The jobs of one queue. Each request has the client's timeout."""
+
+    def __init__(self, context: RecipeContext[V], keys: QueueKeys) -> None:
+        self._context = context
+        self._keys = keys
+
+    def counts(self, revision: int) -> JobCounts:
+        """Count the jobs at `revision`. Raises Compacted."""
+        keys, states = self._keys, Counter[JobState]()
+        count = Get(count_only=True, revision=revision)
+        jobs, dead = self._read([replace(count, prefix=x) for x in (keys.jobs, keys.dead)])
+        for claims in self._pages(keys.claims, Get(revision=revision, limit=PAGE_KEYS)):
+            wanted = [keys.jobs + each.key.removeprefix(keys.claims) for each in claims]
+            found = self._read([Get(x, keys_only=True, revision=revision) for x in wanted])
+            states.update(_state(claim) for claim, job in zip(claims, found, strict=True) if job)
+        delayed, running = states["delayed"], states["running"]
+        return JobCounts(jobs.count - delayed - running, delayed, running, dead.count)
+
+    def jobs(self, *, dead: bool) -> Iterator[JobInfo[V]]:
+        """Yield either the dead jobs or the others, in the order of their keys."""
+        keys = self._keys
+        for page in self._pages(keys.dead if dead else keys.jobs, Get(limit=PAGE_KEYS)):
+            errors = self._read([Get(keys.error(each.key)) for each in page])
+            claims = self._read([Get(keys.claim(each.key)) for each in page])
+            for pair, claim, error in zip(page, claims, errors, strict=True):
+                yield JobInfo(
+                    self._context.with_codec(pair),
+                    "dead" if dead else _state(claim),
+                    job_keys.priority(keys.place(pair.key)),
+                    error and to_text(error.raw_value),
+                )
+
+    def purge(self, writer: Writer, states: Collection[str]) -> int:
+        """Delete the jobs that are in `states`, and return their number."""
+        keys, purged = self._keys, 0
+        began = self._context.revision(keys.jobs)
+        for prefix in {keys.dead if state == "dead" else keys.jobs: None for state in states}:
+            for page in self._pages(prefix, Get(keys_only=True, limit=PURGE_JOBS)):
+                jobs = [pair for pair in page if pair.revision <= began]
+                if prefix == keys.jobs:
+                    claims = self._read([Get(keys.claim(each.key)) for each in jobs])
+                    jobs = [x for x, y in zip(jobs, claims, strict=True) if _state(y) in states]
+                purged += self._delete(writer, jobs)
+        return purged
+
+    def _delete(self, writer: Writer, jobs: list[KeyValue[bytes]]) -> int:
+        """Delete the jobs that are unchanged. A claim changes its job, so no running job is."""
+        if not jobs:
+            return 0
+        keys, until = self._keys, self._context.deadline(None)
+        deleting = Txn(
+            [Key(job.key).revision == job.revision for job in jobs],
+            [Delete(key) for x in jobs for key in (x.key, keys.claim(x.key), keys.error(x.key))],
+        )
+        if writer.delete(deleting, until):
+            return len(jobs)
+        return sum([self._delete(writer, [job]) for job in jobs]) if len(jobs) > 1 else 0
+
+    def _pages(self, prefix: str, options: Get) -> Iterator[Page[bytes]]:
+        start, end = prefix, prefix + job_keys.END
+        while page := self._context.send(
+            kv.page(self._context.raw, replace(options, start=start, end=end))
+        ):
+            yield page
+            if not page.more:
+                return
+            start = page[-1].key + "\0"
+
+    def _read(self, reads: list[Get]) -> list[Any]:
+        call = txn.transaction(self._context.raw, Txn([], reads))
+        try:
+            return (self._context.send(call)).responses
+        except e.InvalidArgument:  # The server allows fewer operations than by default.
+            if not (half := len(reads) // 2):
+                raise
+            return self._read(reads[:half]) + self._read(reads[half:])

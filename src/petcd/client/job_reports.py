@@ -1,0 +1,58 @@
+"""What a queue or a consumer group reports about its jobs."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Generic, Literal, TypeVar
+
+from petcd.client.results import KeyValue
+
+V = TypeVar("V")
+JobState = Literal["waiting", "delayed", "running", "dead"]
+
+
+@dataclass(frozen=True)
+class JobCounts:
+    """The numbers of jobs at one revision, returned by `Queue.counts`.
+
+    Attributes:
+        waiting (int): Jobs that a worker can pull now, including a group's unread messages.
+        delayed (int): Jobs that wait for the end of a delay.
+        running (int): Jobs that a worker has claimed.
+        dead (int): Jobs in the dead-letter queue.
+        skipped (int): Messages that were deleted before the consumer group read them, since the
+            group was created. Always 0 for a queue.
+    """
+
+    waiting: int
+    delayed: int
+    running: int
+    dead: int
+    skipped: int = 0
+
+    @property
+    def lag(self) -> int:
+        """The number of unfinished jobs or messages: waiting, delayed and running."""
+        return self.waiting + self.delayed + self.running
+
+
+@dataclass(frozen=True)
+class JobInfo(Generic[V]):
+    """A stored job, yielded by `Queue.jobs`.
+
+    Attributes:
+        pair (KeyValue): The job's key and value in the store.
+        state (str): `"waiting"`, `"delayed"`, `"running"` or `"dead"`.
+        priority (int): The priority with which the job was pushed.
+        last_error (str | None): The last error that a worker recorded for the job.
+    """
+
+    pair: KeyValue[V]
+    state: JobState
+    priority: int
+    last_error: str | None = None
+
+    @property
+    def value(self) -> V:
+        """The value that was pushed. Raises `BadValue` if the queue's codec cannot decode it."""
+        return self.pair.value
