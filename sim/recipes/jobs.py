@@ -13,6 +13,9 @@ from sim.simulation import LIVENESS_S, Failed
 JOBS = 60
 ATTEMPTS = 1000
 """High enough that no job is dead-lettered, however often its worker is paused."""
+FAILS = 0.2
+"""The probability that a job's first delivery fails."""
+DELAY_S = 2
 
 
 class Work:
@@ -21,6 +24,9 @@ class Work:
     def __init__(self, sim: RecipeSimulation) -> None:
         self.done: dict[str, int] = {}
         """For each acknowledged job, a revision that the store had reached by then."""
+        self.due: dict[str, float] = {}
+        """For each delayed push, the time before which its job must not be delivered."""
+        self._errors: dict[str, str] = {}
         self._unconfirmed: set[str] = set()
         self._sim = sim
 
@@ -33,7 +39,15 @@ class Work:
         async for job in queue:
             if job.token > self.done.get(job.value, job.token):
                 raise Failed(f"{job.value} was delivered after it was acknowledged")
+            if self._sim.schedule.now_s < self.due.get(job.value, 0):
+                raise Failed(f"{job.value} was delivered before its delay had passed")
+            if job.last_error != self._errors.get(job.value, job.last_error):
+                raise Failed(f"{job.value} has the last error {job.last_error!r}")
             await client.io.sleep(0.2)
+            if job.attempts == 1 and client.io.random() < FAILS:
+                if await job.again(DELAY_S * (job.token % 2), error=f"error {job.token}"):
+                    self._errors[job.value] = f"error {job.token}"
+                continue
             try:
                 was_ended = await job.done()
             except e.OutcomeUnknown:
@@ -60,8 +74,11 @@ class Jobs:
         queue = client.queue("jobs", ttl=TTL_S)
         for job in range(number, JOBS, WORKERS):
             await client.io.sleep(self._sim.options.duration_s / JOBS)
+            delay = DELAY_S if job % 7 == 0 else 0
+            # The members' clocks may run faster than the simulation's.
+            self._work.due[f"job {job}"] = self._sim.schedule.now_s + 0.9 * delay
             try:
-                await queue.push(f"job {job}", timeout=10)
+                await queue.push(f"job {job}", priority=job % 2, delay=delay, timeout=10)
                 self._pushed.add(f"job {job}")
             except e.ClientError:
                 continue

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from functools import partial
 
 from petcd.client import errors as e
+from petcd.client.aio.recipes.topic import Topic
 from sim.client_io import SimClient
 from sim.recipes.jobs import ATTEMPTS, Work
 from sim.recipes.state import TTL_S, RecipeSimulation
@@ -14,6 +15,8 @@ from sim.simulation import LIVENESS_S, Failed
 
 LEAVES = 0.1
 """The probability that a subscriber stops after a message and resubscribes from its position."""
+TASKS = 2
+"""The number of tasks that publish through one topic object at the same time."""
 Heard = list[tuple[int, str]]
 
 
@@ -25,26 +28,28 @@ class Topics:
         self._work = Work(sim)
         self._published: dict[int, str] = {}
         """The acknowledged messages, by position."""
-        self._publishing = len(sim.workers)
+        self._publishing = TASKS * len(sim.workers)
         self._heard: list[Heard] = [[] for _ in sim.workers]
         for number, worker in enumerate(sim.workers):
-            worker.io.spawn(partial(self._publish, worker, number))
             worker.io.spawn(partial(self._subscribe, worker, self._heard[number]))
             topic = worker.topic("news", ttl=TTL_S)
+            for task in range(TASKS):
+                worker.io.spawn(partial(self._publish, worker, topic, TASKS * number + task))
             group = topic.group("billing", after=0, attempts=ATTEMPTS)
             worker.io.spawn(partial(self._work.do, worker, group))
 
-    async def _publish(self, client: SimClient, number: int) -> None:
-        topic = client.topic("news", ttl=TTL_S)
+    async def _publish(self, client: SimClient, topic: Topic[str], number: int) -> None:
         count = 0
         while not self._sim.is_over:
-            await client.io.sleep(0.7)
+            await client.io.sleep(0.7 * TASKS)
             count += 1
             message = f"message {count} of {number}"
             try:
-                self._published[await topic.publish(message, timeout=10)] = message
+                position = await topic.publish(message, timeout=10)
             except e.ClientError:
                 continue
+            if self._published.setdefault(position, message) != message:
+                raise Failed(f"two messages have the position {position}")
         self._publishing -= 1
 
     async def _subscribe(self, client: SimClient, heard: Heard) -> None:
@@ -59,6 +64,8 @@ class Topics:
                 async for message in messages:
                     if heard and message.position <= heard[-1][0]:
                         raise Failed(f"{message} arrived after {heard[-1]}")
+                    if message.skipped or any(message.value == value for _, value in heard):
+                        raise Failed(f"{message} is a duplicate, or reports a false gap")
                     heard.append((message.position, message.value))
                     if client.io.random() < LEAVES:
                         has_left = True

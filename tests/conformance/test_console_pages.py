@@ -146,9 +146,23 @@ def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(
         for job in range(3):
             queue.push(f"job {job}")
         assert queue.pull(timeout=30) is not None
+        queue.push("later", delay=600)
+        petcd_client.put("mails/claims/005/of-an-expired-job", "", ttl=600)
+        with (
+            petcd_client.topic("news", ttl=600, max_messages=3) as topic,
+            topic.group("g") as group,
+        ):
+            for number in range(5):
+                topic.publish(str(number))
+            assert group.counts() == petcd.JobCounts(3, 0, 0, 0, skipped=2)
         visit(page, petcd_server, "recipes")
         page.see("mails", f"{QUEUES} tr")
-        assert texts(page, f"{QUEUES} tbody tr") == ["failed 0 0 1", "idle 450 0 0", "mails 2 1 0"]
+        assert texts(page, f"{QUEUES} tbody tr") == [
+            "failed 0 0 0 1 - -",
+            "idle 450 0 0 0 - -",
+            "mails 2 1 1 0 - -",
+            "news/groups/g 3 0 0 0 3 2",
+        ]
         assert texts(page, f"{SERVICES} tbody tr") == [
             "team/services/web 1 a:1",
             'web 1 10.0.0.7:80 {"weight":2}',

@@ -5,6 +5,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,7 +14,9 @@ from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_runner import run
+from petcd.cli.recipes import outages
 from petcd.cli.recipes.worker import FLAGS, work
+from testkit.polling import wait_until
 
 Run = Callable[..., tuple[int, str, str]]
 
@@ -61,6 +64,46 @@ def test_a_job_that_fails_too_often_is_dead_until_it_is_revived(command: Run) ->
     assert command("queue", "list", "mails")[1] == "5   dead    to ann\n"
     assert command("queue", "revive", "mails")[1] == "1\n"
     assert command("queue", "list", "mails")[1] == "5   waiting to ann\n"
+
+
+def test_jobs_are_delayed_counted_and_purged(command: Run) -> None:
+    command("queue", "push", "--delay=1h", "mails", "a")
+    command("queue", "push", "mails", "b", "c")
+    command("queue", "pull", "--attempts=1", "mails", "--", "false")
+    listed = "5   delayed a\n5   waiting c\n5   dead    b\texit status 1\n"
+    assert command("queue", "list", "--errors", "mails") == (0, listed, "")
+    assert '"last_error":"exit status 1"' in command("queue", "list", "-w=json", "mails")[1]
+    assert command("queue", "purge", "mails", "c")[0] == 128
+    assert "cannot purge" in command("queue", "purge", "--states=running", "mails")[2]
+    assert (
+        command("queue", "status", "mails")[1] == "mails: waiting 1, delayed 1, running 0, dead 1\n"
+    )
+    assert command("queue", "purge", "mails")[1] == "2\n"
+    assert command("queue", "purge", "--states=dead", "mails")[1] == "1\n"
+
+
+def test_the_lag_and_the_skipped_messages_of_a_group_are_shown(command: Run) -> None:
+    position = command("topic", "publish", "t", "read")[1].strip()
+    command("topic", "pull", "--after=0", "t", "g")
+    command("topic", "publish", "--max-messages=2", "t", *"abcde")
+    line = "g: waiting 2, delayed 0, running 0, dead 0, lag 2, skipped 3\n"
+    assert command("topic", "status", "t") == (0, line, "")
+    assert command("queue", "status", "t/groups/g")[1] == f"t/groups/{line}"
+    assert "no consumer group 'h'" in command("topic", "status", "t", "h")[2]
+    words = ("topic", "subscribe", f"--after={position}", "--count=1", "-w=json", "t")
+    assert '"skipped":3' in command(*words)[1]
+
+
+def test_an_outage_and_its_end_are_reported_once(monkeypatch) -> None:
+    monkeypatch.setattr(outages, "POLL_S", 0.001)
+    err = io.BytesIO()
+    session = Session(FlagSet(FLAGS), ("q",), {}, Console(io.BytesIO(), io.BytesIO(), err))
+    recipe = SimpleNamespace(state="recovering", error=OSError("down"))
+    with outages.reporting_outages(session, recipe):
+        wait_until(err.getvalue)
+        recipe.error, recipe.state = None, "running"
+        wait_until(lambda: b"again" in err.getvalue())
+    assert err.getvalue() == b"cannot read 'q', retrying: down\nreading 'q' again\n"
 
 
 class LateQueue:

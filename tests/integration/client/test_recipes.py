@@ -73,10 +73,10 @@ def test_a_rejected_pull_keeps_renewing_other_claimed_jobs(petcd_server: petcd.S
             await queue.push("2")
             assert await queue.pull() is not None
             renewed = set(ann._leases._leases)
-            found, _ = await queue._free(inf)
+            found = await queue._candidates.choose(queue._front, inf)
             ann.calls.hook = refuse
             with pytest.raises(errors.ResourceExhausted):
-                await queue._claim(found[0], sent := [], inf)
+                await queue._claim(found, sent := [], inf)
             assert not sent and set(ann._leases._leases) == renewed
 
     asyncio.run(main())

@@ -57,8 +57,8 @@ def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
         signal.signal(signal.SIGTERM, lambda *_: queue.stop())
     while True:
         job = queue.pull(flags.seconds("wait") or None)
-        if job is None and (error := queue.error):  # The queue may not be empty.
-            raise CommandError(ERROR, f"timed out waiting for a job: {error}")
+        if job is None and queue.error:
+            job = queue.pull(0)  # This raises, so that an outage does not look like an empty queue.
         if job is None and (is_endless or queue.state == "closed"):
             return
         if job is None:

@@ -104,7 +104,7 @@ async function queueRow(name) {
   const { waiting, delayed, running, dead, lag, skipped } = await queueState(name);
   return h("tr", {}, h("td", {}, h("b", {}, show(name))),
     number(t("Waiting"), waiting), number(t("Delayed"), delayed), number(t("Running"), running), number(t("Dead-lettered"), dead),
-    number(t("Group lag"), lag ?? "–"), number(t("Skipped"), skipped ?? "–"));
+    number(t("Group lag"), lag ?? "-"), number(t("Skipped"), skipped ?? "-"));
 }
 
 function serviceRow({ path, name, instances }) {

@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 from petcd.client.aio.recipes import job_keys
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import END, QueueKeys
-from petcd.client.requests import kv, txn
+from petcd.client.requests import txn
 from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Get, Txn
 
@@ -79,6 +79,8 @@ class Front(NamedTuple):
     """The number of claimed jobs before `free`."""
     available: int = 0
     """The number of unclaimed jobs in the range that begins with `free`."""
+    claims: int = 0
+    """The number of claims in that range."""
 
 
 class Backlog:
@@ -108,7 +110,7 @@ class Backlog:
                 passed += span.passed
                 if span.free:
                     self._found(span, passed)
-                    return Front(span.free, since, passed, span.jobs - span.claims)
+                    return Front(span.free, since, passed, span.jobs - span.claims, span.claims)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
                 if span.jobs_left and (span.end == end or not span.is_balanced):

@@ -32,6 +32,8 @@ SEARCH_JOBS, RUN_JOBS = 8, 24
 """The number of jobs that an ordinary search reads, and the length of the longest run."""
 SPREAD_MIN, SPREAD_MAX = 4, 1000
 """The number of jobs among which a worker chooses after its first lost claim, and at most."""
+SPREAD_PER_CLAIM = 64
+"""Limits the offsets by the claims that a worker sees, so few workers stay near the front."""
 PAUSE_CLAIMS = 8
 """A worker returns to the front if it has not pulled for this many times a claim's duration."""
 COMPARED_JOBS_MAX = 200
@@ -103,6 +105,7 @@ class Candidates:
     async def _spread_out(self, front: Front, until: float) -> list[Candidate]:
         priority = front.free[0].key.rpartition("/")[0] + "/"
         free = [pair for pair in front.free if pair.key.startswith(priority)]
+        self._spread = min(self._spread, SPREAD_PER_CLAIM * (front.claims + 1))
         spread = max(min(self._spread, front.available), 1)
         length = min(isqrt(spread), RUN_JOBS) if front.passed <= COMPARED_JOBS_MAX else 1
         if spread > len(free):

@@ -31,6 +31,8 @@ from petcd.client.backoff import Backoff
 from petcd.client.requests import leases, txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
+from petcd.wire.codec import BOOL, Message, field
+from petcd.wire.header import ResponseHeader
 
 AGE_SHARE = 0.1
 """How long a shared expiry lease is reused, as a fraction of the keys' maximum age.
@@ -46,12 +48,29 @@ POOL_WRITERS = 256
 class Written(NamedTuple):
     """The result of an applied transaction.
 
-    `responses` is empty if the server's response was lost and only a retry revealed that the
-    transaction had been applied.
+    `responses` is empty if the transaction has no `Get`, or if the server's response was lost and
+    only a retry revealed that the transaction had been applied.
     """
 
     revision: int
     responses: list[Any]
+
+
+class _Outcome(Message):
+    """A TxnResponse without the responses of its operations."""
+
+    header: ResponseHeader | None = field(1, ResponseHeader)
+    succeeded: bool = field(2, BOOL)
+
+
+def _decode_outcome(
+    decode: Callable[[bytes], TransactionResult[bytes]], response: bytes
+) -> TransactionResult[bytes]:
+    """Skip the responses of successful writes, which take most of the time to decode."""
+    outcome = _Outcome.decode(response)
+    if outcome.succeeded and outcome.header is not None:
+        return TransactionResult(True, [], outcome.header.revision)
+    return decode(response)
 
 
 class Writer:
@@ -197,7 +216,10 @@ class Writer:
         once = Txn(
             [Key(key).version == self._count, *wanted.when], [*wanted.then, marker], [Get(key)]
         )
-        return txn.transaction(self._context.raw, once)
+        call = txn.transaction(self._context.raw, once)
+        if any(isinstance(each, Get) for each in wanted.then):
+            return call
+        return call._replace(decode=partial(_decode_outcome, call.decode))
 
     def _is_current(self, result: TransactionResult[bytes]) -> bool:
         """Return whether the result of a transaction that failed its conditions is final.

@@ -385,8 +385,8 @@ class Claims:
             # A job that has expired meanwhile needs neither an error nor a delay.
             if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
             return self.writer.write(Txn([job.guard], [if_stored]), until) is not None
-        except (e.ResourceExhausted, e.NotFound, e.PermissionDenied) as error:
-            if reason is None and isinstance(error, e.PermissionDenied):
+        except (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument) as error:
+            if reason is None and isinstance(error, e.PermissionDenied | e.InvalidArgument):
                 raise
             omitted = "delay" if reason is None else "error text"
             LOGGER.warning("requeueing job %r without its %s: %s", pair.key, omitted, error)

@@ -1,0 +1,213 @@
+"""Delays, errors, counts, purges, skipped messages and concurrent publishes, on petcd and etcd."""
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Iterator
+from itertools import islice
+from types import SimpleNamespace
+
+import pytest
+from peers import start
+from watched_client import WatchedClient
+
+import petcd
+from petcd import JobCounts, errors
+
+pytestmark = pytest.mark.real_etcd
+LONG = 600
+
+
+@pytest.fixture(scope="module", params=["petcd", "etcd"])
+def endpoint(request) -> Iterator[str]:
+    with contextlib.closing(start(request.param)) as peer:
+        yield f"127.0.0.1:{peer.server.port}"
+
+
+@pytest.fixture
+def client(endpoint: str) -> Iterator[petcd.Client[str]]:
+    with petcd.Client(endpoint, timeout=60) as opened:
+        opened.delete(prefix="")
+        yield opened
+
+
+def expire(client: petcd.Client, prefix: str) -> None:
+    client.leases.revoke(client.range(prefix=prefix)[0].lease)
+
+
+def drain(queue: petcd.Queue) -> list[str]:
+    return [job.value for job in iter(lambda: queue.pull(0), None) if job.done()]
+
+
+def watched(endpoint: str) -> WatchedClient:
+    client = WatchedClient(SimpleNamespace(endpoint=endpoint))
+    client.calls.timeout_s = 60
+    return client
+
+
+def test_a_delayed_job_keeps_its_place(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as queue:
+        queue.push("delayed", delay=LONG)
+        queue.push("soon", delay=0.1)
+        job = queue.pull(60)
+        assert (job.value, job.attempts) == ("soon", 1) and queue.pull(0) is None and job.again()
+        assert client.leases.status(client.range(prefix="q/claims/")[0].lease).ttl > LONG / 2
+        expire(client, "q/claims/")
+        assert drain(queue) == ["delayed", "soon"]
+
+
+def test_jobs_are_counted_listed_and_purged_by_state(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG, attempts=1) as queue:
+        for value in ("dead", "running", "waiting"):
+            queue.push(value)
+        queue.push("delayed", delay=LONG)
+        queue.pull(0).again(LONG, error="why")
+        running = queue.pull(0)
+        client.put("q/claims/005/of-an-expired-job", "", ttl=LONG)
+        assert queue.counts() == JobCounts(1, 1, 1, 1) and queue.size() == 3
+        assert [job.last_error for job in queue.jobs() if job.state == job.value] == [
+            None,
+            None,
+            None,
+            "why",
+        ]
+        client.transaction(then=[petcd.Put(f"q/jobs/009/{n}", "x") for n in range(110)])
+        assert queue.purge("delayed") == 1 and queue.counts() == JobCounts(111, 0, 1, 1)
+        assert queue.purge() == 111 and queue.purge("dead") == 1
+        assert queue.counts() == JobCounts(0, 0, 1, 0) and running.done()
+    assert len(client.range(prefix="q/")) == 1
+
+
+def test_the_last_error_follows_its_job(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG, retry_delay=0) as queue:
+        queue.push("job")
+        with pytest.raises(OSError), queue.pull(0) as job:
+            assert job.last_error is None
+            raise OSError("refused \udc80")
+        job = queue.pull(0)
+        assert job.last_error == "OSError: refused \\udc80" and job.again(error="x" * 5000)
+        job = queue.pull(0)
+        assert job.last_error == "x" * 997 + "..." and job.done()
+        assert not client.range(prefix="q/errors/")
+        queue.push("expires while it runs")
+        job = queue.pull(0)
+        expire(client, "q/jobs/")
+        assert job.again(LONG, error="late")
+    assert not client.range(prefix="")
+
+
+def test_a_lone_worker_notices_jobs_before_its_run(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as queue, client.queue("q", ttl=LONG) as other:
+        for number in range(6):
+            other.push(str(number))
+        assert all(queue.pull(0).done() for _ in range(3))
+        other.push("urgent", priority=0)
+        assert drain(queue) == ["urgent", "3", "4", "5"]
+
+
+def test_inexact_arguments_are_rejected(client: petcd.Client) -> None:
+    queue, topic = client.queue("q", max_age=60), client.topic("t")
+    for options in ({"priority": 1.5}, {"delay": -1}, {"delay": math.nan}, {"delay": 60}):
+        with pytest.raises(errors.InvalidArgument):
+            queue.push("x", **options)
+    for call in (lambda: queue.purge("running"), lambda: topic.group("g", after=1.5)):
+        with pytest.raises(errors.InvalidArgument):
+            call()
+    assert not client.range(prefix="")
+    client.queue(b"q").push("x", priority=7.0)
+    assert client.range(prefix="q/jobs/007/")
+
+
+def test_a_recipe_has_its_own_codec(client: petcd.Client) -> None:
+    queue, topic = (make("r", ttl=LONG, codec=petcd.JSON) for make in (client.queue, client.topic))
+    queue.push({"a": 1})
+    assert [job.value for job in queue.jobs()] == drain(queue) == [{"a": 1}]
+    messages = topic.subscribe()
+    for value in ([1], [2]):  # The first is read, and the second arrives through the watch.
+        topic.publish(value)
+        assert next(messages).value == value
+    assert drain(topic.group("g", after=0)) == [[1], [2]]
+
+
+def test_a_group_counts_and_purges_its_unread_messages(client: petcd.Client) -> None:
+    with client.topic("t", ttl=LONG) as topic, topic.group("g") as group:
+        for number in range(59):
+            topic.publish(str(number))
+        client.put(f"t/messages/{1:016x}-slow-publisher", "59")
+        job = group.pull(0)
+        assert group.counts() == JobCounts(59, 0, 1, 0) and group.size() == 60
+        assert [each.value for each in group.jobs()] == [str(number) for number in range(60)]
+        assert group.purge() == 59 and job.done() and topic.group("h", after=0).size() == 60
+        topic.publish("new")
+        assert drain(group) == ["new"] and group.counts() == JobCounts(0, 0, 0, 0)
+
+
+@pytest.mark.parametrize("retained", [0, 3])
+def test_readers_learn_how_many_messages_they_missed(
+    client: petcd.Client, caplog, retained: int
+) -> None:
+    with client.topic("t", ttl=LONG, max_messages=3) as topic, topic.group("g") as group:
+        position, missed = topic.publish("read"), 10 - retained
+        paused = topic.subscribe(after=0)
+        assert drain(group) == ["read"] and next(paused).skipped == 0
+        for number in range(10):
+            topic.publish(str(number))
+        if not retained:
+            expire(client, "t/messages/")
+        assert group.counts() == JobCounts(retained, 0, 0, 0, missed)
+        assert len(drain(group)) == retained and topic.group("g").counts().skipped == missed
+        assert caplog.text.count(f"'t/groups/g' skipped {missed} message(s)") == 1
+        client.topic("t", ttl=LONG).publish("last")
+        resumed = islice(topic.subscribe(after=position), retained + 1)
+        assert [each.skipped for each in resumed] == [missed] + retained * [0]
+        assert next(topic.subscribe(after=0)).skipped == 0
+        client.compact(client.put("other", "").revision)
+        assert next(paused).skipped == missed
+        next(topic.subscribe(after=position))
+        assert f"may have skipped up to {missed + 1} message(s)" in caplog.text
+
+
+def test_concurrent_publishes_overlap_and_survive_lost_responses(
+    client: petcd.Client, endpoint: str
+) -> None:
+    async def main() -> list[int]:
+        together, sent = asyncio.Barrier(60), {}
+
+        async def lose_first_response(call, send):
+            if call.reads or not call.what.startswith("transaction") or call.request in sent:
+                return await send()
+            sent[call.request] = send
+            await together.wait()  # Publishes that wait for each other never get past this.
+            await send()
+            raise errors.OutcomeUnknown("lost")
+
+        async with watched(endpoint) as ann, ann.topic("t", ttl=LONG, max_messages=5) as topic:
+            ann.calls.hook = lose_first_response
+            publishes = asyncio.gather(*[topic.publish(str(number)) for number in range(60)])
+            positions = await asyncio.wait_for(publishes, 60)
+            assert not any([(await late()).succeeded for late in sent.values()])
+            return positions
+
+    positions, kept = asyncio.run(main()), client.range(prefix="t/messages/")
+    assert len(set(positions)) == client.get("t/published").version == 60 and len(kept) == 5
+    assert all(positions[int(each.value)] == each.create_revision for each in kept)
+    assert not client.range(prefix="t/writers/")
+
+
+def test_a_pull_that_times_out_in_an_outage_leaves_an_error(
+    client: petcd.Client, endpoint: str
+) -> None:
+    async def refuse(call, send):
+        raise errors.Unavailable("no leader")
+
+    async def main() -> None:
+        async with watched(endpoint) as ann, ann.queue("q", ttl=LONG) as queue:
+            await queue.push("job")
+            assert await queue.pull(0)
+            working, ann.calls.hook = ann.calls.hook, refuse
+            assert await queue.pull(0.01) is None
+            assert queue.state == "recovering" and isinstance(queue.error, errors.Unavailable)
+            ann.calls.hook = working
+            assert await queue.pull(0) is None and (queue.state, queue.error) == ("running", None)
+
+    asyncio.run(main())
