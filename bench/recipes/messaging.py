@@ -113,10 +113,10 @@ async def lagging_group(trial: Trial, size: int, *, fails: bool = False) -> None
 
 CASES = {
     **{
-        f"queue-{state}": Case(partial(beside, state), "jobs", 500, 30)
+        f"queue-{state}": Case(partial(beside, state), "jobs", 500, 15)
         for state in ("waiting", "delayed", "running", "dead", "failing")
     },
-    "queue-new-workers": Case(new_workers, "delayed jobs", 500, 30),
+    "queue-new-workers": Case(new_workers, "delayed jobs", 500, 15),
     "queue-retries": Case(retries, "delayed jobs", 500, 150),
     "queue-workers": Case(workers, "workers", 5, 5, is_race=True),
     "topic-publishers": Case(publishers, "tasks", 40, 5),

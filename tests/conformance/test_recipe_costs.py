@@ -166,23 +166,23 @@ def test_a_write_does_not_count_the_backlog(endpoint: str, cost: Cost, kind: str
 def test_a_pull_counts_only_the_front_of_the_backlog(
     endpoint: str, cost: Cost, monkeypatch
 ) -> None:
-    monkeypatch.setattr("petcd.client.aio.recipes.backlog.WINDOW_JOBS", 25)
+    monkeypatch.setattr("petcd.client.aio.recipes.backlog.WINDOW_JOBS", 100)  # Two batches.
 
     async def measure(size: int) -> int:
         async with clients(endpoint, 1) as (client,), client.queue(f"long-{size}") as queue:
-            await asyncio.gather(*[queue.push(str(number)) for number in range(10 * size)])
+            await asyncio.gather(*[queue.push(str(number)) for number in range(25 * size)])
             cost.clear()
             cost["in_transactions"] = 0
             held = await queue.pull()
-            for number in range(1, 60):  # This crosses the end of the window twice.
+            for number in range(1, 110):  # The window has to move.
                 async with await queue.pull(timeout=0) as job:
                     assert job.value == str(number)
             await queue.push("urgent", priority=0)
             assert (await queue.pull()).value == "urgent" and await held.again()
             assert (await queue.pull()).value == "0"
-        return 60
+        return 110
 
-    assert_flat(cost, measure, floor=30)
+    assert_flat(cost, measure, floor=100)
 
 
 def test_concurrent_calls_of_a_client_share_transactions(endpoint: str, cost: Cost) -> None:

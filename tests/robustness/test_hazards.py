@@ -224,7 +224,7 @@ def recipes_of(owner: type, prefix: str = "") -> Iterator[str]:
         returned = re.match(r"\w*", str(method.__annotations__.get("return")))[0]
         if name.startswith("_") or "For internal use" in (method.__doc__ or ""):
             continue
-        is_stream = returned == "AsyncIterator" and prefix
+        is_stream = returned == "AsyncIterator" and prefix and name != "jobs"  # A finite listing.
         if is_stream or hasattr(classes.get(returned), "__aenter__" if prefix else "__init__"):
             if returned in classes or is_stream:
                 yield prefix + name

@@ -262,6 +262,46 @@ def test_a_released_worker_respects_a_retry_delay(released, server: Server) -> N
         run('assert client.queue("name").pull(30).value == "soon"')
 
 
+# Fails every third job once, and records the others in a transaction that the claim guards.
+WORKER = """
+def work(queue):
+    while client.range(prefix="done/", count_only=True).count < 80:
+        if not (job := queue.pull(0.2)):
+            continue
+        if job.attempts == 1 and int(job.value) % 3 == 0:
+            job.again(int(job.value) % 2, **failure)
+        else:
+            client.transaction([job.guard], [petcd.Put(f"done/{job.value}", "")])
+            assert job.done()
+"""
+
+
+@pytest.mark.parametrize("kind", ["queue", "group"])
+def test_workers_of_two_releases_finish_each_job_once(
+    version: str, released, current, server: Server, kind: str
+) -> None:
+    if version < "0.5.0":
+        pytest.skip("this release has no retry delays")
+    endpoint = emptied(server)
+    queue, topic = 'client.queue("name", ttl=600)', 'client.topic("name", ttl=600)'
+    write = f"{queue}.push" if kind == "queue" else f"{topic}.publish"
+    queue = queue if kind == "queue" else f'{topic}.group("g", after=0)'
+    with forked(released, endpoint) as old, forked(current, endpoint) as new:
+        old(f"write = {write}; failure = {{}}; [write(str(n)) for n in range(40)]")
+        old(f"stored = {queue}; stored.pull(0).again(600); held = stored.pull(0)")
+        new(f"assert {queue}.counts() == petcd.JobCounts(38, 1, 1, 0)")
+        old("client.leases.revoke(client.range(prefix=stored._claims)[0].lease); stored.close()")
+        new(f"write = {write}; failure = dict(error='failed')")
+        for run in (old, new):
+            run(f"exec({WORKER!r}); workers = [later(work, {queue}) for _ in range(2)]")
+        delay = "delay=n % 2" if kind == "queue" else ""
+        new(f"[x.result() for x in [later(write, str(n), {delay}) for n in range(40, 80)]]")
+        for run in (old, new):
+            run("[each.result(100) for each in workers]")
+        new("assert [each.version for each in client.range(prefix='done/')] == [1] * 80")
+        new(f"assert {queue}.counts() == petcd.JobCounts(0, 0, 0, 0)")
+
+
 @pytest.mark.parametrize("old", "ab")
 @pytest.mark.parametrize("recipe", SHARED)
 def test_both_versions_share_a_recipe(

@@ -97,7 +97,9 @@ def test_the_lag_and_the_skipped_messages_of_a_group_are_shown(command: Run) -> 
 def test_an_outage_and_its_end_are_reported_once(monkeypatch) -> None:
     monkeypatch.setattr(outages, "POLL_S", 0.001)
     err = io.BytesIO()
-    session = Session(FlagSet(FLAGS), ("q",), {}, Console(io.BytesIO(), io.BytesIO(), err))
+    flags = FlagSet(FLAGS)
+    flags.parse(["q"])
+    session = Session(flags, (), {}, Console(io.BytesIO(), io.BytesIO(), err))
     recipe = SimpleNamespace(state="recovering", error=OSError("down"))
     with outages.reporting_outages(session, recipe):
         wait_until(err.getvalue)
