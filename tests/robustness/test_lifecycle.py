@@ -56,7 +56,9 @@ def test_without_a_package_the_installation_adds_the_user_and_the_unit(tmp_path:
         )
         host.run("petcd init --member m1=10.0.0.1 --backup-dir /var/backups/etcd")
         install = "petcd install petcd-tls/members/m1"
-        assert "waits for its cluster" in host.run(install)
+        host.run("mkdir -p /var/backups/etcd; mount -t tmpfs -o size=100m small /var/backups/etcd")
+        first = host.run(install)
+        assert "waits for its cluster" in first and "has 105 MB, but needs 11 GB" in first, first
         assert "created the cluster" in host.run(f"{install} --new-cluster")
         assert "ExecStart=/opt/petcd/bin/etcd\n" in host.run(f"cat {UNIT}")
         host.run(". /etc/etcd/etcdctl.env; etcdctl put kept here")
