@@ -7,14 +7,13 @@ proposed while an earlier change is unapplied, which the leader enforces.
 
 from __future__ import annotations
 
-from petcd.core.raft.changer import Changer, Configuration, restore
+from petcd.core.raft.changer import Changer, Configuration
 from petcd.core.raft.core import Raft
 from petcd.core.raft.errors import ConfChangeRejected, broken
 from petcd.core.raft.kinds import NONE, StateType
 from petcd.core.raft.logger import INFO, WARNING
 from petcd.core.raft.roles.reads import respond_to_confirmed
 from petcd.core.raft.roles.replication import broadcast_append, maybe_commit, send_pending_appends
-from petcd.core.raft.tracking.tracker import Tracker
 from petcd.core.raft.types import ConfChangeV2, ConfState, Snapshot
 
 
@@ -78,11 +77,9 @@ def _update_leader(r: Raft) -> None:
 
 def load_conf_state(r: Raft, state: ConfState) -> None:
     """Replace the active configuration with the one from a snapshot."""
-    scratch = Tracker(r.tracker.max_inflight, r.tracker.max_inflight_bytes)
-    configuration = restore(Changer(scratch, r.log.last_index()), state)
-    result = switch_to(r, configuration)
+    result = switch_to(r, Changer(r.tracker, r.log.last_index()).restore(state))
     if not state.is_equivalent(result):
-        broken(f"ConfStates not equivalent: {state} was restored as {result}")
+        broken(f"a stored configuration is inconsistent: {state} was loaded as {result}")
 
 
 def restore_snapshot(r: Raft, snapshot: Snapshot) -> bool:

@@ -13,7 +13,7 @@ from petcd.core.raft import (
     Snapshot,
     SnapshotMetadata,
 )
-from petcd.core.raft.changer import Changer, restore
+from petcd.core.raft.changer import Changer
 from petcd.core.raft.errors import Compacted, Unavailable
 from petcd.core.raft.kinds import NO_LIMIT
 from petcd.core.raft.log import RaftLog
@@ -111,7 +111,7 @@ def test_each_change_of_the_progress_resets_the_window_and_the_sent_commit_index
 def test_the_last_change_of_a_node_wins_and_a_joint_state_can_be_restored(kinds, voters, learners):
     def restored(state):
         changer = Changer(Tracker(9, 100), 1)
-        restore(changer, state)
+        changer.tracker.install(*changer.restore(state))
         return changer
 
     changes = [ConfChangeSingle(kind, 2) for kind in (ConfChangeType.ADD_LEARNER_NODE, *kinds)]

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from petcd.core.raft import ConfChangeRejected, ConfChangeSingle, ConfChangeType, ConfState
-from petcd.core.raft.changer import Changer, restore
+from petcd.core.raft.changer import Changer
 from petcd.core.raft.tracking.quorum import (
     INDEX_MAX,
     JointVoters,
@@ -18,7 +18,7 @@ from petcd.core.raft.tracking.quorum import (
     majority_committed,
     majority_vote,
 )
-from petcd.core.raft.tracking.tracker import GroupConfig, Tracker
+from petcd.core.raft.tracking.tracker import Tracker
 
 IDS = st.sets(st.integers(1, 9), max_size=7)
 ACKED = st.dictionaries(st.integers(1, 9), st.integers(0, 20))
@@ -156,7 +156,7 @@ def test_any_walk_through_joint_configurations_agrees_with_a_plain_model(
         assert set(tracker.progress) == (
             model.incoming | model.outgoing | model.learners | model.next
         )
-        rebuilt = restore(Changer(Tracker(10, 0), 10), tracker.config.conf_state())
+        rebuilt = Changer(tracker, 10).restore(tracker.config.conf_state())
         assert rebuilt[0].conf_state() == model.state()
         tracker.install(*Changer(tracker, 10).leave_joint())
         model.outgoing, model.next = set(), set()
@@ -183,34 +183,21 @@ def test_a_change_of_one_voter_is_the_same_with_and_without_joint_consensus(
     assert Changer(joint, 10).leave_joint()[0].conf_state() == simple
 
 
-@pytest.mark.parametrize(
-    ("config", "why"),
-    [
-        (GroupConfig(JointVoters({1, 2})), "no progress for 2"),
-        (GroupConfig(JointVoters({1}), set(), {1}), "1 is in LearnersNext, but not Voters[1]"),
-        (GroupConfig(JointVoters({1}), {1}), "1 is in Learners and Voters[0]"),
-        (GroupConfig(JointVoters(set(), {1}), {1}), "1 is in Learners and Voters[1]"),
-        (GroupConfig(JointVoters(), {1}), "1 is in Learners, but is not marked as learner"),
-        (GroupConfig(JointVoters({1}), auto_leave=True), "AutoLeave must be false when not joint"),
-    ],
-)
-def test_a_broken_configuration_is_refused(config: GroupConfig, why: str) -> None:
-    tracker = Tracker(10, 0)
-    tracker.install(*Changer(tracker, 10).simple([ConfChangeSingle(0, 1)]))
-    tracker.config = config
-    with pytest.raises(ConfChangeRejected) as refused:
-        Changer(tracker, 10).simple([])
-    assert str(refused.value) == why
-
-
-def test_a_staged_learner_must_not_be_marked_yet() -> None:
-    tracker = Tracker(10, 0)
-    tracker.install(*Changer(tracker, 10).simple([ConfChangeSingle(3, 1), ConfChangeSingle(0, 2)]))
-    tracker.config = GroupConfig(JointVoters({2}, {1}), set(), {1})
-    with pytest.raises(ConfChangeRejected, match="already marked as learner"):
-        Changer(tracker, 10).leave_joint()
+def test_a_node_that_is_removed_and_added_keeps_its_progress_only_as_an_outgoing_voter() -> None:
+    changer = Changer(Tracker(10, 0), 10)
+    changer.tracker.install(*changer.restore(ConfState([1, 2], [3])))
+    for each in changer.tracker.progress.values():
+        each.match = 7
+    changes = [ConfChangeSingle(ConfChangeType.REMOVE_NODE, node) for node in (2, 3)]
+    changes += [ConfChangeSingle(ConfChangeType.ADD_NODE, node) for node in (2, 3)]
+    for (_, progress), matches in (
+        (changer.simple(changes), [7, 0, 0]),
+        (changer.enter_joint(False, changes), [7, 7, 0]),
+        (changer.restore(ConfState([1, 2], [3])), [0, 0, 0]),
+    ):
+        assert [progress[node].match for node in (1, 2, 3)] == matches
 
 
 def test_an_unknown_kind_of_change_is_refused() -> None:
-    with pytest.raises(ConfChangeRejected, match="unexpected conf type 7"):
+    with pytest.raises(ConfChangeRejected, match="unknown type 7"):
         Changer(Tracker(10, 0), 0).simple([ConfChangeSingle(7, 1)])

@@ -35,6 +35,7 @@ from petcd.core.raft import (
     StepPeerNotFound,
     decode_conf_change,
 )
+from petcd.core.raft.membership import load_conf_state
 
 
 def settings(**changes: Any) -> dict[str, Any]:
@@ -232,6 +233,23 @@ def test_a_damaged_change_is_refused_before_it_enters_the_log(make_group: Any) -
     with pytest.raises(ConfChangeCorrupt):
         leader.raw.step(Message(MessageType.PROP, 1, 2, entries=damaged))
     assert leader.log() == before
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        ConfState([1, 2], learners=[2]),
+        ConfState([1], learners=[2], voters_outgoing=[2]),
+        ConfState([1], learners_next=[2]),
+        ConfState([1], voters_outgoing=[1], learners_next=[2]),
+        ConfState([1], auto_leave=True),
+    ],
+)
+def test_an_inconsistent_stored_configuration_is_rejected(
+    make_group: Any, state: ConfState
+) -> None:
+    with pytest.raises(InvariantBroken, match="configuration is inconsistent"):
+        load_conf_state(make_group()[1].raft, state)
 
 
 def test_a_change_that_cannot_be_applied_ends_the_node(make_group: Any) -> None:

@@ -77,10 +77,6 @@ class JointVoters:
         """Return whether there is exactly one voter and the configuration is not joint."""
         return len(self.incoming) == 1 and not self.outgoing
 
-    def copy(self) -> JointVoters:
-        """An independent copy."""
-        return JointVoters(set(self.incoming), set(self.outgoing))
-
     def committed_index(self, acked: Mapping[int, int]) -> int:
         """Return the largest index that a majority of the incoming voters and a majority of the
         outgoing voters have both acknowledged."""

@@ -1,8 +1,7 @@
 """The active configuration and the progress of every node in it.
 
 `GroupConfig` lists the voters and learners. `Tracker` adds a `Progress` for each node and the votes
-of the current election. The `changer` module checks these invariants whenever it builds a
-configuration:
+of the current election. The `changer` module builds only configurations with these invariants:
 
 * Exactly the voters and learners have a `Progress`.
 * No node is both a learner and a voter. The nodes in `learners_next` are outgoing voters.
@@ -37,12 +36,6 @@ class GroupConfig:
         self.learners: set[int] = set() if learners is None else learners
         self.learners_next: set[int] = set() if learners_next is None else learners_next
         self.auto_leave = auto_leave
-
-    def copy(self) -> GroupConfig:
-        """An independent copy."""
-        return GroupConfig(
-            self.voters.copy(), set(self.learners), set(self.learners_next), self.auto_leave
-        )
 
     def conf_state(self) -> ConfState:
         """Return this configuration as the `ConfState` stored in snapshots, with sorted IDs."""
