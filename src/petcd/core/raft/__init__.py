@@ -6,8 +6,8 @@ machine, and drives one `RawNode`:
     tick(), step(message), propose(...), read_index(...)      as events occur
     while node.has_ready(): process node.ready(), then node.advance()
 
-The terminology, messages and log lines match etcd's raft library. As a result, petcd and etcd
-members can form one Raft group, and etcd's published traces can test this implementation.
+The design, names, messages and log lines follow etcd's raft library (see NOTICE). As a result,
+petcd and etcd members can form one Raft group, and etcd's traces can test this implementation.
 
 ## Processing a Ready
 

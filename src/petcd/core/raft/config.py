@@ -97,20 +97,18 @@ class Config:
     def validate(self) -> None:
         """Raise `ValueError` with the reason if the settings are invalid."""
         if self.id == 0:
-            raise ValueError("cannot use none as id")
+            raise ValueError("id must not be 0")
         if self.id in (LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD):
-            raise ValueError("cannot use local target as id")
+            raise ValueError("id is reserved for a storage thread")
         if self.heartbeat_tick <= 0:
-            raise ValueError("heartbeat tick must be greater than 0")
+            raise ValueError("heartbeat_tick must be positive")
         if self.election_tick <= self.heartbeat_tick:
-            raise ValueError("election tick must be greater than heartbeat tick")
+            raise ValueError("election_tick must exceed heartbeat_tick")
         if self.max_inflight_msgs <= 0:
-            raise ValueError("max inflight messages must be greater than 0")
+            raise ValueError("max_inflight_msgs must be positive")
         if self.max_inflight_bytes < self.max_size_per_msg < NO_LIMIT:
-            raise ValueError("max inflight bytes must be >= max message size")
+            raise ValueError("max_inflight_bytes is below max_size_per_msg")
         if self.max_inflight_bytes < NO_LIMIT <= self.max_size_per_msg:
-            raise ValueError("max inflight bytes must be >= max message size")
+            raise ValueError("max_inflight_bytes is below max_size_per_msg")
         if self.read_only_option == ReadOnlyOption.LEASE_BASED and not self.check_quorum:
-            raise ValueError(
-                "CheckQuorum must be enabled when ReadOnlyOption is ReadOnlyLeaseBased"
-            )
+            raise ValueError("lease-based reads need check_quorum")

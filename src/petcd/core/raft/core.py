@@ -175,12 +175,11 @@ class Raft:
             message.from_ = self.id
         if kind in _VOTE_TYPES:
             if message.term == 0:
-                broken(f"term should be set when sending {MESSAGE_TYPE_NAMES[kind]}")
+                broken(f"an outgoing {MESSAGE_TYPE_NAMES[kind]} has no term")
         else:
             if message.term != 0:
                 broken(
-                    f"term should not be set when sending {MESSAGE_TYPE_NAMES[kind]} "
-                    f"(was {message.term})"
+                    f"an outgoing {MESSAGE_TYPE_NAMES[kind]} already has the term {message.term}"
                 )
             if kind not in _FORWARDED_TYPES:
                 message.term = self.term
@@ -188,7 +187,7 @@ class Raft:
             self.msgs_after_append.append(message)
             return
         if message.to == self.id:
-            broken(f"message should not be self-addressed when sending {MESSAGE_TYPE_NAMES[kind]}")
+            broken(f"node {self.id:x} cannot send a {MESSAGE_TYPE_NAMES[kind]} to itself")
         self.msgs.append(message)
 
     def append_entries(self, entries: list[Entry]) -> None:
@@ -249,7 +248,7 @@ class Raft:
 
     def _forbid_transition_from(self, state: int, to: str) -> None:
         if self.state == state:
-            broken(f"invalid transition [{STATE_NAMES[state][5:].lower()} -> {to}]")
+            broken(f"a {STATE_NAMES[state][5:].lower()} cannot become a {to} directly")
 
     def _reset(self, term: int) -> None:
         """Reset the role-specific state, such as the known leader, at the start of a role change.

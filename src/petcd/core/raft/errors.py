@@ -14,7 +14,7 @@ from petcd.base.reasons import ANOTHER_HISTORY
 
 
 class RaftError(Exception):
-    """Base class of expected errors. `str()` returns the text that etcd's raft library uses."""
+    """Base class of expected errors. The texts that begin with `raft` occur in etcd's traces."""
 
 
 class ProposalDropped(RaftError):
@@ -32,7 +32,7 @@ class StepLocalMessage(RaftError):
     """A message of a local-only type was received from another node."""
 
     def __init__(self) -> None:
-        super().__init__("raft: cannot step raft local message")
+        super().__init__("another node sent a local-only message")
 
 
 class StepPeerNotFound(RaftError):
@@ -47,28 +47,28 @@ class Compacted(RaftError):
     """The requested index precedes the first entry that the log still holds."""
 
     def __init__(self) -> None:
-        super().__init__("requested index is unavailable due to compaction")
+        super().__init__("the entry has been compacted")
 
 
 class Unavailable(RaftError):
     """The requested index is past the last entry of the log."""
 
     def __init__(self) -> None:
-        super().__init__("requested entry at index is unavailable")
+        super().__init__("the log ends before the entry")
 
 
 class SnapshotOutOfDate(RaftError):
     """The snapshot is not newer than the existing snapshot."""
 
     def __init__(self) -> None:
-        super().__init__("requested index is older than the existing snapshot")
+        super().__init__("the storage has a snapshot that is at least as new")
 
 
 class SnapshotTemporarilyUnavailable(RaftError):
     """The storage needs time to prepare a snapshot. Raft retries later."""
 
     def __init__(self) -> None:
-        super().__init__("snapshot is temporarily unavailable")
+        super().__init__("the storage is still preparing a snapshot")
 
 
 class ConfChangeRejected(RaftError):

@@ -133,9 +133,9 @@ class RaftLog:
         """
         unstable = self.unstable
         if lo > hi:
-            broken(f"invalid slice {lo} > {hi}")
+            broken(f"the range [{lo}, {hi}) ends before it starts")
         if hi > unstable.offset + len(unstable.entries):
-            broken(f"slice[{lo},{hi}) out of bound [{self.first_index()},{self.last_index()}]")
+            broken(f"the range [{lo}, {hi}) extends past the last entry, {self.last_index()}")
         if lo >= unstable.offset:
             return limit_size(unstable.slice(lo, hi), max_size)
         if lo < self.first_index():
@@ -171,7 +171,7 @@ class RaftLog:
         while lo < hi:
             page = self.slice(lo, hi, self.max_applying_size)
             if not page:
-                broken(f"got 0 entries in [{lo}, {hi})")
+                broken(f"the storage returned nothing for the range [{lo}, {hi})")
             for entry in page:
                 if entry.type != EntryType.NORMAL:
                     return True
@@ -194,7 +194,7 @@ class RaftLog:
         if entries:
             if entries[0].index <= self.committed:
                 broken(
-                    f"after({entries[0].index - 1}) is out of range [committed({self.committed})]"
+                    f"cannot replace entry {entries[0].index}: the commit index is {self.committed}"
                 )
             self.unstable.truncate_and_append(entries)
         return self.last_index()
@@ -213,7 +213,7 @@ class RaftLog:
         if conflict:
             if conflict <= self.committed:
                 broken(
-                    f"entry {conflict} conflict with committed entry [committed({self.committed})]"
+                    f"the leader's entry {conflict} differs, within commit index {self.committed}"
                 )
             self.append(entries[conflict - index - 1 :] if conflict > index + 1 else entries)
         self.commit_to(min(committed, last_new))
@@ -268,6 +268,7 @@ class RaftLog:
         """Advance the commit index to `index`. A lower index is ignored."""
         if self.committed < index:
             if self.last_index() < index:
+                # This is etcd's text, by which doctor recognizes the fault in any member's log.
                 raise AcknowledgedEntriesLost(
                     f"tocommit({index}) is out of range [lastIndex({self.last_index()})]. "
                     "Was the raft log corrupted, truncated, or lost?"
@@ -308,8 +309,8 @@ class RaftLog:
             budget -= self.applying_size
             if budget <= 0:
                 broken(
-                    f"applying entry size ({self.max_applying_size}-{self.applying_size})="
-                    f"{budget} not positive"
+                    f"applying is not paused, although {self.applying_size} bytes are in progress "
+                    f"and the limit is {self.max_applying_size}"
                 )
         return self.slice(self.applying + 1, self.max_appliable_index(allow_unstable) + 1, budget)
 
@@ -321,8 +322,8 @@ class RaftLog:
         """
         if self.committed < index:
             broken(
-                f"applying({index}) is out of range "
-                f"[prevApplying({self.applying}), committed({self.committed})]"
+                f"cannot apply entries {self.applying + 1} to {index}: "
+                f"the commit index is {self.committed}"
             )
         self.applying = index
         self.applying_size += size
@@ -335,8 +336,8 @@ class RaftLog:
         """Record that entries up to `index`, totalling `size` bytes, have been applied."""
         if self.committed < index or index < self.applied:
             broken(
-                f"applied({index}) is out of range "
-                f"[prevApplied({self.applied}), committed({self.committed})]"
+                f"the applied index cannot move from {self.applied} to {index} "
+                f"while the commit index is {self.committed}"
             )
         self.applied = index
         if self.applying < index:

@@ -95,17 +95,14 @@ def restore_snapshot(r: Raft, snapshot: Snapshot) -> bool:
         return False
     if r.state != StateType.FOLLOWER:
         if r.logger.level <= WARNING:
-            r.logger.warning(
-                f"{r.id:x} attempted to restore snapshot as leader; should never happen"
-            )
+            r.logger.warning(f"{r.id:x} ignored a snapshot, because it is not a follower")
         r.become_follower(r.term + 1, NONE)
         return False
     conf = meta.conf_state
     if r.id not in conf.voters + conf.learners + conf.voters_outgoing:
         if r.logger.level <= WARNING:
             r.logger.warning(
-                f"{r.id:x} attempted to restore snapshot but it is not in the ConfState "
-                f"{_prototext(conf)}; should never happen"
+                f"{r.id:x} ignored a snapshot whose configuration omits it: {_prototext(conf)}"
             )
         return False
     last, last_term = log.last_index(), log.last_term()

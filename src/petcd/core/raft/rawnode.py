@@ -301,7 +301,7 @@ class RawNode:
             or self._apply_index
             or self._stable_snapshot is not None
         ):
-            broken("two accepted Ready structs without call to Advance")
+            broken("the previous Ready still needs its advance()")
         for message in r.msgs_after_append:
             if message.to == r.id:
                 self._self_messages.append(message)
@@ -327,7 +327,7 @@ class RawNode:
         STORAGE_APPLY_RESP messages report completion instead.
         """
         if self._async:
-            broken("Advance must not be called when using AsyncStorageWrites")
+            broken("advance() is only for synchronous storage writes")
         r = self.raft
         messages = self._self_messages
         if messages:

@@ -56,8 +56,8 @@ def _load_hard_state(r: Raft, hard: HardState) -> None:
     log = r.log
     if hard.commit > log.last_index():
         broken(
-            f"{r.id:x} state.commit {hard.commit} is out of range "
-            f"[{log.committed}, {log.last_index()}]"
+            f"the stored commit index {hard.commit} of node {r.id:x} is past "
+            f"its last entry, {log.last_index()}"
         )
     log.commit_to(hard.commit)
     r.term = hard.term
@@ -73,9 +73,9 @@ def bootstrap(r: Raft, peers: list[Peer]) -> None:
     once those entries are applied.
     """
     if not peers:
-        raise ValueError("must provide at least one peer to Bootstrap")
+        raise ValueError("a new group needs at least one peer")
     if r.log.storage.last_index() != 0:
-        raise ValueError("can't bootstrap a nonempty Storage")
+        raise ValueError("a new group needs an empty log")
     r.become_follower(1, NONE)
     entries = []
     for index, peer in enumerate(peers, 1):

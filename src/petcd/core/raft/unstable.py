@@ -136,7 +136,7 @@ class Unstable:
             if self.logger.level <= INFO:
                 self.logger.info(f"truncate the unstable entries before index {first}")
             if keep > len(self.entries):
-                broken(f"unstable.slice[{self.offset},{first}) out of bound")
+                broken(f"entry {first} leaves a gap after {self.offset + len(self.entries) - 1}")
             del self.entries[keep:]
             self.entries += entries
             if self.offset_in_progress > first:
@@ -150,6 +150,7 @@ class Unstable:
         offset = self.offset
         if lo < offset or lo > hi or hi > offset + len(self.entries):
             broken(
-                f"unstable.slice[{lo},{hi}) out of bound [{offset},{offset + len(self.entries)}]"
+                f"the range [{lo}, {hi}) is outside the unstable entries "
+                f"[{offset}, {offset + len(self.entries)})"
             )
         return self.entries[lo - offset : hi - offset]

@@ -187,9 +187,9 @@ def test_a_replaced_entry_is_handed_out_again() -> None:
 
 def test_a_gap_in_the_unstable_end_is_refused() -> None:
     unstable, _ = unstable_of(1)
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="leaves a gap"):
         unstable.truncate_and_append(entries(7, 1))
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="outside the unstable"):
         unstable.slice(4, 6)
 
 
@@ -246,9 +246,9 @@ def test_the_log_reads_the_same_however_much_of_it_is_stable(stable: int) -> Non
     assert log.entries(16, NO_LIMIT) == []
     with pytest.raises(Compacted):
         log.slice(10, 12, NO_LIMIT)
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="past the last entry"):
         log.slice(11, 17, NO_LIMIT)
-    with pytest.raises(InvariantBroken, match="invalid slice"):
+    with pytest.raises(InvariantBroken, match="ends before it starts"):
         log.slice(12, 11, NO_LIMIT)
 
 
@@ -290,7 +290,7 @@ def test_the_commit_index_never_falls_and_never_leaves_the_log() -> None:
     assert log.committed == 2
     with pytest.raises(InvariantBroken, match=r"tocommit\(4\) is out of range \[lastIndex\(3\)\]"):
         log.commit_to(4)
-    with pytest.raises(InvariantBroken, match=r"after\(1\) is out of range \[committed\(2\)\]"):
+    with pytest.raises(InvariantBroken, match="entry 2: the commit index is 2"):
         log.append(entries(2, 2))
 
 
@@ -339,9 +339,9 @@ def test_nothing_is_applied_beside_a_snapshot_or_before_it_is_stable() -> None:
 def test_what_was_never_handed_out_cannot_be_applied(index: int) -> None:
     log = applying_log(NO_LIMIT)
     log.applied_to(2, 0)
-    with pytest.raises(InvariantBroken, match="is out of range"):
+    with pytest.raises(InvariantBroken, match="cannot move"):
         log.applied_to(index, 0)
-    with pytest.raises(InvariantBroken, match="is out of range"):
+    with pytest.raises(InvariantBroken, match="cannot apply"):
         log.accept_applying(9, 0, True)
 
 

@@ -120,7 +120,7 @@ def test_nothing_is_sent_while_a_snapshot_is_under_way() -> None:
     each = progress(3, 4)
     each.become_snapshot(9)
     assert each.is_paused()
-    with pytest.raises(InvariantBroken, match="unhandled state StateSnapshot"):
+    with pytest.raises(InvariantBroken, match="a node in StateSnapshot"):
         each.sent_entries(1, 1)
 
 
@@ -192,5 +192,5 @@ def test_the_window_counts_what_was_sent_and_not_acknowledged(
 def test_a_full_window_takes_nothing() -> None:
     window = Inflights(1)
     window.add(1, 1)
-    with pytest.raises(InvariantBroken, match="Full inflights"):
+    with pytest.raises(InvariantBroken, match="window is full"):
         window.add(2, 1)

@@ -53,14 +53,14 @@ def settings(**changes: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("wrong", "why"),
     [
-        ({"id": 0}, "cannot use none as id"),
-        ({"id": LOCAL_APPEND_THREAD}, "cannot use local target as id"),
-        ({"heartbeat_tick": 0}, "heartbeat tick must be greater than 0"),
-        ({"election_tick": 1}, "election tick must be greater than heartbeat tick"),
-        ({"max_inflight_msgs": 0}, "max inflight messages must be greater than 0"),
-        ({"max_inflight_bytes": 5, "max_size_per_msg": 6}, "max inflight bytes must be >="),
-        ({"max_inflight_bytes": 5, "max_size_per_msg": 1 << 64}, "max inflight bytes must be >="),
-        ({"read_only_option": ReadOnlyOption.LEASE_BASED}, "CheckQuorum must be enabled"),
+        ({"id": 0}, "id must not be 0"),
+        ({"id": LOCAL_APPEND_THREAD}, "id is reserved for a storage thread"),
+        ({"heartbeat_tick": 0}, "heartbeat_tick must be positive"),
+        ({"election_tick": 1}, "election_tick must exceed heartbeat_tick"),
+        ({"max_inflight_msgs": 0}, "max_inflight_msgs must be positive"),
+        ({"max_inflight_bytes": 5, "max_size_per_msg": 6}, "max_inflight_bytes is below"),
+        ({"max_inflight_bytes": 5, "max_size_per_msg": 1 << 64}, "max_inflight_bytes is below"),
+        ({"read_only_option": ReadOnlyOption.LEASE_BASED}, "need check_quorum"),
     ],
 )
 def test_settings_that_cannot_work_are_refused(wrong: dict[str, Any], why: str) -> None:
@@ -97,7 +97,7 @@ def test_a_group_is_founded_once_and_by_somebody() -> None:
     with pytest.raises(ValueError, match="at least one peer"):
         node.bootstrap([])
     node.raft.log.storage.append([Entry(0, 1, 1)])  # type: ignore[attr-defined]
-    with pytest.raises(ValueError, match="nonempty Storage"):
+    with pytest.raises(ValueError, match="needs an empty log"):
         node.bootstrap([Peer(1)])
 
 
@@ -130,7 +130,7 @@ def test_a_log_that_lost_committed_entries_is_refused() -> None:
     storage = MemoryStorage()
     storage.append([Entry(0, 1, 1)])
     storage.set_hard_state(HardState(1, 1, 3))
-    with pytest.raises(InvariantBroken, match=r"state.commit 3 is out of range \[0, 1\]"):
+    with pytest.raises(InvariantBroken, match="index 3 of node 1 is past its last entry, 1"):
         RawNode(Config(**settings(storage=storage)))
     storage.set_hard_state(HardState(1, 1, 1))
     with pytest.raises(InvariantBroken, match="corrupted, truncated, or lost"):
@@ -152,7 +152,7 @@ def test_a_log_that_lost_committed_entries_is_refused() -> None:
     ],
 )
 def test_local_messages_are_not_taken_from_the_network(make_member: Any, kind: int) -> None:
-    with pytest.raises(StepLocalMessage, match="cannot step raft local message"):
+    with pytest.raises(StepLocalMessage, match="local-only message"):
         make_member().raw.step(Message(kind, 1, 2))
 
 
@@ -194,7 +194,7 @@ def test_a_batch_is_appended_as_a_whole_and_sent_in_one_message(
     assert len(ready.entries) == 100
     appends = of_kind(ready.messages, MessageType.APP)
     assert [len(m.entries) for m in appends] == [100, 100]
-    with pytest.raises(InvariantBroken, match="empty MsgProp"):
+    with pytest.raises(InvariantBroken, match="proposal without entries"):
         leader.raw.propose_batch([])
 
 
@@ -280,7 +280,7 @@ def test_a_ready_must_be_advanced_before_the_next(make_group: Any) -> None:
     group.elect(1)
     group.propose(1, b"x")
     group[1].raw.ready()
-    with pytest.raises(InvariantBroken, match="without call to Advance"):
+    with pytest.raises(InvariantBroken, match="still needs its advance"):
         group[1].raw.ready()
 
 
@@ -379,7 +379,7 @@ def test_a_storage_without_a_snapshot_is_our_own_mistake(
 ) -> None:
     group = lagging(make_group)
     monkeypatch.setattr(group[1].storage, "snapshot", Snapshot)
-    with pytest.raises(InvariantBroken, match="need non-empty snapshot"):
+    with pytest.raises(InvariantBroken, match="the storage has none"):
         group.propose(1, b"c")
 
 
@@ -445,7 +445,7 @@ def test_storage_work_comes_as_messages_with_the_promises_attached(make_group: A
     assert (append.term, append.vote, append.commit) == (1, 1, 2)
     assert [m.type for m in append.responses] == [MessageType.VOTE_RESP]
     assert append.responses[0].to == 1
-    with pytest.raises(InvariantBroken, match="Advance must not be called"):
+    with pytest.raises(InvariantBroken, match="only for synchronous"):
         raw.advance()
 
 

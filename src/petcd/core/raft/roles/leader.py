@@ -102,7 +102,7 @@ def propose(r: Raft, entries: list[Entry]) -> None:
     by an empty entry.
     """
     if not entries:
-        broken(f"{r.id:x} stepped empty MsgProp")
+        broken(f"leader {r.id:x} received a proposal without entries")
     _check_accepts_proposals(r)
     first = r.log.last_index() + 1
     pending_before = r.pending_conf_index
@@ -123,7 +123,7 @@ def propose_data(r: Raft, payloads: list[bytes]) -> None:
     """Append one normal entry (not a configuration change) for each payload, and replicate the
     entries. This is the fast path of `propose`."""
     if not payloads:
-        broken(f"{r.id:x} stepped empty MsgProp")
+        broken(f"leader {r.id:x} received a proposal without entries")
     _check_accepts_proposals(r)
     first = r.log.last_index() + 1
     term = r.term

@@ -85,7 +85,7 @@ def _maybe_send_snapshot(r: Raft, to: int, progress: Progress) -> bool:
             )
         return False
     if snapshot.is_empty():
-        broken("need non-empty snapshot")
+        broken("a follower needs a snapshot, but the storage has none")
     meta = snapshot.metadata
     if r.logger.level <= DEBUG:
         r.logger.debug(

@@ -28,7 +28,7 @@ class Inflights:
     def add(self, index: int, size_bytes: int) -> None:
         """Record a sent append whose last entry is `index`. The window must not be full."""
         if self.is_full():
-            broken("cannot add into a Full inflights")
+            broken(f"entry {index} was sent although the inflight window is full")
         self._queue.append((index, size_bytes))
         self.count += 1
         self.size_bytes += size_bytes

@@ -143,7 +143,7 @@ class Progress:
             if count:
                 self.flow_paused = True
         else:
-            broken(f"sending append in unhandled state {PROGRESS_STATE_NAMES[self.state]}")
+            broken(f"entries were sent to a node in {PROGRESS_STATE_NAMES[self.state]}")
 
     def can_bump_commit(self, commit: int) -> bool:
         """Return whether sending the commit index `commit` could advance the node's commit index.
