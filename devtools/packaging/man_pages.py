@@ -5,7 +5,7 @@ empty lines is formatted according to its shape:
 
     -w, --write-out="simple"  output format       a definition list, if every line has two columns
     --name 'default'                              a definition list with indented descriptions
-        Human-readable name for this member.
+        This member's name in the member list.
     $ etcdctl get foo                             preformatted, like any text with columns
     anything else                                 a paragraph, filled to the terminal width
 """

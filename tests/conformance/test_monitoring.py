@@ -1,7 +1,7 @@
 """etcd's alert rules and dashboards work with a petcd cluster.
 
 The same traffic goes to three members of each, and then their /metrics are compared: names, types,
-help texts, labels, bucket bounds, and the values that the traffic decides.
+labels, bucket bounds, and the values that the traffic decides.
 """
 
 import asyncio
@@ -90,7 +90,6 @@ class Metric(NamedTuple):
     """A family of samples: values by name and labels."""
 
     kind: str
-    text: str
     samples: dict[tuple[str, frozenset[tuple[str, str]]], float]
 
     @property
@@ -106,14 +105,12 @@ class Metric(NamedTuple):
 def parsed(text: str) -> dict[str, Metric]:
     """Prometheus text; a sample belongs to the type that was announced last."""
     found: dict[str, Metric] = {}
-    help_text, name = "", ""
+    name = ""
     for line in text.splitlines():
-        if line.startswith("# HELP "):
-            help_text = line.split(" ", 3)[3]
-        elif line.startswith("# TYPE "):
+        if line.startswith("# TYPE "):
             name, kind = line.split(" ")[2:]
-            found[name] = Metric(kind, help_text, {})
-        elif line:
+            found[name] = Metric(kind, {})
+        elif line and not line.startswith("#"):
             head, _, value = line.rpartition(" ")
             sample, _, pairs = head.partition("{")
             labels = [pair.split("=", 1) for pair in pairs.rstrip("}").split(",") if pair]
@@ -197,7 +194,7 @@ def test_etcd_metrics_are_exported_in_the_same_form(watched) -> None:
     missing = [name for name in theirs if name not in ours]
     assert [name for name in missing if not name.startswith(tuple(LEFT_OUT))] == []
     for name in theirs.keys() & ours.keys():
-        for form in ("kind", "text", "labels", "bounds"):
+        for form in ("kind", "labels", "bounds"):
             assert getattr(ours[name], form) == getattr(theirs[name], form), (name, form)
 
 

@@ -1,6 +1,6 @@
 """Metric types and their encoding in the Prometheus text format (version 0.0.4).
 
-    # HELP etcd_server_is_leader Whether or not this member is a leader. 1 if is, 0 otherwise.
+    # HELP etcd_server_is_leader 1 on the leader, and 0 on other members.
     # TYPE etcd_server_is_leader gauge
     etcd_server_is_leader 1
 
@@ -54,8 +54,7 @@ class Histogram:
 class Family(Frozen):
     """A metric family. `kind` is counter, gauge or histogram; a sample is (label values, value).
 
-    Names, help texts and labels match etcd's exactly, because dashboards and alert rules rely on
-    them.
+    Names and labels match etcd's exactly, because dashboards and alert rules rely on them.
     """
 
     name: str

@@ -30,15 +30,27 @@ from petcd.server.observability.log import Logger
 
 FLAGS = (
     Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address", guard=None),
-    Flag("discovery-srv", STRING, "", "DNS domain used to bootstrap initial cluster", guard=None),
+    Flag(
+        "discovery-srv",
+        STRING,
+        "",
+        "DNS domain whose SRV records list the cluster endpoints",
+        guard=None,
+    ),
     Flag(
         "discovery-srv-name",
         STRING,
         "",
-        "service name to query when using DNS discovery",
+        "suffix of the SRV service name for --discovery-srv",
         guard=None,
     ),
-    Flag("insecure-discovery", BOOL, False, "accept insecure SRV records", guard=LENIENT),
+    Flag(
+        "insecure-discovery",
+        BOOL,
+        False,
+        "also use discovered endpoints that TLS does not verify",
+        guard=LENIENT,
+    ),
     Flag(
         "trusted-ca-file",
         STRING,
@@ -50,7 +62,7 @@ FLAGS = (
         "endpoints",
         STRINGS,
         ["127.0.0.1:2379"],
-        "comma separated etcd cluster endpoints",
+        "the members' client addresses, separated by commas",
         guard=None,
     ),
     Flag(
@@ -58,7 +70,7 @@ FLAGS = (
     ),
 )
 
-GROUP_HELP = group_help("gateway", "gateway related command", "start the gateway")
+GROUP_HELP = group_help("gateway", "forward TCP connections to the members", "start the gateway")
 USAGE = usage_of("etcd gateway start", FLAGS)
 
 

@@ -52,7 +52,7 @@ _USED = (
         "endpoints",
         STRINGS,
         ["127.0.0.1:2379"],
-        "comma separated etcd cluster endpoints",
+        "the members' client addresses, separated by commas",
         guard=None,
     ),
     Flag(
@@ -74,10 +74,16 @@ _USED = (
         "discovery-srv-name",
         STRING,
         "",
-        "service name to query when using DNS discovery",
+        "suffix of the SRV service name for --discovery-srv",
         guard=None,
     ),
-    Flag("insecure-discovery", BOOL, False, "accept insecure SRV records", guard=LENIENT),
+    Flag(
+        "insecure-discovery",
+        BOOL,
+        False,
+        "also use discovered endpoints that TLS does not verify",
+        guard=LENIENT,
+    ),
     Flag(
         "max-send-bytes", INT, 1536 << 10, "maximum size of a client request in bytes", guard=None
     ),
@@ -246,7 +252,7 @@ _WITHOUT_EFFECT = (
 )
 FLAGS = (*_USED, *_WITHOUT_EFFECT)
 
-GROUP_HELP = group_help("grpc-proxy", "grpc-proxy related command", "start the grpc proxy")
+GROUP_HELP = group_help("grpc-proxy", "forward v3 API calls to the members", "start the grpc proxy")
 USAGE = usage_of("etcd grpc-proxy start", FLAGS)
 
 

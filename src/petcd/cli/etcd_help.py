@@ -6,17 +6,16 @@ from petcd.server.config.flag_table import SECTIONS
 USAGE = """Usage:
 
   etcd [flags]
-    Start an etcd server.
+    Run a member.
 
   etcd --version
-    Show the version of etcd.
+    Print the version.
 
   etcd -h | --help
-    Show the help information about etcd.
+    Print this help.
 
   etcd --config-file
-    Path to the server configuration file. Note that if a configuration file is provided, other \
-command line flags and environment variables will be ignored.
+    Read the settings from a YAML file, instead of from flags and environment variables.
     However, petcd's own flags and variables, such as --join, override the file, and so does \
 --initial-cluster-state=existing.
 

@@ -29,7 +29,7 @@ USED, NO_EFFECT = Support.USED, Support.NO_EFFECT
 T, B, N, U, D, URLS = Kind.TEXT, Kind.BOOL, Kind.INT, Kind.UINT, Kind.DURATION, Kind.URLS
 
 MEMBER = (
-    Flag("name", T, "default", "Human-readable name for this member.", guard=None),
+    Flag("name", T, "default", "This member's name in the member list.", guard=None),
     Flag("data-dir", T, "", "Path to the data directory (default: <name>.etcd).", guard=None),
     Flag(
         "wal-dir", T, "", "Path to a dedicated directory for the write-ahead log (WAL).", guard=None
@@ -91,7 +91,7 @@ MEMBER = (
         "max-snapshots",
         U,
         "5",
-        "Maximum number of snapshot files to retain.",
+        "How many snapshot files etcd keeps.",
         NO_EFFECT,
         "petcd uses the database as its snapshot and writes no snapshot files",
         guard=None,

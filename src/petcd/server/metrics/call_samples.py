@@ -59,14 +59,13 @@ class CallTimes:
         """Return the latency histograms by method, and by request type and success."""
         requests = histogram(
             "etcd_server_request_duration_seconds",
-            "Response latency distribution in seconds for each type.",
+            "Time to serve a request, by type and outcome.",
             [(labels, found) for labels, found in self._requests.items() if any(found.counts)],
             by=("type", "success"),
         )
         handling = histogram(
             "grpc_server_handling_seconds",
-            "Histogram of response latency (seconds) of gRPC that had been application-level "
-            "handled by the server.",
+            "Time to serve a gRPC call, by method.",
             list(self._histograms.items()),
             by=_LABELS,
         )
@@ -80,13 +79,13 @@ def call_families(router: Router) -> list[Family]:
         _by_version(router),
         counter(
             "grpc_server_started_total",
-            "Total number of RPCs started on the server.",
+            "gRPC calls that have begun, by method.",
             [(names, method.started) for names, method in methods],
             by=_LABELS,
         ),
         counter(
             "grpc_server_handled_total",
-            "Total number of RPCs completed on the server, regardless of success or failure.",
+            "gRPC calls that have ended, by method and status code.",
             [
                 ((*names, CODE_NAMES[code]), count)
                 for names, method in methods
@@ -96,13 +95,13 @@ def call_families(router: Router) -> list[Family]:
         ),
         counter(
             "grpc_server_msg_received_total",
-            "Total number of RPC stream messages received on the server.",
+            "gRPC request messages, by method.",
             [(names, method.msg_received) for names, method in methods],
             by=_LABELS,
         ),
         counter(
             "grpc_server_msg_sent_total",
-            "Total number of gRPC stream messages sent by the server.",
+            "gRPC response messages, by method.",
             [(names, method.msg_sent) for names, method in methods],
             by=_LABELS,
         ),
@@ -117,7 +116,7 @@ def _by_version(router: Router) -> Family:
             found[kind, version] = found.get((kind, version), 0) + calls.count
     return counter(
         "etcd_server_client_requests_total",
-        "The total number of client requests per client version.",
+        "gRPC calls, by the API version that the client states.",
         sorted(found.items()),
         by=("type", "client_api_version"),
     )

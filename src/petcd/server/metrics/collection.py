@@ -84,12 +84,12 @@ def _traffic(listener: Listener) -> list[Family]:
     return [
         counter(
             "etcd_network_client_grpc_received_bytes_total",
-            "The total number of bytes received from grpc clients.",
+            "Bytes in the gRPC requests of clients.",
             listener.message_bytes_received,
         ),
         counter(
             "etcd_network_client_grpc_sent_bytes_total",
-            "The total number of bytes sent to grpc clients.",
+            "Bytes in the gRPC responses to clients.",
             listener.message_bytes_sent,
         ),
     ]
@@ -99,23 +99,23 @@ def _health(endpoints: HttpEndpoints) -> list[Family]:
     return [
         counter(
             "etcd_server_health_success",
-            "The total number of successful health checks",
+            "Requests to /health that found this member healthy.",
             endpoints.healthy_total,
         ),
         counter(
             "etcd_server_health_failures",
-            "The total number of failed health checks",
+            "Requests to /health that found this member unhealthy.",
             endpoints.unhealthy_total,
         ),
         gauge(
             "etcd_server_healthcheck",
-            "The result of each kind of healthcheck.",
+            "1 if the check passed when it last ran, and otherwise 0.",
             [(check, int(ok)) for check, ok in sorted(endpoints.checks_ok.items())],
             by=("type", "name"),
         ),
         counter(
             "etcd_server_healthchecks_total",
-            "The total number of each kind of healthcheck.",
+            "Runs of each liveness and readiness check, by outcome.",
             sorted(endpoints.checks.items()),
             by=("type", "name", "status"),
         ),

@@ -8,7 +8,7 @@ from petcd.core.cluster import format_id
 from petcd.server.engine import Engine
 from petcd.server.observability.cluster_events import ALARMS
 
-HAS_LEADER = ("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not.")
+HAS_LEADER = ("etcd_server_has_leader", "1 while this member knows a leader, and otherwise 0.")
 
 
 def gauges(engine: Engine) -> list[Family]:
@@ -21,27 +21,27 @@ def gauges(engine: Engine) -> list[Family]:
         gauge(*HAS_LEADER, int(member.leader_id != 0)),
         gauge(
             "etcd_server_is_leader",
-            "Whether or not this member is a leader. 1 if is, 0 otherwise.",
+            "1 on the leader, and 0 on other members.",
             int(member.is_leader),
         ),
         gauge(
             "etcd_server_is_learner",
-            "Whether or not this member is a learner. 1 if is, 0 otherwise.",
+            "1 on a learner, and 0 on a voter.",
             int(member.node.raft.is_learner),
         ),
         gauge(
             "etcd_server_proposals_committed_total",
-            "The total number of consensus proposals committed.",
+            "This member's Raft commit index.",
             member.committed_index,
         ),
         gauge(
             "etcd_server_proposals_applied_total",
-            "The total number of consensus proposals applied.",
+            "This member's Raft applied index.",
             member.applied_index,
         ),
         gauge(
             "etcd_server_proposals_pending",
-            "The current number of pending proposals to commit.",
+            "Proposals of this member that wait for their result.",
             len(pending.by_id),
         ),
         gauge(
@@ -51,7 +51,7 @@ def gauges(engine: Engine) -> list[Family]:
         ),
         gauge(
             "etcd_server_snapshot_apply_in_progress_total",
-            "1 if the server is applying the incoming snapshot. 0 if none.",
+            "1 while this member installs a received snapshot, and otherwise 0.",
             int(engine.snapshots.receiver.is_busy),
         ),
         gauge(
@@ -68,22 +68,22 @@ def disk_gauges(engine: Engine) -> list[Family]:
     return [
         gauge(
             "etcd_server_quota_backend_bytes",
-            "Current backend storage quota size in bytes.",
+            "The space quota that is in effect.",
             engine.runtime.quota_bytes,
         ),
         gauge(
             "etcd_disk_defrag_inflight",
-            "Whether or not defrag is active on the member. 1 means active, 0 means not.",
+            "1 during a defragmentation, and otherwise 0.",
             int(maintenance.is_defragmenting),
         ),
         gauge(
             "etcd_disk_wal_write_bytes_total",
-            "Total number of bytes written in WAL.",
+            "Bytes appended to the WAL.",
             wal.bytes_written,
         ),
         gauge(
             "etcd_mvcc_db_total_size_in_bytes",
-            "Total size of the underlying database physically allocated in bytes.",
+            "Size of the data, plus the space that free and sparse pages waste (dbSize).",
             maintenance.total_bytes(),
         ),
         gauge(
@@ -93,7 +93,7 @@ def disk_gauges(engine: Engine) -> list[Family]:
         ),
         gauge(
             "etcd_mvcc_db_total_size_in_use_in_bytes",
-            "Total size of the underlying database logically in use in bytes.",
+            "Size of the data, which the quota limits (dbSizeInUse).",
             maintenance.in_use_bytes(),
         ),
     ]
@@ -106,34 +106,32 @@ def counters(engine: Engine) -> list[Family]:
     return [
         counter(
             "etcd_server_leader_changes_seen_total",
-            "The number of leader changes seen.",
+            "Times that this member has learned of a new leader.",
             member.leader_changes,
         ),
         counter(
             "etcd_server_proposals_failed_total",
-            "The total number of failed proposals seen.",
+            "Proposals that timed out, or were lost in a leader change.",
             engine.requests.proposals.pending.failed_total,
         ),
         counter(
             "etcd_server_read_indexes_failed_total",
-            "The total number of failed read indexes seen.",
+            "Read index requests that timed out.",
             reads.failed_total,
         ),
         counter(
             "etcd_server_slow_read_indexes_total",
-            "The total number of pending read indexes not in sync with leader's or timed out read "
-            "index requests.",
+            "Read index requests that timed out, or whose response came too late to be used.",
             reads.slow_total,
         ),
         counter(
             "etcd_server_slow_apply_total",
-            "The total number of slow apply requests (likely overloaded from slow disk).",
+            "Requests that took long enough for a warning in the log.",
             slow_requests.slow_applies,
         ),
         counter(
             "etcd_server_heartbeat_send_failures_total",
-            "The total number of leader heartbeat send failures (likely overloaded from slow "
-            "disk).",
+            "Heartbeats that this member sent late while it was the leader.",
             slow_requests.late_heartbeats,
         ),
     ]
@@ -148,44 +146,42 @@ def facts(engine: Engine) -> list[Family]:
     return [
         gauge(
             "etcd_server_id",
-            "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
+            "Always 1. The label has this member's hexadecimal ID.",
             [((format_id(member.id),), 1)],
             by=("server_id",),
         ),
         gauge(
             "etcd_server_version",
-            "Which version is running. 1 for 'server_version' label with current version.",
+            "Always 1. The label has the etcd version that this member reports.",
             [((member.membership.server_version,), 1)],
             by=("server_version",),
         ),
         gauge(
             "etcd_cluster_version",
-            "Which version is running. 1 for 'cluster_version' label with current cluster version",
+            "Always 1. The label has the cluster's major and minor version.",
             [((version.rpartition(".")[0],), 1)] if version else [],
             by=("cluster_version",),
         ),
         gauge(
             "etcd_server_feature_enabled",
-            "Whether or not a feature is enabled. 1 is enabled, 0 is not.",
+            "1 for each feature gate that is on, and 0 for the others.",
             [(feature, int(is_on)) for feature, is_on in engine.context.config.features.items()],
             by=("name", "stage"),
         ),
         gauge(
             "etcd_debugging_server_alarms",
-            "Alarms for every member in cluster. 1 for 'server_id' label with current ID. "
-            "2 for 'alarm_type' label with type of this alarm",
+            "1 for each active alarm, by member and type.",
             [((format_id(a.memberID), ALARMS.get(a.alarm, "NONE")), 1) for a in alarms],
             by=("server_id", "alarm_type"),
         ),
         counter(
             "etcd_server_learner_promote_successes",
-            "The total number of successful learner promotions while this member is leader.",
+            "Learners that this member has promoted as the leader.",
             promotions.total,
         ),
         counter(
             "etcd_server_learner_promote_failures",
-            "The total number of failed learner promotions (likely learner not ready) while this "
-            "member is leader.",
+            "Promotions that failed on this member as the leader, by reason.",
             [((reason,), count) for reason, count in sorted(failed.items())],
             by=("Reason",),
         ),
@@ -197,57 +193,57 @@ def durations(engine: Engine) -> list[Family]:
     return [
         histogram(
             "etcd_disk_wal_fsync_duration_seconds",
-            "The latency distributions of fsync called by WAL.",
+            "Time to sync the WAL.",
             engine.replication.wal_writer.sync_durations_s,
         ),
         histogram(
             "etcd_disk_wal_write_duration_seconds",
-            "The latency distributions of write called by WAL.",
+            "Time to write to the WAL, without the sync.",
             engine.replication.wal_writer.write_durations_s,
         ),
         histogram(
             "etcd_disk_backend_commit_duration_seconds",
-            "The latency distributions of commit called by backend.",
+            "Time to commit a batch to the database.",
             engine.storage.committer.durations_s,
         ),
         histogram(
             "etcd_disk_backend_defrag_duration_seconds",
-            "The latency distribution of backend defragmentation.",
+            "Time to defragment the database.",
             engine.storage.maintenance.defrag_durations_s,
         ),
         histogram(
             "etcd_disk_backend_snapshot_duration_seconds",
-            "The latency distribution of backend snapshots.",
+            "Time to export the database as a snapshot.",
             engine.storage.maintenance.export_durations_s,
         ),
         histogram(
             "etcd_mvcc_hash_duration_seconds",
-            "The latency distribution of storage hash operation.",
+            "Time to hash the whole database.",
             engine.storage.maintenance.hash_durations_s,
         ),
         histogram(
             "etcd_mvcc_hash_rev_duration_seconds",
-            "The latency distribution of storage hash by revision operation.",
+            "Time to hash the keys up to a revision.",
             engine.storage.maintenance.hash_kv_durations_s,
         ),
         histogram(
             "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
-            "Bucketed histogram of db compaction pause duration.",
+            "Time for one step of a compaction.",
             engine.storage.maintenance.compaction_pauses_ms,
         ),
         histogram(
             "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-            "Bucketed histogram of db compaction total duration.",
+            "Time from the start of a compaction to its end.",
             engine.storage.maintenance.compaction_durations_ms,
         ),
         histogram(
             "etcd_debugging_snap_save_total_duration_seconds",
-            "The total latency distributions of save called by snapshot.",
+            "Time to record a Raft snapshot, which allows the WAL to be truncated.",
             engine.replication.wal_truncation.durations_s,
         ),
         histogram(
             "etcd_snap_fsync_duration_seconds",
-            "The latency distributions of fsync called by snap.",
+            "Time to sync the record of a Raft snapshot.",
             engine.replication.wal_truncation.sync_durations_s,
         ),
         histogram(

@@ -57,9 +57,9 @@ def _files() -> list[Family]:
     limit = float(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
     return [
         gauge("process_open_fds", "Number of open file descriptors.", used),
-        gauge("os_fd_used", "The number of used file descriptors.", used),
+        gauge("os_fd_used", "File descriptors that this process has open.", used),
         gauge("process_max_fds", "Maximum number of open file descriptors.", limit),
-        gauge("os_fd_limit", "The file descriptor limit.", limit),
+        gauge("os_fd_limit", "File descriptors that this process may open.", limit),
     ]
 
 

@@ -3,7 +3,7 @@
 Hot paths update plain integers, and the metric families are built at scrape time. Metrics that do
 not apply are omitted: the Go runtime, bbolt pages, and peer metrics if there are no peers.
 
-Source: etcd 3.5's metric list, including names, help texts, labels and bucket bounds.
+Source: etcd 3.5's metric list, including names, labels and bucket bounds.
 """
 
 from collections.abc import Callable

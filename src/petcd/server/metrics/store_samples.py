@@ -16,10 +16,10 @@ _TTL_BOUNDS_S = doubling(1.0, 24)
 # Maps v2 operation names to etcd's `action` labels, where the two differ. Recursive reads count as
 # `get`; petcd has no separate `getRecursive` series.
 _ACTIONS = {"gets": "get", "sets": "set"}
-_READS = "Total number of reads action by (get/getRecursive), local to this member."
-_READS_FAILED = "Failed read actions by (get/getRecursive), local to this member."
-_WRITES = "Total number of writes (e.g. set/compareAndDelete) seen by this member."
-_WRITES_FAILED = "Failed write actions (e.g. set/compareAndDelete), seen by this member."
+_READS = "Reads of the v2 API that this member has served, by action."
+_READS_FAILED = "Reads of the v2 API that returned an error, by action."
+_WRITES = "Writes of the v2 API that this member has applied, by action."
+_WRITES_FAILED = "Writes of the v2 API that returned an error, by action."
 
 
 def store_gauges(engine: Engine) -> list[Family]:
@@ -27,44 +27,44 @@ def store_gauges(engine: Engine) -> list[Family]:
     store, hub = engine.member.store, engine.watches.hub
     v2_numbers = engine.member.applier.v2.stats.numbers()
     return [
-        gauge("etcd_debugging_mvcc_keys_total", "Total number of keys.", len(store)),
+        gauge("etcd_debugging_mvcc_keys_total", "Keys in the store.", len(store)),
         gauge(
-            "etcd_debugging_mvcc_current_revision", "The current revision of store.", store.revision
+            "etcd_debugging_mvcc_current_revision", "The store's newest revision.", store.revision
         ),
         gauge(
             "etcd_debugging_mvcc_compact_revision",
-            "The revision of the last compaction in store.",
+            "The revision up to which history is compacted.",
             store.compact_revision,
         ),
         gauge(
             "etcd_debugging_mvcc_db_compaction_last",
-            "The unix time of the last db compaction. Resets to 0 on start.",
+            "When this process last compacted history, in Unix seconds, or 0 if it has not.",
             engine.storage.maintenance.compacted_unix_s,
         ),
         gauge(
             "etcd_debugging_mvcc_total_put_size_in_bytes",
-            "The total size of put kv pairs seen by this member.",
+            "Bytes of keys and values in the applied puts.",
             store.counts.put_bytes,
         ),
         gauge(
             "etcd_debugging_mvcc_watch_stream_total",
-            "Total number of watch streams.",
+            "Open watch streams.",
             hub.stream_count,
         ),
-        gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers.", hub.watcher_count),
+        gauge("etcd_debugging_mvcc_watcher_total", "Open watches.", hub.watcher_count),
         gauge(
             "etcd_debugging_mvcc_slow_watcher_total",
-            "Total number of unsynced slow watchers.",
+            "Watches that lag behind the store.",
             hub.slow_watcher_count,
         ),
         gauge(
             "etcd_debugging_auth_revision",
-            "The current revision of auth store.",
+            "The revision of the users, roles and permissions.",
             engine.member.applier.users.revision,
         ),
         gauge(
             "etcd_debugging_store_watchers",
-            "Count of currently active watchers.",
+            "Open watches of the v2 API.",
             v2_numbers["watchers"],
         ),
     ]
@@ -74,50 +74,46 @@ def store_counters(engine: Engine) -> list[Family]:
     """Return the counters for key and lease operations."""
     store, lessor = engine.member.store, engine.member.lessor
     return [
-        counter(
-            "etcd_mvcc_put_total", "Total number of puts seen by this member.", store.counts.puts
-        ),
+        counter("etcd_mvcc_put_total", "Puts that this member has applied.", store.counts.puts),
         counter(
             "etcd_mvcc_delete_total",
-            "Total number of deletes seen by this member.",
+            "Deletes that this member has applied.",
             store.counts.deletes,
         ),
-        counter(
-            "etcd_mvcc_txn_total", "Total number of txns seen by this member.", store.counts.txns
-        ),
+        counter("etcd_mvcc_txn_total", "Transactions that this member has run.", store.counts.txns),
         counter(
             "etcd_debugging_mvcc_events_total",
-            "Total number of events sent by this member.",
+            "Events delivered to watches.",
             engine.watches.hub.events_total,
         ),
         counter(
             "etcd_debugging_mvcc_db_compaction_keys_total",
-            "Total number of db keys compacted.",
+            "Key revisions that compactions have removed.",
             store.compacted_rows,
         ),
         counter(
             "etcd_debugging_server_lease_expired_total",
-            "The total number of expired leases.",
+            "Leases that this member has found expired.",
             engine.timers.leases_expired,
         ),
         counter(
             "etcd_debugging_lease_granted_total",
-            "The total number of granted leases.",
+            "Lease grants that this member has applied.",
             lessor.granted_total,
         ),
         counter(
             "etcd_debugging_lease_revoked_total",
-            "The total number of revoked leases.",
+            "Lease revocations that this member has applied.",
             lessor.revoked_total,
         ),
         counter(
             "etcd_debugging_lease_renewed_total",
-            "The number of renewed leases seen by the leader.",
+            "Lease renewals that this member has served as the leader.",
             lessor.renewed_total,
         ),
         counter(
             "etcd_debugging_store_expires_total",
-            "Total number of expired keys.",
+            "Keys of the v2 API whose TTL has run out.",
             engine.member.applier.v2.stats.numbers()["expireCount"],
         ),
     ]
@@ -133,7 +129,7 @@ def range_count(engine: Engine, router: Router) -> int:
 def range_families(engine: Engine, router: Router) -> list[Family]:
     """Return the range counters."""
     count = range_count(engine, router)
-    text = "Total number of ranges seen by this member."
+    text = "Range reads that this member has served, including those in transactions."
     return [
         counter(f"etcd{debugging}_mvcc_range_total", text, count)
         for debugging in ("", "_debugging")
@@ -147,7 +143,7 @@ def lease_times(engine: Engine) -> Family:
     bounded = len(_TTL_BOUNDS_S)
     times.counts = [*lessor.ttl_counts[:bounded], sum(lessor.ttl_counts[bounded:])]
     times.sum = lessor.ttl_sum_s
-    return histogram("etcd_debugging_lease_ttl_total", "Bucketed histogram of lease TTLs.", times)
+    return histogram("etcd_debugging_lease_ttl_total", "TTLs of granted leases, in seconds.", times)
 
 
 def v2_families(engine: Engine) -> list[Family]:

@@ -102,49 +102,49 @@ class NetworkCounters:
         return [
             gauge(
                 "etcd_network_active_peers",
-                "The current number of active peer connections.",
+                "1 while the peer is connected, and otherwise 0.",
                 [(labels, float(c.active)) for labels, c in pairs],
                 by=both,
             ),
             gauge(
                 "etcd_network_known_peers",
-                "The current number of known peers.",
+                "1 for each peer that this member knows.",
                 [(labels, float(c.known)) for labels, c in pairs],
                 by=both,
             ),
             counter(
                 "etcd_network_disconnected_peers_total",
-                "The total number of disconnected peers.",
+                "Times that the connection to the peer was lost.",
                 [(labels, c.disconnected) for labels, c in pairs],
                 by=both,
             ),
             counter(
                 "etcd_network_peer_sent_bytes_total",
-                "The total number of bytes sent to peers.",
+                "Outgoing Raft traffic in bytes, by peer.",
                 [(labels, c.sent_bytes) for labels, c in singles],
                 by=to,
             ),
             counter(
                 "etcd_network_peer_received_bytes_total",
-                "The total number of bytes received from peers.",
+                "Incoming Raft traffic in bytes, by peer.",
                 [(labels, c.received_bytes) for labels, c in singles],
                 by=sender,
             ),
             counter(
                 "etcd_network_peer_sent_failures_total",
-                "The total number of send failures from peers.",
+                "Failures to send to the peer.",
                 [(labels, c.sent_failures) for labels, c in singles],
                 by=to,
             ),
             counter(
                 "etcd_network_peer_received_failures_total",
-                "The total number of receive failures from peers.",
+                "Failures to receive from the peer.",
                 [(labels, c.received_failures) for labels, c in singles],
                 by=sender,
             ),
             histogram(
                 "etcd_network_peer_round_trip_time_seconds",
-                "Round-Trip-Time histogram between peers",
+                "Time until the peer responds to a probe.",
                 [(labels, c.round_trips) for labels, c in singles],
                 by=to,
             ),
@@ -154,12 +154,12 @@ class NetworkCounters:
             ),
             histogram(
                 "etcd_snap_db_save_total_duration_seconds",
-                "The total latency distributions of v3 snapshot save",
+                "Time to store a received snapshot.",
                 self.snapshot_saves,
             ),
             histogram(
                 "etcd_snap_db_fsync_duration_seconds",
-                "The latency distributions of fsyncing .snap.db file",
+                "Time to sync a received snapshot.",
                 self.snapshot_syncs,
             ),
         ]
@@ -168,18 +168,18 @@ class NetworkCounters:
 def _snapshot_families(
     way: str, by: tuple[str], peers: list[tuple[tuple[str], SnapshotCounters]]
 ) -> list[Family]:
-    name, what = f"etcd_network_snapshot_{way}", f"snapshot {way}"
+    name, what = f"etcd_network_snapshot_{way}", f"to {way} a snapshot"
     successes = [(labels, c.successes) for labels, c in peers]
     in_flight = [(labels, c.in_flight) for labels, c in peers]
     failures = [(labels, c.failures) for labels, c in peers]
     seconds = [(labels, c.seconds) for labels, c in peers]
     return [
-        counter(f"{name}_success", f"Total number of successful {what}s", successes, by=by),
-        gauge(f"{name}_inflights_total", f"Total number of inflight {what}s", in_flight, by=by),
-        counter(f"{name}_failures", f"Total number of {what} failures", failures, by=by),
+        counter(f"{name}_success", f"Completed attempts {what}.", successes, by=by),
+        gauge(f"{name}_inflights_total", f"Running attempts {what}.", in_flight, by=by),
+        counter(f"{name}_failures", f"Failed attempts {what}.", failures, by=by),
         histogram(
             f"{name}_total_duration_seconds",
-            f"Total latency distributions of v3 {what}s",
+            f"Time {what}.",
             seconds,
             by=by,
         ),
