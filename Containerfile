@@ -6,7 +6,7 @@ ARG BASE=docker.io/library/python:${PYTHON}-slim
 # The first stage compiles petcd, and installs it and its dependencies below /staging.
 FROM ${BASE} AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev tini
-COPY pyproject.toml README.md LICENSE /source/
+COPY pyproject.toml README.md LICENSE NOTICE /source/
 COPY src /source/src
 # With 1, the build fails if petcd cannot be compiled. With 0, it builds plain Python.
 ARG PETCD_COMPILE=1

@@ -18,7 +18,7 @@ from devtools.output import DevError, progress, say
 
 SYSTEM_PYTHON = "/usr/bin/python3"
 OLDEST_PYTHON = "Python 3.11."  # The lowest dependencies have no wheels for later versions.
-COPIED = ("src", "sim", "tests", "testkit", "pyproject.toml", "README.md", "LICENSE")
+COPIED = ("src", "sim", "tests", "testkit", "pyproject.toml", "README.md", "LICENSE", "NOTICE")
 TEST_TOOLS = ("pytest", "pytest-timeout", "hypothesis", "grpcio", "h2", "httptools")
 TESTS = (
     "tests/smoke/test_apis.py",

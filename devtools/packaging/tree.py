@@ -6,7 +6,7 @@ usr/bin/                         symlinks to petcd's commands
 usr/lib/systemd/system/          the systemd unit, as `petcd render` writes it
 etc/etcd/etcd.conf               a single-member configuration, as `petcd render` writes it;
                                  the .deb has it as a template (scripts.py)
-usr/share/                       man pages, completion for bash, zsh and fish, the licence
+usr/share/                       man pages, completion for bash, zsh and fish, the licence, NOTICE
 ```
 """
 
@@ -110,6 +110,8 @@ def _write_for_people(root: Path) -> None:
         "directories.\n"
     )
     _write(root / "usr/share/doc/petcd/copyright", licence.read_text() + others)
+    for notice in licence.parent.glob("NOTICE"):  # The wheels before 0.6.0 have none.
+        _write(root / "usr/share/doc/petcd/NOTICE", notice.read_text())
 
 
 def _write(path: Path, content: str | bytes) -> None:

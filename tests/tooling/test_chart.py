@@ -7,6 +7,7 @@ import base64
 import os
 import re
 import subprocess
+import tarfile
 
 import pytest
 import yaml
@@ -44,6 +45,13 @@ def specs():
 @pytest.mark.parametrize("values", ["replicaCount=3", EVERYTHING], ids=["default", "everything"])
 def test_helm_lint_passes(values):
     run("helm", "lint", "--strict", CHART, "--set", values)
+
+
+def test_the_packaged_chart_has_current_copies_of_the_license_and_the_notice(tmp_path):
+    run("helm", "package", CHART, "--destination", tmp_path)
+    with tarfile.open(next(tmp_path.glob("*.tgz"))) as archive:
+        for name in ("LICENSE", "NOTICE"):
+            assert archive.extractfile(f"petcd/{name}").read() == (ROOT / name).read_bytes()
 
 
 def test_promtool_accepts_the_alert_rules_and_their_metrics_exist(specs, tmp_path):

@@ -111,6 +111,11 @@ def test_bytecode_is_written_into_the_package_despite_a_cache_prefix(
     assert list(module.parent.glob("__pycache__/module.*.pyc"))
 
 
+def test_the_packages_include_the_notice(contents: Contents) -> None:
+    assert "The etcd Authors" in (contents.root / "usr/share/doc/petcd/NOTICE").read_text()
+    assert "/usr/share/doc/petcd/NOTICE" in rpm.listed(contents.root)
+
+
 def test_the_deb_declares_its_dependencies_and_conflicts(package: Path) -> None:
     shown = subprocess.run(
         ["dpkg-deb", "--field", package], capture_output=True, text=True, check=True

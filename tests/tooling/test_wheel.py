@@ -30,7 +30,7 @@ def wheel_without_compiler(folder: Path) -> Path:
     copy = folder / "copy"
     left_out = shutil.ignore_patterns("__pycache__")
     shutil.copytree(ROOT / "src" / "petcd", copy / "src" / "petcd", ignore=left_out)
-    for name in ("pyproject.toml", "README.md", "LICENSE"):
+    for name in ("pyproject.toml", "README.md", "LICENSE", "NOTICE"):
         shutil.copy(ROOT / name, copy)
     script = "from petcd.tools.compiling.backend import build_sdist; build_sdist('..')"
     subprocess.run([sys.executable, "-c", script], cwd=copy, check=True, capture_output=True)
@@ -71,6 +71,8 @@ def test_a_wheel_serves_outside_the_checkout(made: Path | None, tmp_path: Path) 
     assert (REASON in own.stderr and "petcd compile" in own.stderr) == (not made)
     for name in ("index.html", "vendor/js-yaml.mjs", "vendor/js-yaml.LICENSE"):
         assert list(programs.parent.glob(f"lib/*/site-packages/petcd/api/console/web/{name}"))
+    [notice] = programs.parent.glob("lib/*/site-packages/petcd-*.dist-info/licenses/NOTICE")
+    assert "The etcd Authors" in notice.read_text()
     client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     urls = [f"--{side}-client-urls={client}" for side in ("listen", "advertise")]
     urls += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
