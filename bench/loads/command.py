@@ -46,7 +46,8 @@ def options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--release",
         choices=[*COMMITS, "all", "none"],
-        help=f"the earlier petcd (default: {LAST_RELEASE}; none if quick or not compiled)",
+        help=f"the earlier petcd (default: {LAST_RELEASE}; none with --quick or --readme, "
+        "or if not compiled)",
     )
     parser.add_argument("--plain", action="store_true", help="do not compile petcd with mypyc")
     parser.add_argument("--with-plain", action="store_true", help="add plain Python on loopback")
@@ -73,7 +74,8 @@ def options(arguments: list[str]) -> argparse.Namespace:
         if not (chosen.etcd / "etcd").is_file():
             parser.error(f"there is no etcd in {chosen.etcd}")
         os.environ["PETCD_REAL_ETCD"] = str(chosen.etcd.resolve())
-    release = chosen.release or (LAST_RELEASE if compiled() and not chosen.quick else "none")
+    has_default = compiled() and not (chosen.quick or chosen.readme)
+    release = chosen.release or (LAST_RELEASE if has_default else "none")
     chosen.releases = [each for each in reversed(COMMITS) if release in (each, "all")]
     if chosen.together and not chosen.releases:
         parser.error("--together needs a --release to compare with")

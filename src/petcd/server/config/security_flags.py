@@ -6,7 +6,6 @@ The `flag_table` module includes these flags and explains the fields of each dec
 from petcd.base.guards import LENIENT, STRICT
 from petcd.server.config.flag import Flag, Kind
 
-_PROXY_ONLY = "used only in v2 proxy mode"
 _CLIENT_TLS = "client-transport-security"
 _PEER_TLS = "peer-transport-security"
 
@@ -39,8 +38,7 @@ SECURITY = (
         "client-cert-file",
         Kind.TEXT,
         "",
-        "Path to the TLS certificate that a v2 proxy presents to members.",
-        note=_PROXY_ONLY,
+        "Path to the TLS certificate that --join and a v2 proxy present to members.",
         yaml=(_CLIENT_TLS, "client-cert-file"),
         guard=LENIENT,
     ),
@@ -49,7 +47,6 @@ SECURITY = (
         Kind.TEXT,
         "",
         "Path to the private key for --client-cert-file.",
-        note=_PROXY_ONLY,
         yaml=(_CLIENT_TLS, "client-key-file"),
         guard=LENIENT,
     ),
