@@ -6,10 +6,11 @@ ARG BASE=docker.io/library/python:${PYTHON}-slim
 # The first stage compiles petcd, and installs it and its dependencies below /staging.
 FROM ${BASE} AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev tini
-COPY pyproject.toml README.md LICENSE NOTICE /source/
+COPY pyproject.toml constraints.txt README.md LICENSE NOTICE /source/
 COPY src /source/src
 # With 1, the build fails if petcd cannot be compiled. With 0, it builds plain Python.
 ARG PETCD_COMPILE=1
+ENV PIP_CONSTRAINT=/source/constraints.txt PIP_BUILD_CONSTRAINT=/source/constraints.txt
 RUN pip wheel --no-cache-dir --wheel-dir /wheels /source
 RUN pip install --no-cache-dir --no-index --find-links /wheels --ignore-installed --root /staging petcd
 

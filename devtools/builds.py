@@ -18,7 +18,7 @@ from devtools.output import DevError, progress
 
 COMPILED = CACHE / "compiled"  # petcd with its hot modules compiled
 WHEEL_CACHE = CACHE / "wheel"
-WHEEL_SOURCES = ("src/petcd", "pyproject.toml", "README.md", "LICENSE", "NOTICE")
+WHEEL_SOURCES = ("src/petcd", "pyproject.toml", "constraints.txt", "README.md", "LICENSE", "NOTICE")
 DIST = ROOT / "dist"
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from devtools import builds, oldest, testing
+from devtools import builds, lock, oldest, testing
 from devtools.builds import COMPILED, DIST
 from devtools.environment import (
     CACHE,
@@ -218,6 +218,7 @@ COMMANDS = {
         oldest.test, "oldest [PATH ...]", "test the system's Python and the lowest dependencies"
     ),
     "lint": Command(lint, "lint", "run ruff and mypy (strict)"),
+    "lock": Command(lock.generate, "lock [--upgrade]", "regenerate constraints.txt"),
     "docs": Command(docs, "docs [--serve]", "build or preview the documentation", "mkdocs.yml"),
     "bench": Command(bench, "bench [OPTIONS]", "benchmark petcd and etcd", "bench/__main__.py"),
     "compile": Command(compile_copy, "compile", "compile petcd to C"),

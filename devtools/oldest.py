@@ -24,6 +24,7 @@ TESTS = (
     "tests/smoke/test_apis.py",
     "tests/smoke/test_member_imports.py",
     "tests/integration/embedded/test_server.py::test_a_closed_server_leaks_no_resources",
+    "tests/integration/storage/test_datadir.py::test_a_read_only_parent_is_a_clear_error",
     "tests/unit/server/login/test_jwt_tokens.py",
     "tests/unit/base/go_text",
     "tests/unit/base/test_saved_text.py",
@@ -32,6 +33,7 @@ TESTS = (
     "tests/unit/server/config/test_settings.py",
     "tests/unit/transport/http1/test_http1_server.py",
 )
+PROCESS_TESTS = ("tests/robustness/test_start.py::test_a_read_only_directory_is_reported",)
 # google-crc32c only warns if it falls back to pure Python.
 CHECK_EXTENSIONS = ("-W", "error", "-c", "import google_crc32c, lmdb.cpython, uvloop")
 
@@ -57,7 +59,13 @@ def install(copy: Path) -> Path:
     subprocess.run([SYSTEM_PYTHON, "-m", "venv", "--without-pip", venv], check=True)
     tools = [line for line in requirements("dev") if re.split("[<>]", line)[0] in TEST_TOOLS]
     wanted = (*lowest_requirements(), *tools, "--editable", str(copy))
-    pip("--no-compile", "--only-binary=:all:", *wanted, python=venv / "bin" / "python")
+    pip(
+        "--no-compile",
+        "--only-binary=:all:",
+        *wanted,
+        python=venv / "bin" / "python",
+        is_locked=False,
+    )
     return venv
 
 
@@ -88,6 +96,8 @@ def test(arguments: list[str]) -> int:
         env = {key: text for key, text in activated(venv).items() if not key.startswith("PYTHON")}
         env.update(HOME=name, TMPDIR=name, USER="nobody", LOGNAME="nobody")
         python = str(venv / "bin" / "python")
-        pytest = [python, "-m", "pytest", *(arguments or ("--phase=fast", *TESTS))]
+        selections = [arguments] if arguments else [["--phase=fast", *TESTS], [*PROCESS_TESTS]]
         code = run_unprivileged([python, *CHECK_EXTENSIONS], copy, env)
-        return code or run_unprivileged(pytest, copy, env)
+        for selection in selections:
+            code = code or run_unprivileged([python, "-m", "pytest", *selection], copy, env)
+        return code

@@ -1,13 +1,15 @@
-"""`./dev test` and `./dev lint`: runs the phases of a test tier and reports their durations.
+"""`./dev test` and `./dev lint`: runs the phases of the tests and reports their durations.
 
-    fast tier  lint         ruff and mypy
-               fast         unit, integration, tooling and smoke tests, from the source
-    slow tier  build        the compiled wheel and the current etcd releases
-               slow         tests marked slow and fuzz tests, from the source
-               etcd-3.7     the tests that compare with etcd, on the installed wheel, with etcd 3.7
-               wheel        process tests and public-API tests on the installed wheel, with etcd 3.5
-               seeded-bugs  the simulator's seeded bugs, in the background during all other phases
+    lint         ruff and mypy
+    fast         unit, integration, tooling and smoke tests, from the source
+    build        the compiled wheel and the current etcd releases
+    slow         tests marked slow and fuzz tests, from the source
+    etcd-3.7     the tests that compare with etcd, on the installed wheel, with etcd 3.7
+    wheel        conformance, simulation and public-API tests on the installed wheel, with etcd 3.5
+    robustness   the tests that inject faults into processes, on the installed wheel
+    seeded-bugs  the simulator's seeded bugs, in the background during all other phases
 
+`.ci/run` assigns the phases to tiers.
 Each pytest phase is one run of `pytest --phase=NAME`. tests/support/tiers.py selects its files.
 """
 
@@ -36,30 +38,24 @@ from devtools.environment import (
 from devtools.output import DevError, say
 
 LINTED = ("src", "bench", "sim", "faults", "testkit", "examples", "tests", "dev", "devtools")
-FAST_TIER = ("lint", "fast")
+FAST_PHASES = ("lint", "fast")
+WHEEL_PHASES = ("etcd-3.7", "wheel", "robustness")
 BACKGROUND_PHASE = "seeded-bugs"
-# `wheel` is last because its simulator runs use the idle time once the seeded bugs are done.
-SLOW_TIER = ("build", "slow", "etcd-3.7", "wheel", BACKGROUND_PHASE)
-TIER_FLAGS = {
-    "--slow": SLOW_TIER,
-    "--all": FAST_TIER + SLOW_TIER,
-    "--compiled": ("build", "wheel"),
-    "--seeded-bugs": (BACKGROUND_PHASE,),
-}
-NO_BACKGROUND = "--no-seeded-bugs"
-WHEEL_PHASES = ("wheel", "etcd-3.7")
+SLOW_PHASES = ("slow", *WHEEL_PHASES, BACKGROUND_PHASE)
+PHASE_FLAGS = {"--slow": SLOW_PHASES, "--all": FAST_PHASES + SLOW_PHASES, "--compiled": ("wheel",)}
+ONLY = "--only="
 NO_TESTS_COLLECTED = 5  # pytest's exit code
 USAGE = """\
-usage: ./dev test [--slow | --all | --compiled | --seeded-bugs] [PATH ...] [PYTEST OPTIONS]
+usage: ./dev test [--slow | --all | --compiled | --only=PHASES] [PATH ...] [PYTEST OPTIONS]
 
-  (no flag)         the fast tier: lint, and unit, integration, tooling and smoke tests (5 minutes)
-  --slow            the slow tier: tests marked slow, then the installed compiled wheel with
-                    etcd 3.5 and 3.7; needs a C compiler, and uses Go, Node.js and Chromium
-  --all             both tiers
-  --extended        with a tier: also the long variants that CI omits
-  --compiled        only the slow tier's tests of the installed compiled wheel with etcd 3.5
-  --seeded-bugs     only the slow tier's seeded bugs; --no-seeded-bugs omits them from a tier
-  PATH ...          these tests from the source, whatever their tier; with --compiled, on the wheel
+  (no flag)         lint, and the fast unit, integration, tooling and smoke tests
+  --slow            all other phases: slow, etcd-3.7, wheel, robustness and seeded-bugs; needs a
+                    C compiler, and uses Go, Node.js and Chromium
+  --all             every phase
+  --only=PHASES     these phases, separated by commas
+  --extended        with phases: also their long variants
+  --compiled        only the phase wheel
+  PATH ...          these tests from the source, whatever their phase; with --compiled, on the wheel
   --etcd=SERIES     with PATH: compare with etcd 3.5.1, 3.5, 3.6 or 3.7
 
 Other options go to pytest, for example -k EXPRESSION, -x, or -n0 for a single process."""
@@ -83,17 +79,27 @@ class Result(NamedTuple):
 
 
 def parse(arguments: Sequence[str]) -> Request:
-    flags = [word for word in arguments if word in TIER_FLAGS]
-    rest = [word for word in arguments if word not in (*TIER_FLAGS, NO_BACKGROUND)]
+    flags = [word for word in arguments if word in PHASE_FLAGS or word.startswith(ONLY)]
+    rest = [word for word in arguments if word not in flags]
     paths = [word for before, word in zip(["", *rest], rest, strict=False) if is_path(before, word)]
     if len(flags) > 1:
         raise DevError(f"{flags[0]} and {flags[1]} cannot be combined; see ./dev test --help")
     if paths and flags not in ([], ["--compiled"]):
-        raise DevError(f"{flags[0]} takes no path; ./dev test {paths[0]} runs tests of any tier")
+        raise DevError(f"{flags[0]} takes no path; ./dev test {paths[0]} runs tests of any phase")
     if flags:
-        omitted = BACKGROUND_PHASE if NO_BACKGROUND in arguments else None
-        return Request(tuple(each for each in TIER_FLAGS[flags[0]] if each != omitted), paths, rest)
-    return Request(() if paths else FAST_TIER, paths, rest)
+        return Request(phases_of(flags[0]), paths, rest)
+    return Request(() if paths else FAST_PHASES, paths, rest)
+
+
+def phases_of(flag: str) -> tuple[str, ...]:
+    """Returns the phases that `flag` selects, with `build` before the first one that needs it."""
+    known = PHASE_FLAGS["--all"]
+    chosen = set(PHASE_FLAGS.get(flag) or flag.removeprefix(ONLY).split(","))
+    if unknown := chosen - set(known):
+        raise DevError(f"unknown phase {min(unknown)!r}; the phases are {', '.join(known)}")
+    if chosen & set(WHEEL_PHASES):
+        chosen.add("build")
+    return tuple(phase for phase in (*FAST_PHASES, "build", *SLOW_PHASES) if phase in chosen)
 
 
 def is_path(before: str, word: str) -> bool:
@@ -132,8 +138,10 @@ def pytest_environment(venv: Path) -> dict[str, str]:
 def lint() -> int:
     """Runs ruff and mypy, and returns the highest exit code."""
     ensure("runtime", "dev")
+    paths = [path for path in LINTED if (ROOT / path).exists()]
     checks = [
-        ["ruff", "check", "--quiet", *(path for path in LINTED if (ROOT / path).exists())],
+        ["ruff", "check", "--quiet", *paths],
+        ["ruff", "format", "--check", "--quiet", *paths],
         ["mypy"],
         ["mypy", "dev"],  # the other paths are listed in pyproject.toml
     ]

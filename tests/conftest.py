@@ -15,6 +15,7 @@ from pathlib import Path
 
 import etcd_versions
 import pytest
+import skips
 import tiers
 from external_tools import etcd_release, missing_tool
 from file_times import FileTimes
@@ -48,7 +49,8 @@ def pytest_configure(config):
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         # A shell's `&` ignores SIGINT, and the processes that tests start would inherit that.
         signal.signal(signal.SIGINT, signal.default_int_handler)
-    config.pluginmanager.register(FileTimes())
+    config.pluginmanager.register(FileTimes(config))
+    config.pluginmanager.register(skips)
     if config.option.installed_wheel:
         check_installed_wheel()
 

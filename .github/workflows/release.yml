@@ -14,6 +14,8 @@ permissions:
 jobs:
   test:
     uses: ./.github/workflows/test.yml
+    with:
+      tier: release
 
   plain:
     runs-on: ubuntu-24.04

@@ -1,25 +1,46 @@
-# Runs .ci/run on the oldest and the newest supported Python. release.yml calls this workflow.
+# Runs each part of a tier of .ci/run as a job: the gate for a pull request, the full tier daily, and
+# the release tier for release.yml.
 name: test
 
 on:
   pull_request:
+  schedule:
+    - cron: "17 3 * * *"
   workflow_call:
+    inputs:
+      tier: { type: string, required: true }
 
 permissions:
   contents: read
 
 jobs:
+  parts:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v6
+      - id: list
+        env:
+          TIER: ${{ inputs.tier || (github.event_name == 'schedule' && 'full' || 'gate') }}
+        run: |
+          names=$(.ci/run --list "$TIER" | awk '{print $2}' | jq -Rnc '[inputs]')
+          echo "names=$names" >>"$GITHUB_OUTPUT"
+
   test:
+    needs: parts
     strategy:
       fail-fast: false
       matrix:
         python: ["3.11", "3.14"]
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
       # .ci/run installs Debian packages as root. --init reaps the processes that tests kill.
+      # The tests mount disks, and create namespaces and cgroups.
       image: python:${{ matrix.python }}-bookworm
-      options: --init --shm-size=1g
+      options: --init --privileged --shm-size=1g
     steps:
       - uses: actions/checkout@v6
         with:
@@ -34,4 +55,5 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: bash .ci/run
+      - run: git config --global --add safe.directory '*' # the runner's user owns the checkout
+      - run: bash .ci/run ${{ matrix.part }}

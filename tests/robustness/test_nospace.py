@@ -167,7 +167,7 @@ def _disk_with_quota(directory: Path) -> Iterator[Callable[[int], None]]:
     run(["truncate", "-s", "8G", image], check=True)
     run(["mkfs.btrfs", image], check=True)
     if run(["mount", "-o", "loop", image, directory]).returncode:
-        pytest.skip("btrfs cannot be mounted")
+        pytest.skip("the kernel lacks btrfs or loop devices")
     try:
         run(["btrfs", "quota", "enable", directory], check=True)
         yield lambda size: run(["btrfs", "qgroup", "limit", str(size), directory], check=True)

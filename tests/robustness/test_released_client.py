@@ -268,7 +268,7 @@ def test_both_versions_share_a_recipe(
     release: Path, released, current, server: Server, recipe: str, old: str
 ) -> None:
     if recipe not in recipes_of(release):
-        pytest.skip("the release does not have this recipe")
+        pytest.skip("does not apply: the release does not have this recipe")
     endpoint = emptied(server)
     with forked(released, endpoint) as run_released, forked(current, endpoint) as run_current:
         for line in SHARED[recipe].strip().splitlines():

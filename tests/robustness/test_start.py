@@ -152,7 +152,7 @@ def test_a_file_in_place_of_the_directory_is_reported(tmp_path):
     assert code == 1 and str(tmp_path / "d") in errors
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root writes into read-only directories")
+@pytest.mark.skipif(os.geteuid() == 0, reason="root can write to a read-only directory")
 def test_a_read_only_directory_is_reported(tmp_path):
     (tmp_path / "ro").mkdir(mode=0o500)
     code, errors = failed_start(*flags(tmp_path / "ro" / "d", free_port()))

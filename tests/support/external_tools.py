@@ -4,7 +4,6 @@ A test that needs a missing tool is skipped with the reason. With `CI=true` the 
 so that CI cannot pass without having run it.
 """
 
-import os
 import shutil
 from pathlib import Path
 from typing import NoReturn
@@ -15,9 +14,7 @@ from testkit import etcd_releases
 
 
 def missing_tool(reason: str) -> NoReturn:
-    """Skips the current test, or fails it in CI."""
-    if os.environ.get("CI", "").lower() in ("true", "1"):
-        pytest.fail(f"{reason} (with CI=true a missing tool is a failure)", pytrace=False)
+    """Skips the current test. In CI, `skips` turns that into a failure."""
     pytest.skip(reason)
 
 

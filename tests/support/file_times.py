@@ -1,6 +1,7 @@
 """A pytest plugin that lists the slowest test files at the end of a run.
 
-With `-v` and in CI, it lists all files and the tests that took the most CPU time.
+With `-v` and in CI, it lists all files and the tests that took the most CPU time. In CI, it
+also names each failed test at once, because a phase can take half an hour.
 
 CPU time includes the child processes that have exited. Unlike elapsed time, it barely depends on
 what else the machine is doing.
@@ -20,7 +21,8 @@ def cpu_s() -> float:
 
 
 class FileTimes:
-    def __init__(self) -> None:
+    def __init__(self, config: pytest.Config) -> None:
+        self.config = config
         self.elapsed_s: Counter[str] = Counter()
         self.cpu_s: Counter[str] = Counter()
         self.test_cpu_s: Counter[str] = Counter()
@@ -43,6 +45,9 @@ class FileTimes:
         used_s = getattr(report, "cpu_s", 0.0)  # absent if the worker crashed
         self.cpu_s[path] += used_s
         self.test_cpu_s[report.nodeid] += used_s
+        terminal = self.config.pluginmanager.get_plugin("terminalreporter")
+        if report.failed and terminal and os.environ.get("CI") == "true":
+            terminal.write_line(f"\nfailure in {report.nodeid}:\n{report.longreprtext[-1500:]}")
 
     def pytest_terminal_summary(self, terminalreporter, config: pytest.Config) -> None:
         is_detailed = config.option.verbose >= 0 or os.environ.get("CI") == "true"  # -q is default

@@ -10,16 +10,17 @@
 In the first row, a test that is marked `slow` or uses Hypothesis moves from `fast` to `slow`, and a
 file with `pytestmark = pytest.mark.wheel_only` runs only in `wheel`.
 
-The phase `seeded-bugs` runs only simulation/test_seeded_bugs.py.
-`fast`, `slow` and `seeded-bugs` run from the source. `wheel` and `etcd-3.7` run on the installed
+The phase `robustness` runs robustness/, except test_kill.py. The phase `seeded-bugs` runs only
+simulation/test_seeded_bugs.py. `.ci/run` assigns the phases to tiers.
+`fast`, `slow` and `seeded-bugs` run from the source. The other phases run on the installed
 compiled wheel, where tests cannot patch or subclass what a compiled module defines.
 """
 
 import re
 from collections.abc import Set
 
-PHASES = ("fast", "slow", "wheel", "etcd-3.7", "seeded-bugs")
-FAST, SLOW, WHEEL, ETCD_3_7, SEEDED_BUGS = PHASES
+PHASES = ("fast", "slow", "wheel", "etcd-3.7", "robustness", "seeded-bugs")
+FAST, SLOW, WHEEL, ETCD_3_7, ROBUSTNESS, SEEDED_BUGS = PHASES
 
 # The packages that users call directly. Their unit and integration tests also run on the wheel.
 PUBLIC_PACKAGES = (
@@ -62,9 +63,9 @@ LONG_FIRST = (
 # Long tests whose scenario also runs with another version or in another phase. To keep CI short, a
 # phase runs the tests whose IDs start with these prefixes only with `--extended`.
 EXTENDED = {
-    WHEEL: (
+    WHEEL: ("conformance/test_article.py::test_on_three_members[flags",),
+    ROBUSTNESS: (
         "robustness/test_migration.py::test_a_cluster_moves_to_petcd_and_back_member_by_member[3.6",
-        "conformance/test_article.py::test_on_three_members[flags",
         "robustness/test_colliding_ids.py",
         "robustness/test_disasters.py::test_the_recoveries_of_other_tools",
         "robustness/test_lifecycle.py::test_without_a_package",
@@ -90,6 +91,8 @@ def phases_of(path: str, markers: Set[str] = frozenset()) -> set[str]:
     kind, _, rest = path.partition("/")
     if path == "simulation/test_seeded_bugs.py":  # patches modules that the wheel compiles
         return {SEEDED_BUGS}
+    if kind == "robustness" and rest != "test_kill.py":
+        return {ROBUSTNESS}
     if kind in ("unit", "integration", "tooling") and "wheel_only" not in markers:
         from_source = SLOW if "slow" in markers else FAST
         return {from_source, WHEEL} if rest.startswith(PUBLIC_PACKAGES) else {from_source}
@@ -104,7 +107,7 @@ def file_markers(source: str) -> set[str]:
 
 
 def may_have_long_tests(source: str) -> bool:
-    """Returns whether the `slow` phase must import a file that is otherwise in the fast tier."""
+    """Returns whether the `slow` phase must import a file that is otherwise in the fast phase."""
     return "mark.slow" in source or "hypothesis" in source
 
 

@@ -34,7 +34,7 @@ def test_the_image_build_receives_every_file_that_pyproject_names():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     copied = " ".join(re.findall(r"(?m)^COPY (.*) \S+$", CONTAINERFILE)).split()
     allowed = re.findall(r"(?m)^!(.*)$", (ROOT / ".dockerignore").read_text())
-    for path in ("pyproject.toml", project["readme"], *project["license-files"]):
+    for path in ("pyproject.toml", "constraints.txt", project["readme"], *project["license-files"]):
         assert path.startswith(tuple(copied)) and path.startswith(tuple(allowed))
 
 

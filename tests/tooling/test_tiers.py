@@ -11,6 +11,7 @@ import external_tools
 import pytest
 import tiers
 
+from devtools import commands, testing
 from testkit import etcd_releases
 
 TESTS = Path(__file__).resolve().parents[1]
@@ -35,7 +36,8 @@ def pytest_output(*arguments: str, **variables: str) -> str:
         ("smoke/test_new.py", "fast wheel"),
         ("fuzz/test_new.py", "slow"),
         ("simulation/test_seeded_bugs.py", "seeded-bugs"),
-        ("robustness/test_new.py", "wheel"),
+        ("robustness/test_new.py", "robustness"),
+        ("robustness/test_kill.py", "wheel"),
         ("new_directory/test_new.py", "wheel"),
         ("conformance/test_new.py", "wheel etcd-3.7"),
     ],
@@ -80,18 +82,41 @@ def test_each_go_module_pins_a_release_of_its_series(series: str) -> None:
     assert re.fullmatch(rf"{series}\.\d+", etcd_releases.pinned_version(series))
 
 
-@pytest.mark.parametrize(
-    ("ci", "outcome"), [("", pytest.skip.Exception), ("true", pytest.fail.Exception)]
-)
-def test_without_go_a_test_is_skipped_but_fails_in_ci(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, ci: str, outcome: type[BaseException]
-) -> None:
-    for name, value in {"CI": ci, "PATH": tmp_path, "XDG_CACHE_HOME": tmp_path}.items():
-        monkeypatch.setenv(name, str(value))
-    either = (pytest.skip.Exception, pytest.fail.Exception)
-    with pytest.raises(either, match="Go is not installed") as raised:
+def test_without_go_a_test_is_skipped(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    for name in ("PATH", "XDG_CACHE_HOME"):
+        monkeypatch.setenv(name, str(tmp_path))
+    with pytest.raises(pytest.skip.Exception, match="Go is not installed"):
         external_tools.etcd_release("3.7")
-    assert raised.type is outcome
+
+
+def commands_of(tier: str) -> list[list[str]]:
+    rows = subprocess.check_output([TESTS.parent / ".ci/run", "--list", tier], text=True)
+    return [row.split()[4:] for row in rows.splitlines()]
+
+
+def phases_in(tier: str, *options: str) -> set[str]:
+    lines = [words[2:] for words in commands_of(tier) if words[:2] == ["./dev", "test"]]
+    return {
+        phase for line in lines if {*options} <= {*line} for phase in testing.parse(line).phases
+    }
+
+
+def test_every_test_has_a_tier() -> None:
+    assert ["./dev", "test"] in commands_of("gate")
+    full = phases_in("full")
+    for path in FILES:
+        for markers in (set(), {"slow"}, {"wheel_only"}):
+            assert set() < tiers.phases_of(path, markers) <= full, path
+    assert set(tiers.EXTENDED) <= phases_in("release", "--extended")
+    for phase, prefixes in tiers.EXTENDED.items():
+        assert all(tiers.may_run(each.partition("::")[0], phase) for each in prefixes), phase
+
+
+def test_every_checking_command_has_a_tier() -> None:
+    used = {each[each.index("./dev") + 1] for each in commands_of("release") if "./dev" in each}
+    no_checks = {"run", "lock", "bench", "compile", "render", "cluster", "hosts", "clean"}
+    run_by_tests = {"lint", "wheel", "package", "traces", "mutate"}
+    assert used == set(commands.COMMANDS) - no_checks - run_by_tests
 
 
 @pytest.mark.slow

@@ -96,7 +96,7 @@ def test_connections_are_distributed_round_robin(run):
     run(main())
 
 
-@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="this machine has no IPv6")
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel lacks IPv6")
 def test_a_gateway_on_all_addresses_takes_callers_of_both_families(run):
     async def main():
         endpoint = await Endpoint(b"1").start()

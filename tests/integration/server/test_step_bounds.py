@@ -46,7 +46,7 @@ from tests.support.large_requests import Case, json_cases, nested_txn, protobuf_
 from tests.support.step_meter import StepMeter
 from tests.unit.transport.test_web_socket import sent
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 SEED = int(os.environ.get("PETCD_STEP_SEED", "1"))
 # An iteration may use the budgets of all priorities (7.5 ms), and each may be overrun by one step.
@@ -298,8 +298,9 @@ def assert_no_faults(member: Metered) -> None:
     assert not member.faults, "\n".join([f"PETCD_STEP_SEED={SEED}", *member.faults])
 
 
-def test_every_rpc_and_route_has_a_case(member: Metered) -> None:
-    assert {method.name for method in member.methods()} == {*ON_THE_STORE, *GENERATED_ONLY}
+def test_every_rpc_and_route_has_a_case() -> None:
+    names = {path.decode().rpartition("/")[2] for path in RPCS}
+    assert names == {*ON_THE_STORE, *GENERATED_ONLY}
     served = {*GATEWAY, *CONSOLE, *ROUTES}
     assert {*CONSOLE, "/console/api/defragment"} == set(json_routes("/console"))
     for row in routes.ROUTES:
@@ -308,6 +309,7 @@ def test_every_rpc_and_route_has_a_case(member: Metered) -> None:
             assert any(case.startswith(path) or path.startswith(case) for case in served), row
 
 
+@pytest.mark.slow
 def test_no_http_request_makes_a_long_step(member: Metered) -> None:
     random = Random(SEED)
     kinds = {path: rpc.request for path, rpc in GATEWAY.items()} | CONSOLE
@@ -321,6 +323,7 @@ def test_no_http_request_makes_a_long_step(member: Metered) -> None:
     assert_no_faults(member)
 
 
+@pytest.mark.slow
 def test_no_web_socket_message_makes_a_long_step(member: Metered) -> None:
     head = (
         b"GET /v3/lease/keepalive HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\n"
@@ -336,6 +339,7 @@ def test_no_web_socket_message_makes_a_long_step(member: Metered) -> None:
     assert_no_faults(member)
 
 
+@pytest.mark.slow
 def test_no_grpc_request_makes_a_long_step(member: Metered) -> None:
     random = Random(SEED)
     watch = member.running.connection.stream(b"/etcdserverpb.Watch/Watch")
@@ -353,6 +357,7 @@ def test_no_grpc_request_makes_a_long_step(member: Metered) -> None:
 
 
 @pytest.mark.parametrize("user", ["root", "app"])
+@pytest.mark.slow
 def test_no_permission_check_makes_a_long_step(member: Metered, user: str) -> None:
     def call(name: str, request: Message) -> bytes:
         path = b"/etcdserverpb.Auth/" + name.encode()
@@ -385,6 +390,7 @@ def test_no_permission_check_makes_a_long_step(member: Metered, user: str) -> No
     assert_no_faults(member)
 
 
+@pytest.mark.slow
 def test_decoding_in_one_step_is_noticed(member: Metered, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(request_gate, "is_light", lambda kind, body: True)
     monkeypatch.setattr(calls, "is_light_json", lambda body: True)
@@ -395,6 +401,7 @@ def test_decoding_in_one_step_is_noticed(member: Metered, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("on_loop", [True, False])
+@pytest.mark.slow
 def test_objects_count_only_for_the_thread_that_builds_or_frees_them(
     member: Metered, on_loop: bool
 ) -> None:

@@ -157,7 +157,7 @@ def test_a_file_in_the_way_is_a_clear_error(path: str) -> None:
     assert str(error.value).startswith(f"data directory {path} cannot be used: ")
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root may write everywhere")
+@pytest.mark.skipif(os.geteuid() == 0, reason="root can write to a read-only directory")
 def test_a_read_only_parent_is_a_clear_error(tmp_path: Path) -> None:
     os.chmod(tmp_path, 0o500)
     with pytest.raises(DataDirUnusable, match="Permission denied"):

@@ -29,7 +29,7 @@ def mounted(directory, options):
         or not os.path.exists("/dev/fuse")
         or subprocess.call(["unshare", "-m", "true"])
     ):
-        pytest.skip("needs root, FUSE and mount namespaces")
+        pytest.skip("the kernel lacks FUSE or mount namespaces for this user")
     for name in ("disk", "pool"):
         (directory / name).mkdir()
     options += ",use_ino,cache.files=auto-full,minfreespace=1M"

@@ -14,7 +14,6 @@ from petcd.wire.routes import CLIENT, ROUTES, RouteTable, row_for
 from testkit.results import write_between_marks
 from testkit.servers import ROOT
 
-pytestmark = pytest.mark.slow
 CHEAP, COSTLY = Cost(0.001, 1000), Cost(0.02, 1000)
 
 

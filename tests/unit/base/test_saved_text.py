@@ -49,9 +49,9 @@ def test_a_configuration_file_is_read_in_any_saved_form(save, tmp_path: Path) ->
 def test_an_environment_file_is_read_in_any_saved_form(save) -> None:
     text = save(VARIABLES)
     if text[:2] in (b"\xff\xfe", b"\xfe\xff"):
-        pytest.skip("no program takes variables from UTF-16: they hold zero bytes")
+        pytest.skip("does not apply: a variable cannot hold the zero bytes of UTF-16")
     if b"\n" not in text:
-        pytest.skip("the program that reads the file splits its lines")
+        pytest.skip("does not apply: the program that reads the file splits its lines")
     given = dict(line.split("=", 1) for line in text.decode().split("\n") if line)
     config = load_config([], given)
     assert (config.name, config.heartbeat_ms, config.pre_vote) == ("zürich-1", 200, False)

@@ -12,8 +12,6 @@ from hypothesis import strategies as st
 from petcd.wire import codec
 from petcd.wire.codec import Field, Message
 
-pytestmark = pytest.mark.slow
-
 KINDS = {
     FieldDescriptor.TYPE_INT64: codec.INT64,
     FieldDescriptor.TYPE_UINT64: codec.UINT64,
@@ -70,6 +68,7 @@ def expect(f: FieldDescriptor, twin: Any) -> tuple[Any, ...]:
     return f.name, KINDS[f.type], mode, oneof, target, names
 
 
+@pytest.mark.slow
 def test_random_messages_encode_to_the_bytes_of_protobuf(twin: Any, full_name: str) -> None:
     @check
     @given(twin.values(full_name))
@@ -80,6 +79,7 @@ def test_random_messages_encode_to_the_bytes_of_protobuf(twin: Any, full_name: s
     agree()
 
 
+@pytest.mark.slow
 def test_random_messages_of_protobuf_decode_to_the_same_values(twin: Any, full_name: str) -> None:
     cls = twin.classes[full_name]
 
@@ -93,9 +93,10 @@ def test_random_messages_of_protobuf_decode_to_the_same_values(twin: Any, full_n
     agree()
 
 
+@pytest.mark.slow
 def test_two_encodings_joined_decode_to_the_merged_message(twin: Any, full_name: str) -> None:
     if any(f.containing_oneof for f in twin.descriptor(full_name).fields):
-        pytest.skip("of a oneof that comes twice etcd takes the second, protobuf merges")
+        pytest.skip("does not apply: etcd replaces a repeated oneof, and protobuf merges it")
     cls = twin.classes[full_name]
 
     @check
@@ -120,6 +121,7 @@ def has_no_repeated_oneof(message: Any) -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_fields_may_come_in_any_order(twin: Any, full_name: str) -> None:
     cls = twin.classes[full_name]
 

@@ -87,7 +87,7 @@ class MemoryStorage:
         if lo <= offset:
             raise Compacted
         if hi > offset + len(self._entries) + 1:
-            broken(f"entries' hi({hi}) is out of bound lastindex({self.last_index()})")
+            broken(f"cannot read entry {hi - 1}: the log ends at {self.last_index()}")
         if not self._entries:
             raise Unavailable
         return limit_size(self._entries[lo - offset - 1 : hi - offset - 1], max_size)
@@ -143,7 +143,7 @@ class MemoryStorage:
         if index <= self._snapshot.metadata.index:
             raise SnapshotOutOfDate
         if index > self.last_index():
-            broken(f"snapshot {index} is out of bound lastindex({self.last_index()})")
+            broken(f"cannot create a snapshot at {index}: the log ends at {self.last_index()}")
         conf = self._snapshot.metadata.conf_state if conf_state is None else conf_state
         self._snapshot = Snapshot(data, SnapshotMetadata(conf, index, self.term(index)))
         return self._snapshot
@@ -156,7 +156,7 @@ class MemoryStorage:
         if index <= self._offset:
             raise Compacted
         if index > self.last_index():
-            broken(f"compact {index} is out of bound lastindex({self.last_index()})")
+            broken(f"cannot compact up to {index}: the log ends at {self.last_index()}")
         self._offset_term = self.term(index)
         for position in range(index - self._offset - 1, -1, -1):
             if stamp := stamp_of(self._entries[position].data):
@@ -183,5 +183,5 @@ class MemoryStorage:
             entries = entries[-at:]
             at = 0
         if at > len(self._entries):
-            broken(f"missing log entry [last: {self.last_index()}, append at: {entries[0].index}]")
+            broken(f"cannot append entry {entries[0].index}: the log ends at {self.last_index()}")
         self._entries = self._entries[:at] + entries

@@ -38,7 +38,7 @@ def test_localhost_is_127_0_0_1_whichever_the_system_names_first(sockets, monkey
     assert address_of(bound)[0] == "127.0.0.1"
 
 
-@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="this machine has no IPv6")
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel lacks IPv6")
 @pytest.mark.parametrize("host", ["0.0.0.0", "[::]"])
 def test_a_wildcard_takes_callers_of_both_families(sockets, host):
     (bound,) = sockets.bind([f"http://{host}:0"])
@@ -47,7 +47,7 @@ def test_a_wildcard_takes_callers_of_both_families(sockets, host):
         socket.create_connection((where, address_of(bound)[1]), 5).close()
 
 
-@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="this machine has no IPv6")
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel lacks IPv6")
 @pytest.mark.parametrize("hosts", ["0.0.0.0 [::1]", "0.0.0.0 [::]", "127.0.0.1 [::]"])
 def test_urls_of_both_families_may_share_a_port(sockets, hosts):
     with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as free:

@@ -60,7 +60,9 @@ def made_anew(text: str) -> str:
     return subprocess.run(command, input=text, capture_output=True, text=True, check=True).stdout
 
 
-@pytest.mark.skipif(REWRITE not in os.environ, reason=f"{REWRITE}=1 runs go")
+@pytest.mark.skipif(
+    REWRITE not in os.environ, reason=f"only regenerates the cases, with {REWRITE}=1"
+)
 def test_the_stored_outcomes_are_made_by_go() -> None:
     assert shutil.which("go"), "there is no go on this machine"
     CASES.write_text(made_anew(CASES.read_text()))

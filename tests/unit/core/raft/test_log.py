@@ -75,7 +75,7 @@ def test_storage_returns_at_least_one_entry_whatever_the_limit() -> None:
     assert indexes(storage.entries(4, 7)) == [4, 5, 6]
     with pytest.raises(Compacted):
         storage.entries(3, 5)
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="the log ends at"):
         storage.entries(4, 8)
     with pytest.raises(Unavailable):
         storage_of(base=3, base_term=3).entries(4, 4)
@@ -103,7 +103,7 @@ def test_appending_replaces_what_follows(
 
 
 def test_a_gap_in_the_log_is_refused() -> None:
-    with pytest.raises(InvariantBroken, match="missing log entry"):
+    with pytest.raises(InvariantBroken, match="cannot append entry"):
         storage_of(1, 1).append(entries(4, 1))
 
 
@@ -122,7 +122,7 @@ def test_compaction_keeps_the_tail_and_the_term_before_it() -> None:
     storage.compact(5)
     assert (storage.first_index(), storage.term(5)) == (6, 5)
     assert indexes(storage.entries(6, 7)) == [6]
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="the log ends at"):
         storage.compact(7)
 
 
@@ -133,7 +133,7 @@ def test_snapshots_only_go_forward() -> None:
     assert storage.create_snapshot(5, None, b"e").metadata.conf_state == ConfState([1, 2])
     with pytest.raises(SnapshotOutOfDate):
         storage.create_snapshot(5, None, b"f")
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="the log ends at"):
         storage.create_snapshot(9, None, b"f")
     with pytest.raises(SnapshotOutOfDate):
         storage.apply_snapshot(snapshot(5, 5))

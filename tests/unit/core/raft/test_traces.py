@@ -1,12 +1,7 @@
-"""The traces of etcd's raft library, where they are at hand, and our own golden scripts, always.
-
-Etcd's traces are not part of this project. They are looked for where PETCD_RAFT_TRACES points, or
-beside the checkout in `shared/raft-traces`.
-"""
+"""Our own golden Raft scripts. `tooling/sim/test_etcd_traces.py` replays etcd's traces."""
 
 from __future__ import annotations
 
-import os
 import sys
 from pathlib import Path
 
@@ -20,29 +15,10 @@ from sim.traces.__main__ import main  # noqa: E402
 from sim.traces.runner import find_traces, replay, rewrite  # noqa: E402
 
 
-def foreign_traces() -> list[Path]:
-    """Etcd's traces; an empty list if they are not at hand."""
-    named = os.environ.get("PETCD_RAFT_TRACES")
-    folder = Path(named) if named else ROOT.parent / "shared" / "raft-traces"
-    return find_traces(folder) if folder.exists() else []
-
-
 @pytest.mark.parametrize("path", find_traces(GOLDEN), ids=lambda path: path.stem)
 def test_golden_script_prints_what_it_says(path: Path) -> None:
     failure = replay(path)
     assert failure is None, str(failure)
-
-
-@pytest.mark.parametrize("path", foreign_traces(), ids=lambda path: path.stem)
-def test_trace_of_etcds_raft_library_passes_word_for_word(path: Path) -> None:
-    failure = replay(path)
-    assert failure is None, str(failure)
-
-
-def test_traces_of_etcds_raft_library_were_found() -> None:
-    if not foreign_traces():
-        pytest.skip("no folder of traces: set PETCD_RAFT_TRACES (golden scripts ran anyway)")
-    assert len(foreign_traces()) >= 29
 
 
 def test_all_three_kinds_have_golden_scripts() -> None:
