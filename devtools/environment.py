@@ -71,6 +71,7 @@ def stamp_of(group: str) -> str:
         assert isinstance(project, dict)
         parts += [table["build-system"], project["scripts"], project["entry-points"]]
         parts.append((ROOT / "src/petcd/version.py").read_text())  # the installed metadata has it
+        parts.append(project.get("license-files"))
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
 
 
