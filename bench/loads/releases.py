@@ -8,8 +8,14 @@ from pathlib import Path
 
 from testkit.servers import ROOT, ServerFailed
 
-COMMITS = {"0.1.0": "37fcd43", "0.2.0": "e062f1f1", "0.3.0": "79013b06", "0.4.0": "c797d4ab"}
-LAST_RELEASE = "0.4.0"
+COMMITS = {
+    "0.1.0": "37fcd43",
+    "0.2.0": "e062f1f1",
+    "0.3.0": "79013b06",
+    "0.4.0": "c797d4ab",
+    "0.5.0": "bd948adc",
+}
+LAST_RELEASE = "0.5.0"
 
 
 def release_command(version: str) -> list[str]:

@@ -129,15 +129,17 @@ def test_clear_removes_keys_leases_users_roles_and_alarms(server, connect):
     client.put(b"a")
 
 
-def test_clear_takes_a_few_milliseconds(server, connect):
-    client, took_s = connect(server), []
-    for _ in range(200):
-        client.put(b"a")
-        began_s = time.process_time()  # Measure CPU time, because the machine may be busy.
+def test_clear_costs_about_as_much_as_a_few_requests(server, connect):
+    client, ratios = connect(server), []
+    for _ in range(100):
+        began_s = time.process_time()
+        for _ in range(5):
+            client.put(b"a")
+        written_s = time.process_time()
         server.clear()
-        took_s.append(time.process_time() - began_s)
+        ratios.append((time.process_time() - written_s) / (written_s - began_s))
     # The median ignores full garbage collections, whose cost depends on earlier tests.
-    assert statistics.median(took_s) < 0.005
+    assert statistics.median(ratios) < 3
 
 
 def test_an_in_memory_cluster_ignores_a_file_named_ports(tmp_path, monkeypatch):

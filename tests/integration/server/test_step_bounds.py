@@ -299,7 +299,7 @@ def assert_no_faults(member: Metered) -> None:
 
 
 def test_every_rpc_and_route_has_a_case() -> None:
-    names = {path.decode().rpartition("/")[2] for path in RPCS}
+    names = {path.decode().rpartition("/")[2] for path in RPCS if b"Console/" not in path}
     assert names == {*ON_THE_STORE, *GENERATED_ONLY}
     served = {*GATEWAY, *CONSOLE, *ROUTES}
     assert {*CONSOLE, "/console/api/defragment"} == set(json_routes("/console"))
