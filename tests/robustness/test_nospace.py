@@ -35,6 +35,7 @@ import petcd
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
 from petcd.errors import ResourceExhausted
+from petcd.storage.disk_space import measure
 from petcd.wire.maintenance import StatusResponse
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
@@ -265,6 +266,7 @@ def test_a_limit_that_the_disk_does_not_show_raises_the_alarm(tmp_path: Path, li
         set_limit = partial(_limit_file_size, member)
         if limit == "disk quota":
             set_limit = stack.enter_context(_disk_with_quota(tmp_path / "data"))
+            assert measure(str(tmp_path / "data")).privileged_bytes == 0
         stack.callback(member.close)
         asyncio.run(member.start())
         set_limit(int(1.6 * quota_bytes) + wal_bytes)

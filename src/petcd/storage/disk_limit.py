@@ -26,6 +26,7 @@ from petcd.storage.files import ALLOCATION_TRIAL
 from petcd.storage.holes import fallocate
 
 _REFUSALS: Final = (errno.EDQUOT, errno.EFBIG, errno.ENOSPC)
+_GET_SEALS: Final = 1034  # Linux's F_GET_SEALS, which Python builds such as conda-forge's lack
 _FREE_PART: Final = 4
 # Some file systems grant all of a request or nothing, so the space is requested in steps.
 _STEPS: Final = 16
@@ -36,7 +37,7 @@ def find_limit(directory: str, *, file_bytes: int, wanted_bytes: int) -> int:
 
     A limit of `wanted_bytes` or more is not reported. Blocks, typically for milliseconds.
     """
-    with suppress(OSError, AttributeError):
+    with suppress(OSError):
         end = min(wanted_bytes, file_bytes + shutil.disk_usage(directory).free // _FREE_PART)
         with ALLOCATION_TRIAL, TemporaryFile(dir=confirm(directory)) as file:
             if not _is_in_memory(file.fileno()):
@@ -65,5 +66,5 @@ def _try_range(fd: int, start: int, end: int) -> int:
 def _is_in_memory(fd: int) -> bool:
     """Return whether the file is on a tmpfs, where a trial could exhaust the member's memory."""
     with suppress(OSError):
-        return fcntl.fcntl(fd, fcntl.F_GET_SEALS) >= 0  # Files on disks have no seals.
+        return fcntl.fcntl(fd, _GET_SEALS) >= 0  # Files on disks have no seals.
     return False

@@ -102,8 +102,10 @@ def measure(directory: str) -> Disk:
         total, used, free = shutil.disk_usage(directory)
         if 0 < total < NO_LIMIT:  # Some FUSE file systems report no size, or the largest.
             hidden = max(0, total - used - free)
+            # btrfs, which reports no inodes, hides the space of its metadata from root too.
+            is_privileged = hidden and not os.geteuid() and os.statvfs(directory).f_files
             # ext4 reserves a twentieth. More than that can be other volumes' use of a shared pool.
-            return Disk(total - min(hidden, total // 20), free, 0 if os.geteuid() else hidden)
+            return Disk(total - min(hidden, total // 20), free, hidden if is_privileged else 0)
     return Disk()
 
 

@@ -104,4 +104,4 @@ def test_a_small_database_leaves_the_backup_half_of_a_small_disk() -> None:
 @pytest.mark.parametrize(("free", "size"), [(900, 1000), (850, 950), (200, 950)])
 def test_the_size_excludes_reserved_blocks_but_not_other_volumes(monkeypatch, free, size) -> None:
     monkeypatch.setattr(disk_space.shutil, "disk_usage", lambda path: (1000, 100, free))
-    assert disk_space.measure("data")[:2] == (size, free)
+    assert disk_space.measure("/")[:2] == (size, free)
