@@ -10,6 +10,8 @@ from bench.recipes.meter import TIMEOUT_S, TTL_S, Case, Trial
 from testkit.polling import async_wait_until
 
 CHANGES = 20
+HOLD_S = 0.02
+"""Long enough that the other waiters have to wait at both sizes."""
 MakeLock = Callable[[petcd.AsyncClient[str], int], petcd.AsyncLock]
 LOCKS: dict[str, MakeLock] = {
     "lock": lambda client, _: client.lock("l", ttl=TTL_S),
@@ -26,6 +28,7 @@ async def locks(make: MakeLock, trial: Trial, size: int, *, fails: bool = False)
     async def hold(number: int) -> None:
         with suppress(ArithmeticError):
             async with make(trial.client, number):
+                await asyncio.sleep(HOLD_S)
                 if fails:
                     raise ArithmeticError
 

@@ -276,12 +276,11 @@ def work(queue):
 """
 
 
+@pytest.mark.parametrize("version", ["0.5.0"], indirect=True)
 @pytest.mark.parametrize("kind", ["queue", "group"])
 def test_workers_of_two_releases_finish_each_job_once(
     version: str, released, current, server: Server, kind: str
 ) -> None:
-    if version < "0.5.0":
-        pytest.skip("this release has no retry delays")
     endpoint = emptied(server)
     queue, topic = 'client.queue("name", ttl=600)', 'client.topic("name", ttl=600)'
     write = f"{queue}.push" if kind == "queue" else f"{topic}.publish"

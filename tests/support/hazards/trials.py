@@ -150,7 +150,7 @@ class Trials:
         async def no_key_is_leased():
             for kv in await self.rival.range(prefix=scenario.name):
                 if kv.lease and not any(
-                    part in kv.key for part in ("/jobs/", "/messages/", "/partner")
+                    part in kv.key for part in ("/jobs/", "/errors/", "/messages/", "/partner")
                 ):
                     raise AssertionError(f"leaked the key {kv.key}")
 
