@@ -72,12 +72,14 @@ class Claim(NamedTuple):
         needed_bytes: The backup uses this space only for a snapshot that replaces older files.
         wanted_bytes: The backup uses this space only for the latest snapshot and its changes.
         download_bytes: Each snapshot needs this much more space while it is being written.
+        copied_bytes: The member's temporary copies, which will return their space.
     """
 
     reserve_bytes: int = 0
     needed_bytes: int = 0
     wanted_bytes: int = 0
     download_bytes: int = 0
+    copied_bytes: int = 0
 
 
 class MemberUsage(NamedTuple):
@@ -181,6 +183,7 @@ def member_claim(disk: Disk, usage: MemberUsage, backup_bytes: int, *, has_holes
         reserve_bytes=reserve,
         needed_bytes=reserve + max(0, needed_bytes - usage.copied_bytes),
         wanted_bytes=reserve + max(0, wanted_bytes - usage.copied_bytes),
+        copied_bytes=usage.copied_bytes,
     )
 
 

@@ -142,7 +142,8 @@ class Budget(NamedTuple):
         remove these files, and must be able to replace its own snapshot.
         """
         claim, slack_bytes = self.claim, min(_SLACK_BYTES_MAX, self._share_bytes // _SLACK_PART)
-        kept_bytes = max(claim.wanted_bytes, claim.reserve_bytes + self.next_bytes)
+        second_bytes = claim.reserve_bytes + self.next_bytes - claim.copied_bytes
+        kept_bytes = max(claim.wanted_bytes, second_bytes)
         return self._open_bytes < kept_bytes + self.next_bytes + claim.download_bytes + slack_bytes
 
     @property

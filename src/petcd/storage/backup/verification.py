@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, gettempdir
 from typing import NamedTuple
 
 from petcd.base.steps import finish
@@ -120,11 +120,25 @@ def _check_chain(
     try:
         with (
             suppress(FileNotFoundError),
-            open_plan(plan_from(timeline, snapshots[-1], 0), keys, scratch),
+            open_plan(
+                plan_from(timeline, snapshots[-1], 0), keys, scratch, _guarded(None, scratch)
+            ),
         ):
             pass
     except CorruptFile as error:
         report.problems.append(str(error))
+
+
+def _guarded(progress: Progress | None, scratch: str | None) -> Progress:
+    """Stop a replay before its temporary files fill a disk that a member may be using."""
+    space = DiskSpace(scratch or gettempdir())
+
+    def advance(done_bytes: int, total_bytes: int) -> None:
+        space.demand(0)
+        if progress is not None:
+            progress(done_bytes, total_bytes)
+
+    return advance
 
 
 def _is_in(error: FileNotFoundError, timeline: Timeline) -> bool:
@@ -245,12 +259,12 @@ def _restore(
     report: Report,
 ) -> None:
     with (
-        open_plan(plan, keys, scratch, progress) as state,
+        open_plan(plan, keys, scratch, _guarded(progress, scratch)) as state,
         TemporaryDirectory(prefix="petcd-backup-", dir=scratch or None) as directory,
     ):
         path = os.path.join(directory, "db")
         compacted = None if expected is None else expected.compact_revision
-        space = DiskSpace(directory)  # A member may be using the same disk.
+        space = DiskSpace(directory)
         write_database(path, state.buckets(compact_revision=compacted), expect=space.demand)
         found = None if expected is None else _hash_of(path, expected)
     if expected is None or found == expected.value:

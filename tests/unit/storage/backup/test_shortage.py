@@ -15,7 +15,7 @@ from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.shortage import FILLING, SHORTENED
 from petcd.storage.backup.space import Budget, Files, Guarantee, NoRoom
-from petcd.storage.disk_space import Claim, file_sizes
+from petcd.storage.disk_space import Claim, Disk, MemberUsage, file_sizes, member_claim
 from tests.support.backup_histories import ENTRY_MS, Backup, random_history
 
 HISTORY = random_history(3, 100)
@@ -200,3 +200,17 @@ def test_a_download_that_does_not_fit_stops_no_changes() -> None:
 def test_a_disk_without_room_for_two_snapshots_keeps_room_for_a_much_smaller_one() -> None:
     budget = Budget(5 * MB, Claim(), Files(0, 7 * MB, snapshots=1), 7 * MB, DEFAULT)
     assert budget.fits_changes(4 * MB) and not budget.fits_changes(4_500_000)
+
+
+@pytest.mark.parametrize("data_mb", [200, 1000, 2000])
+def test_a_temporary_copy_of_the_database_costs_no_history(data_mb: int) -> None:
+    data, packed = data_mb * MB, int(2.15 * data_mb) * MB
+
+    def is_short(backup: int, copied: int) -> bool:
+        disk = Disk(25_000 * MB, 24_500 * MB - packed - backup - copied)
+        usage = MemberUsage(2048 * MB, packed, packed, copied)
+        claim = member_claim(disk, usage, backup, has_holes=True)
+        return Budget(disk.free_bytes, claim, Files(backup - data, data), data, DEFAULT).is_short
+
+    for backup in range(4000 * MB, 20_000 * MB, 100 * MB):
+        assert is_short(backup, packed) == is_short(backup, 0), backup
