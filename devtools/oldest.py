@@ -86,7 +86,7 @@ def test(arguments: list[str]) -> int:
     version = subprocess.check_output([SYSTEM_PYTHON, "-V"], text=True).strip()
     if not version.startswith(OLDEST_PYTHON):
         say(f"skipped: {SYSTEM_PYTHON} is {version}, and the lowest dependencies need Python 3.11")
-        return 0
+        return int(os.environ.get("CI") == "true")
     ensure("runtime")
     # The default temporary directory can be below a private directory, too.
     with tempfile.TemporaryDirectory(prefix="petcd-oldest-", dir="/tmp") as name:

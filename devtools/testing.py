@@ -198,7 +198,8 @@ def run_phase(phase: str, request: Request, wheel_venv: Path) -> int:
         options.append(f"--phase={phase}")
     if venv == VENV and "wheel" in request.phases:
         options.append("--wheel-follows")
-    return run(pytest_command(request, venv, *options), pytest_environment(venv))
+    code = run(pytest_command(request, venv, *options), pytest_environment(venv))
+    return 1 if code == NO_TESTS_COLLECTED and not request.pytest_arguments else code
 
 
 @contextlib.contextmanager
@@ -261,8 +262,8 @@ def exit_code(results: Sequence[Result]) -> int:
     failures = [each.code for each in results if each.code not in (0, NO_TESTS_COLLECTED)]
     if failures:
         return failures[0]
-    ran_tests = any(each.code == 0 and each.phase not in ("lint", "build") for each in results)
-    return 0 if ran_tests else NO_TESTS_COLLECTED
+    codes = {each.code for each in results if each.phase not in ("lint", "build")}
+    return NO_TESTS_COLLECTED if codes == {NO_TESTS_COLLECTED} else 0
 
 
 def summary(results: Sequence[Result]) -> str:

@@ -1,8 +1,10 @@
-# Runs each part of a tier of .ci/run as a job: the gate for a pull request, the full tier daily, and
+# Runs each part of a tier of .ci/run as a job: the gate for each change, the full tier daily, and
 # the release tier for release.yml.
 name: test
 
 on:
+  push:
+    branches: [main]
   pull_request:
   schedule:
     - cron: "17 3 * * *"

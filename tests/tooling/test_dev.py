@@ -208,6 +208,7 @@ def test_tests_run_in_parallel_unless_one_process_is_enough(
     ("codes", "expected"),
     [
         ({"lint": 0, "fast": 0}, 0),
+        ({"lint": 0}, 0),
         ({"lint": 1, "fast": 0}, 1),
         ({"build": 0, "slow": 5, "wheel": 0}, 0),
         ({"build": 0, "slow": 5, "wheel": 1, "etcd-3.7": 0}, 1),

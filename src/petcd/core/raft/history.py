@@ -34,7 +34,10 @@ _SEARCHED_ENTRIES_MAX: Final = 16
 
 
 def append_context(log: RaftLog, index: int) -> bytes:
-    """Return the last stamp at `index` after the index at which it was found, or b"" if unknown."""
+    """Return the last stamp at `index`, or b"" if it is unknown.
+
+    The stamp has its entry's index as a prefix, which followers up to petcd 0.5.0 read.
+    """
     first = log.first_index()
     if not first - 1 <= index <= log.last_index():
         return b""
