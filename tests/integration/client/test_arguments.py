@@ -161,7 +161,8 @@ def delayed(trial: Trial) -> bool:
 def holds_two(trial: Trial) -> bool:
     with suppress(errors.ResourceExhausted):
         trial.use(), trial.use()
-    return sum("/writers/" not in kv.key for kv in trial.client.range(prefix="")) == 2
+    stored = trial.client.range(prefix="")
+    return sum("/jobs/" in kv.key or "/messages/" in kv.key for kv in stored) == 2
 
 
 def checked_again(trial: Trial) -> bool:
@@ -208,6 +209,7 @@ CASES = {
     "attempts": Case(1, 2, redelivered),
     "retry_delay": Case(0, timedelta(minutes=1), delayed),
     **dict.fromkeys(("max_jobs", "max_messages"), Case(1, 2, holds_two)),
+    "codec": Case(None, petcd.JSON, lambda trial: trial.stored()[0].value == '""'),
     "after": Case(None, 0, lambda trial: trial.use().pull(0) is not None),
     "check": Case(False, True, lambda trial: bool(trial.stored())),
     "every": Case(3600, timedelta(milliseconds=2), checked_again),
