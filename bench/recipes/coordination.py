@@ -144,7 +144,7 @@ CASES = {
     "counter-tasks": Case(partial(counter, is_shared=True), "tasks", 20, 5),
     "counter-clients": Case(partial(counter, is_shared=False), "clients", 5, 3, is_race=True),
     "registry": Case(registry, "instances", 20, 5),
-    "registry-failing": Case(partial(registry, fails=True), "instances", 20, 5),
+    "registry-failing": Case(partial(registry, fails=True), "instances", 20, 5, is_race=True),
     "cache": Case(cache, "keys", 500, 20),
     "cache-failing": Case(partial(cache, fails=True), "keys", 500, 20),
 }

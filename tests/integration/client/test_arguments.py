@@ -105,7 +105,7 @@ def long_lease(trial: Trial) -> bool:
 
 
 def long_retention(trial: Trial) -> bool:
-    return max(trial.client.leases.status(kv.lease).ttl for kv in trial.stored()) > 7200
+    return max(trial.client.leases.status(kv.lease).ttl for kv in trial.stored() if kv.lease) > 7200
 
 
 def called(trial: Trial) -> bool:
