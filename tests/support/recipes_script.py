@@ -209,7 +209,8 @@ async def balancers_choose_by_their_policy(ann: petcd.AsyncClient, bob: petcd.As
         registry.register("web", "b:2", metadata={"weight": 1}) as second,
     ):
         async with bob.registry().balancer("web") as balancer:
-            assert [balancer.pick().address for _ in range(4)] == ["a:1", "b:2", "a:1", "b:2"]
+            picked = [balancer.pick().address for _ in range(4)]
+            assert picked in (["a:1", "b:2"] * 2, ["b:2", "a:1"] * 2)
         async with bob.registry().balancer("web", "weighted") as balancer:
             picked = [balancer.pick().address for _ in range(8)]
             assert picked.count("a:1") == 6 and picked[:4].count("b:2") == 1

@@ -6,6 +6,9 @@ The balancer reads a local cache of the registry. It stops picking a dead instan
 reports that the instance's lease has expired, one TTL after the instance died.
 
 A pick does not visit every instance. Only the first pick after a change of the registry does.
+
+Each balancer has its own random order. Otherwise, all processes that start together, or that pick
+only once, would send their requests to the same instance.
 """
 
 from __future__ import annotations
@@ -13,11 +16,13 @@ from __future__ import annotations
 from _thread import LockType, allocate_lock
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from heapq import heapify, heapreplace
 from math import inf
+from random import Random
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
+from warnings import warn
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
@@ -25,6 +30,7 @@ from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.recipes.cache import Cache
 from petcd.client.blocking.recipes.service import Service
 from petcd.client.forks import Owner
+from petcd.client.logger import LOGGER
 from petcd.client.results import KeyValue
 
 if TYPE_CHECKING:
@@ -43,14 +49,32 @@ class _Weighted:
     def __init__(self) -> None:
         self._heap: list[tuple[float, str, float, Service]] = []
         self._now = 0.0
+        self._random = Random()
 
     def update(self, services: list[Service]) -> None:
-        """Replace the instances. A known instance keeps its progress."""
-        weights = [(each, weight) for each in services if (weight := _weight(each))]
-        left = {key: (due - self._now) / stride for due, key, stride, _ in self._heap}
+        """Replace the instances. A known instance keeps its progress.
+
+        A new instance starts at a random point of its stride. That alone would give heavy instances
+        too many of the first picks, so a draw by weight decides whether it is picked next.
+        """
+        weights = {each.key: weight for each in services if (weight := weight_of(each))}
+        weights = weights or {each.key: 1.0 for each in services}
+        waits = {
+            key: (due - self._now) / stride / weights[key]
+            for due, key, stride, _ in self._heap
+            if key in weights
+        }
+        dues = {key: self._random.random() / weight for key, weight in weights.items()}
+        skipped = min(waits.values(), default=0.0)
+        if weights:
+            [drawn] = self._random.choices(list(weights), list(weights.values()))
+            if drawn not in waits:
+                dues[drawn], skipped = 0.0, skipped * self._random.random()
+        dues |= {key: wait - skipped for key, wait in waits.items()}
         heap = [
-            (left.get(each.key, 0.5) / weight, each.key, 1 / weight, each)
-            for each, weight in weights or [(each, 1.0) for each in services]
+            (dues[each.key], each.key, 1 / weights[each.key], each)
+            for each in services
+            if each.key in weights
         ]
         heapify(heap)
         self._heap, self._now = heap, 0.0
@@ -62,30 +86,34 @@ class _Weighted:
         return service
 
 
-def _weight(service: Service) -> float:
+def weight_of(service: Service) -> float | None:
+    """Return the weight in an instance's metadata, or None if the weight is invalid."""
     weight = service.metadata.get("weight", 1)
     with suppress(ValueError, TypeError, OverflowError):
         weight = float(weight)  # Some clients can only store strings as metadata.
-        if 0 < weight < inf:
-            return float(min(max(weight, 1e-100), 1e100))
-    return 0.0
+        if 0 <= weight < inf:
+            return float(weight and min(max(weight, 1e-100), 1e100))
+    return None
 
 
 class _Rotation:
     """Picks in rotation among the instances that are least in use."""
 
     def __init__(self) -> None:
+        self._random = Random()
         self._used: Counter[str] = Counter()
         self._levels: dict[int, OrderedDict[str, Service]] = {}
         """The instances by the number of their users, each level in the order of its next picks."""
 
     def update(self, services: list[Service]) -> None:
-        """Replace the instances. A known instance keeps its place, and new instances come first."""
-        known = (key for level in self._levels.values() for key in level)
-        places = {key: place for place, key in enumerate(known)}
+        """Replace the instances. Known instances keep their order, and new ones join at random."""
+        current = {each.key: each for each in services}
+        known = [key for level in self._levels.values() for key in level if key in current]
+        new, in_order = current.keys() - known, iter(known)
         levels: dict[int, OrderedDict[str, Service]] = {}
-        for each in sorted(services, key=lambda each: places.get(each.key, -1)):
-            levels.setdefault(self._used[each.key], OrderedDict())[each.key] = each
+        for drawn in self._random.sample(list(current), len(current)):
+            key = drawn if drawn in new else next(in_order)
+            levels.setdefault(self._used[key], OrderedDict())[key] = current[key]
         self._levels = levels
 
     def next(self) -> Service:
@@ -107,10 +135,22 @@ class _Rotation:
                 del self._levels[before]
 
 
+class _Block:
+    """Warns if the result of `Balancer.using` is discarded without a `with` block."""
+
+    is_entered = False
+
+    def __del__(self) -> None:
+        if not self.is_entered:
+            message = "Balancer.using() does nothing without `with`; use `with` or call pick()"
+            warn(message, RuntimeWarning, stacklevel=2)
+
+
 class Balancer(Stateful):
     """A client-side load balancer, returned by `Registry.balancer`.
 
     It starts and stops like a `Cache`. Picking an instance makes no request and is thread-safe.
+    While there is no instance to pick, `error` is `NotFound`.
     """
 
     def __init__(
@@ -132,6 +172,7 @@ class Balancer(Stateful):
         self._choosing = allocate_lock()
         self._seen = -1
         self._services: list[Service] = []
+        self._skipped: dict[str, str] = {}
         self._picker = _Weighted() if self._policy == "weighted" else _Rotation()
         self._owner = Owner()
 
@@ -150,6 +191,13 @@ class Balancer(Stateful):
         with self._locked():
             return list(self._known())
 
+    @property
+    def skipped(self) -> dict[str, str]:
+        """The service's keys that have an invalid value or weight, each with the reason."""
+        with self._locked():
+            self._known()
+            return dict(self._skipped)
+
     def pick(self) -> Service:
         """Pick the next instance according to the policy.
 
@@ -162,15 +210,14 @@ class Balancer(Stateful):
         with self._locked():
             return self._next()
 
-    @contextmanager
-    def using(self) -> Iterator[Service]:
+    def using(self) -> AbstractContextManager[Service]:
         """Pick an instance and count it as in use until the `with` block exits.
 
         The `"least used"` policy picks the instance with the fewest active `using()` blocks on this
         balancer.
 
-        Yields:
-            The chosen instance.
+        Returns:
+            A context manager that yields the chosen instance.
 
         Raises:
             NotFound: No instance of the service is registered.
@@ -182,6 +229,11 @@ class Balancer(Stateful):
                     print(service.address)
             ```
         """
+        return self._using(_Block())
+
+    @contextmanager
+    def _using(self, block: _Block) -> Iterator[Service]:
+        block.is_entered = True
         with self._locked():
             service = self._next()
             picker = self._picker
@@ -200,14 +252,33 @@ class Balancer(Stateful):
     def _known(self) -> list[Service]:
         changes = self._cache.changes
         if changes != self._seen:
-            self._services = self._decode(self._cache.pairs())
+            pairs = self._cache.pairs()
+            self._services = self._decode(pairs)
             self._picker.update(self._services)
+            self._find_skipped(pairs)
             self._seen = changes
         return self._services
 
+    def _find_skipped(self, pairs: list[KeyValue[Any]]) -> None:
+        start = len(
+            self._cache._prefix
+        )  # A further slash belongs to a service such as `web/admin`.
+        own = [pair.key for pair in pairs if not self._name or "/" not in pair.key[start:]]
+        skipped = dict.fromkeys(own, "the value is not a service registration")
+        for each in self._services:
+            skipped.pop(each.key, None)
+            if self._policy == "weighted" and weight_of(each) is None:
+                skipped[each.key] = "the weight is not a non-negative number"
+        before, self._skipped = self._skipped, skipped
+        for key, reason in skipped.items() - before.items():
+            LOGGER.warning("the balancer of %r skips %r: %s", self._name, key, reason)
+
+    def _not_found(self) -> e.ClientError:
+        return e.NotFound("no such service is registered").during(f"pick {self._name!r}")
+
     def _next(self) -> Service:
         if not self._known():
-            raise e.NotFound("no such service is registered").during(f"pick {self._name!r}")
+            raise self._not_found()
         try:
             return self._picker.next()
         except StopIteration:  # A signal handler interrupted `use` and left a level empty.
@@ -215,7 +286,13 @@ class Balancer(Stateful):
             return self._picker.next()
 
     def _status(self) -> Status:
-        return self._cache._status()
+        copy = self._cache._copy
+        state, error = copy.status()
+        if state == "running":
+            is_current = copy.changes == self._seen
+            if not (self._services if is_current else self._decode(copy.contents.pairs())):
+                return state, self._not_found()
+        return state, error
 
     def start(self) -> None:
         """Load the instances and keep them up to date, as entering the `with` block does."""
