@@ -36,5 +36,5 @@ def answers_of(pairs: list[KeyValue]) -> Answers:
     for source in (SERVICES, SKYDNS):
         own = [each for each in pairs if each.key.startswith(source.prefix)]
         directory.change(ChangeTracker(source, told.append).changes(own), 7)
-    assert not told
+    assert not any(line.startswith("skipping") for line in told)
     return Answers(directory, ZONES, DOMAIN)

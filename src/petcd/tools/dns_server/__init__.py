@@ -5,7 +5,9 @@ records     converts registered services and SkyDNS JSON values to records
 zones       parses domain names and networks as zones
 directory   indexes the records by name
 answers     resolves a query to records, NXDOMAIN or REFUSED
-replies     parses queries, and encodes and caches responses
+ordering    orders the records of each response, to spread the load
+encoding    encodes as many records as fit into a response
+replies     parses queries, caches their answers and builds the responses
 mirror      watches the keys and tracks cluster outages
 listeners   receives queries over UDP and TCP
 service     connects the mirror to the listeners

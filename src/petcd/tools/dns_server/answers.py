@@ -12,29 +12,31 @@ If the queried name is an alias for exactly one other name, the answer contains 
 the records of the last name in the chain. If a CNAME points outside the served zones, its target is
 not resolved, and the answer ends with that CNAME.
 
-The `rotation` argument of the functions here is the number of positions by which they rotate the
-list of records, for round-robin load balancing.
+An answer has all matching records, in key order. `ordering` and `encoding` choose those that one
+response contains.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import struct
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from functools import cache
+from math import ceil
+from typing import Final, NamedTuple
 
-import dns.rrset
 from dns.name import Name
 from dns.rcode import NOERROR, NXDOMAIN, REFUSED, Rcode
-from dns.rdata import Rdata
 from dns.rdatatype import AAAA, CNAME, MX, NS, PTR, SOA, SRV, TXT, A, RdataType
-from dns.rrset import RRset
 
 from petcd.tools.dns_server.directory import Directory, Labels, labels_of
 from petcd.tools.dns_server.records import Record, value_of
 
-NAMES_MAX: Final = 100
-"""The maximum number of names visited while following aliases for one query. For comparison,
-CoreDNS follows a chain of at most ten aliases."""
+CHAIN_MAX: Final = 100
+"""The maximum length of a CNAME chain. CoreDNS follows at most ten aliases."""
+SRV_WEIGHT_MAX: Final = 240 * 256
+"""HAProxy divides SRV weights by 256. 240 has many divisors, so common ratios stay exact."""
 APEX: Final = Name([b"apex", b"dns"])
 SERVERS: Final = Name([b"ns", b"dns"])
 MAILBOX: Final = Name([b"hostmaster"])
@@ -47,40 +49,66 @@ REFRESH_S, RETRY_S, EXPIRE_S = 7200, 1800, 86400
 secondary name servers read them, and this server does not support zone transfers."""
 
 
+class ResourceRecord(NamedTuple):
+    """A record of a response. Its names are in wire format, without compression."""
+
+    name: bytes
+    kind: RdataType
+    ttl_s: int
+    data: bytes = b""
+    target: bytes = b""
+    """The name that follows `data` in a CNAME, MX, NS, PTR or SRV record."""
+
+
+Addresses = Callable[[bytes], Sequence[ResourceRecord]]
+
+
 @dataclass(frozen=True, slots=True)
 class Answer:
     """The result of resolving a query: the response code, the records for each section of the DNS
     response, and the authoritative answer (AA) flag."""
 
     rcode: Rcode = NOERROR
-    records: Sequence[RRset] = ()
-    zone: Sequence[RRset] = ()
+    chain: Sequence[ResourceRecord] = ()
+    """The CNAME records that lead to the name of `records`."""
+    records: Sequence[ResourceRecord] = ()
+    """One RRset. Several CNAME records are alternatives, because a name can have only one."""
+    zone: Sequence[ResourceRecord] = ()
     """The zone's SOA record, which is included only if the answer section is empty. Resolvers use
     the SOA record to decide how long to cache the negative response."""
-    additional: Sequence[RRset] = ()
+    addresses: Addresses = lambda target: ()
+    """Returns the additional records for the target of one of `records`."""
     is_authoritative: bool = True
+
+    @property
+    def count(self) -> int:
+        """How many of `records` a complete response has."""
+        return 1 if self.records and self.records[0].kind == CNAME else len(self.records)
 
 
 @dataclass(slots=True)
 class Values:
-    """Collects the DNS records of one name and type into a resource record set (RRset), which drops
-    duplicates."""
+    """Collects a resource record set (RRset), which has one TTL and no duplicates."""
 
+    kind: RdataType
     ttl_s: int = 2**31 - 1
-    values: list[Rdata] = field(default_factory=list)
+    values: dict[tuple[bytes, bytes], bytes] = field(default_factory=dict)
 
-    def add(self, value: Rdata, ttl_s: int) -> None:
-        self.values.append(value)
+    def add(self, ttl_s: int, data: bytes = b"", target: bytes = b"") -> None:
+        self.values.setdefault((data, target.lower()), target)
         self.ttl_s = min(self.ttl_s, ttl_s)
 
-    def named(self, name: Name, rotation: int = 0) -> list[RRset]:
-        """Return the values, rotated by `rotation`, as one RRset for `name`. Return [] if there are
-        none."""
-        values = self.values
-        if not values:
-            return []
-        first = rotation % len(values)
-        return [dns.rrset.from_rdata_list(name, self.ttl_s, values[first:] + values[:first])]
+    def named(self, name: bytes) -> list[ResourceRecord]:
+        """Return the values as records of `name`."""
+        return [
+            ResourceRecord(name, self.kind, self.ttl_s, data, target)
+            for (data, _), target in self.values.items()
+        ]
+
+
+def wire_of(name: Name) -> bytes:
+    """Return an absolute name in wire format."""
+    return name.to_wire() or b""
 
 
 class Answers:
@@ -102,29 +130,24 @@ class Answers:
         number stays the same."""
         return self._directory.changes
 
-    def answer(self, name: Name, kind: RdataType, *, rotation: int, records_max: int) -> Answer:
-        """Resolve one query.
-
-        `records_max` is the most records that can fit into the response, so no more SRV or MX
-        records than that are built.
-        """
+    def answer(self, name: Name, kind: RdataType) -> Answer:
+        """Resolve one query. The answer is valid until `changes` increases."""
         zone = self._zone_of(name)
         if zone is None:
             pointers = self._exactly(name, PTR) if kind == PTR else []
             return Answer(records=pointers) if pointers else Answer(REFUSED, is_authoritative=False)
-        additional: list[RRset] = []
         if kind in (A, AAAA, TXT):
-            records = self._followed(self._start(name, kind), name, kind, rotation)
+            answer = self._followed(self._start(name, kind), name, kind)
         elif kind in (SRV, MX):
-            records, additional = self._hosts(name, kind, rotation, records_max)
+            answer = self._hosts(name, kind)
         elif kind in (CNAME, PTR):
-            records = self._exactly(name, kind)
+            answer = Answer(records=self._exactly(name, kind))
         elif kind == NS and name == zone:
-            records, additional = self._name_servers(zone)
+            answer = self._name_servers(zone)
         else:
-            records = self._soa(zone) if kind == SOA and name == zone else []
-        if records:
-            return Answer(records=records, additional=additional)
+            answer = Answer(records=self._soa(zone) if kind == SOA and name == zone else [])
+        if answer.records:
+            return answer
         is_there = name == zone or self._find(name) is not None or self._is_protocol(name)
         return Answer(NOERROR if is_there else NXDOMAIN, zone=self._soa(zone))
 
@@ -137,11 +160,12 @@ class Answers:
                 return found[0]
         return None
 
-    def _soa(self, zone: Name) -> list[RRset]:
+    def _soa(self, zone: Name) -> list[ResourceRecord]:
         ttl_s = self._zones[labels_of(zone)][1]
         serial = self._directory.revision % 2**32
         names, times = (SERVERS + zone, MAILBOX + zone), (REFRESH_S, RETRY_S, EXPIRE_S, ttl_s)
-        return [dns.rrset.from_rdata(zone, ttl_s, value_of(SOA, *names, serial, *times))]
+        data = value_of(SOA, *names, serial, *times).to_digestable()
+        return [ResourceRecord(wire_of(zone), SOA, ttl_s, data)]
 
     def _find(self, name: Name) -> list[Record] | None:
         found = self._directory.find(name)
@@ -177,35 +201,27 @@ class Answers:
 
     # -- records by query type ---------------------------------------------------------------------
 
-    def _followed(
-        self, found: list[Record], name: Name, kind: RdataType, rotation: int
-    ) -> list[RRset]:
-        """Follow the aliases of `name` to the last name in the chain.
-
-        Returns the CNAME records of the chain, and then the last name's records of type `kind`. The
-        caller passes the records of `name` in `found`.
-        """
-        chain: list[RRset] = []
+    def _followed(self, found: list[Record], name: Name, kind: RdataType) -> Answer:
+        """Follow the aliases of `name` to the last name in the chain, and return that name's
+        records of type `kind`. The caller passes the records of `name` in `found`."""
+        chain: list[ResourceRecord] = []
         seen = {labels_of(name)}
         while len(known := _of_kind(found, kind)) == 1 and (host := known[0].host) is not None:
-            chain.append(dns.rrset.from_rdata(name, known[0].ttl_s, value_of(CNAME, host)))
             if self._zone_of(host) is None:
-                return chain
-            if labels_of(host) in seen or len(seen) > NAMES_MAX:
-                return []
+                break
+            if labels_of(host) in seen or len(seen) > CHAIN_MAX:
+                return Answer()
+            chain.append(ResourceRecord(wire_of(name), CNAME, known[0].ttl_s, target=wire_of(host)))
             seen.add(labels_of(host))
             name, found = host, self._find(host) or []
-        values = self._values(found, kind, seen).named(name, rotation)
-        # If no records were found, but the name is an alias for a host outside the served zones,
-        # answer with a CNAME to that host. If there are several such hosts, choose one, because a
-        # name can have only one CNAME.
-        if not values:
-            outside = [each for each in known if each.host and self._zone_of(each.host) is None]
-            if outside:
-                chosen = outside[rotation % len(outside)]
-                alias = value_of(CNAME, chosen.host)
-                values = [dns.rrset.from_rdata(name, chosen.ttl_s, alias)]
-        return [*chain, *values] if values else []
+        values = self._values(found, kind, seen)
+        if not values.values:  # The client's resolver must follow an alias that leaves the zones.
+            values = Values(CNAME)
+            for each in known:
+                if each.host and self._zone_of(each.host) is None:
+                    values.add(each.ttl_s, target=wire_of(each.host))
+        records = values.named(wire_of(name))
+        return Answer(chain=chain, records=records) if records else Answer()
 
     def _values(self, found: list[Record], kind: RdataType, seen: set[Labels]) -> Values:
         """Collect the values of type `kind` from the records in `found`.
@@ -213,70 +229,102 @@ class Answers:
         Aliases that point to a name in a served zone are followed recursively. `seen` holds the
         names already visited, which are skipped.
         """
-        values, left = Values(), [found]
+        values, left = Values(kind), [found]
         while left:
             for record in left.pop():
                 if record.value is not None and record.value.rdtype == kind:
-                    values.add(record.value, record.ttl_s)
-                elif record.host is not None and len(seen) < NAMES_MAX:
+                    values.add(record.ttl_s, record.value.to_digestable())
+                elif record.host is not None:
                     labels = labels_of(record.host)
                     if labels not in seen and self._zone_of(record.host) is not None:
                         seen.add(labels)
                         left.append(self._find(record.host) or [])
         return values
 
-    def _hosts(
-        self, name: Name, kind: RdataType, rotation: int, records_max: int
-    ) -> tuple[list[RRset], list[RRset]]:
+    def _hosts(self, name: Name, kind: RdataType) -> Answer:
         """Return the SRV or MX records of `name`, and the addresses of their targets."""
         found = [each for each in self._find(name) or [] if each.has_address or each.host]
-        weights: dict[int, int] = {}
-        for each in found:
-            weights[each.priority] = weights.get(each.priority, 0) + each.weight
+        weights = _weights(found)
         wanted = [each for each in found if (each.port >= 0 if kind == SRV else each.is_mail)]
-        values, used = Values(), wanted[:records_max]
-        for each in used:
+        values, targets = Values(kind), _targets(wanted)
+        for each, target in targets.items():
+            data = struct.pack("!H", each.priority)
             if kind == SRV:
-                weight = max(1, 100 * each.weight // weights[each.priority])
-                value = value_of(SRV, each.priority, weight, each.port, each.target)
-            else:
-                value = value_of(MX, each.priority, each.target)
-            values.add(value, each.ttl_s)
-        return values.named(name, rotation), self._addresses(used)
+                data += struct.pack("!HH", weights[each], each.port)
+            values.add(each.ttl_s, data, target)
+        return Answer(records=values.named(wire_of(name)), addresses=self._addresses(targets))
 
-    def _addresses(self, records: Iterable[Record]) -> list[RRset]:
-        """Return the addresses of the records' targets, for the additional section."""
-        known: dict[tuple[Name, RdataType], Values] = {}
-        hosts: dict[Name, None] = {}
-        for record in records:
-            if record.has_address and record.value is not None:
-                place = (record.target, record.value.rdtype)
-                known.setdefault(place, Values()).add(record.value, record.ttl_s)
-            elif self._zone_of(record.target) is not None:
-                hosts[record.target] = None
-        additional = [each for (name, _), values in known.items() for each in values.named(name)]
-        for host in list(hosts)[:NAMES_MAX]:
-            chain = self._followed(self._find(host) or [], host, A, 0)
-            additional += chain
-            chain6 = self._followed(self._find(host) or [], host, AAAA, 0)
-            additional += [each for each in chain6 if each not in chain]
-        return additional
+    def _addresses(self, targets: Mapping[Record, bytes]) -> Addresses:
+        """Return a function that resolves a target when a response first has space for it."""
+        records: dict[bytes, list[Record]] = {}
+        for record, target in targets.items():
+            records.setdefault(target.lower(), []).append(record)
 
-    def _exactly(self, name: Name, kind: RdataType) -> list[RRset]:
-        values = Values()
+        @cache
+        def addresses(target: bytes) -> list[ResourceRecord]:
+            own = records[target.lower()]
+            if known := [each for each in own if each.has_address]:
+                values = [self._values(known, kind, set()) for kind in (A, AAAA)]
+                return [record for each in values for record in each.named(target)]
+            found: list[ResourceRecord] = []
+            if self._zone_of(host := own[0].target) is not None:
+                for kind in (A, AAAA):
+                    answer = self._followed(self._find(host) or [], host, kind)
+                    found += [*answer.chain, *answer.records[: answer.count]]
+            return list(dict.fromkeys(found))
+
+        return addresses
+
+    def _exactly(self, name: Name, kind: RdataType) -> list[ResourceRecord]:
+        values = Values(kind)
         for record in self._directory.exactly(name):
             if record.host is not None:
-                values.add(value_of(kind, record.host), record.ttl_s)
-                if kind == CNAME:
-                    break
-        return values.named(name)
+                values.add(record.ttl_s, target=wire_of(record.host))
+        return values.named(wire_of(name))
 
-    def _name_servers(self, zone: Name) -> tuple[list[RRset], list[RRset]]:
+    def _name_servers(self, zone: Name) -> Answer:
         found = self._directory.find(SERVERS + zone) or []
-        servers, used = Values(), [each for each in found if each.has_address]
-        for each in used:
-            servers.add(value_of(NS, each.target), each.ttl_s)
-        return servers.named(zone), self._addresses(used)
+        servers, targets = Values(NS), _targets([each for each in found if each.has_address])
+        for each, target in targets.items():
+            servers.add(each.ttl_s, target=target)
+        return Answer(records=servers.named(wire_of(zone)), addresses=self._addresses(targets))
+
+
+def _targets(records: Iterable[Record]) -> dict[Record, bytes]:
+    """Return the target name of each record.
+
+    Registered instances that share an IP address get names that include their ports, because
+    HAProxy gives the address of a name to only one server.
+    """
+    targets = {each: wire_of(each.target) for each in records}
+    users = Counter(targets.values())
+    for each, target in targets.items():
+        if users[target] > 1 and each.is_registered and each.has_address:
+            targets[each] = wire_of(each.name)
+    return targets
+
+
+def _weights(records: Iterable[Record]) -> dict[Record, int]:
+    """Return the SRV weight of each record.
+
+    As in CoreDNS, this is a percentage of the total weight of the record's priority. Percentages
+    cannot express a share below 1%, and HAProxy treats all of them as equal. Unequal weights are
+    therefore scaled to `SRV_WEIGHT_MAX` if a share is that small, and for registered services.
+    """
+    groups: dict[int, list[Record]] = {}
+    for each in records:
+        groups.setdefault(each.priority, []).append(each)
+    found: dict[Record, int] = {}
+    for group in groups.values():
+        weights = [each.weight for each in group]
+        least, most, total = min(weights), max(weights), sum(weights)
+        if least == most:
+            found |= dict.fromkeys(group, max(1, 100 // len(group)))
+        elif group[0].is_registered or 100 * least < total:
+            found |= {each: ceil(SRV_WEIGHT_MAX * each.weight / most) for each in group}
+        else:
+            found |= {each: int(100 * each.weight // total) for each in group}
+    return found
 
 
 def _of_kind(records: Iterable[Record], kind: RdataType) -> list[Record]:

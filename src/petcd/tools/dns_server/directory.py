@@ -13,16 +13,12 @@ dictionary lookup.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import islice
 from typing import Final
 
 from dns.name import Name
 
 from petcd.tools.dns_server.records import Record
 
-RECORDS_MAX: Final = 4000
-"""The maximum number of records, of all types together, that are considered for one query. The
-limit is low enough that 4000 A records still fit into a single DNS response over TCP."""
 WILDCARD: Final = b"*"
 ANY: Final = b"any"
 """In SkyDNS, the label `any` is a wildcard, like `*`. A queried name that contains `any` is first
@@ -119,7 +115,7 @@ def _remove(names: dict[Labels, dict[Record, None]], name: Labels, record: Recor
 
 
 def _in_order(records: Iterable[Record]) -> list[Record]:
-    return sorted(islice(records, RECORDS_MAX), key=lambda record: record.key)
+    return sorted(records, key=lambda record: record.key)
 
 
 def _matches(name: Labels, pattern: Labels) -> bool:

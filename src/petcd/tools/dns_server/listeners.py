@@ -7,7 +7,18 @@ is closed after `IDLE_S` without a query, or immediately if `CONNECTIONS_MAX` ar
 from __future__ import annotations
 
 import asyncio
-from socket import AF_INET6, IPPROTO_IPV6, IPV6_V6ONLY, SOCK_DGRAM, socket
+from collections.abc import Callable, Hashable
+from contextlib import suppress
+from socket import (
+    AF_INET6,
+    IPPROTO_IPV6,
+    IPV6_V6ONLY,
+    SO_RCVBUF,
+    SO_SNDBUF,
+    SOCK_DGRAM,
+    SOL_SOCKET,
+    socket,
+)
 from typing import Final, Protocol, cast
 
 from petcd.transport.event_loop import finish_accepts, stop_accepting
@@ -15,22 +26,28 @@ from petcd.transport.event_loop import finish_accepts, stop_accepting
 IDLE_S: Final = 10.0
 CONNECTIONS_MAX: Final = 200
 LENGTH_BYTES: Final = 2
+UDP_BUFFER_BYTES: Final = 4 * 2**20
+"""HAProxy queries the addresses of all instances in one burst, and macOS cannot send a datagram
+that is larger than the send buffer. This also limits the responses that wait for that buffer."""
+
+Report = Callable[[str], None]
 
 
 class Reply(Protocol):
     """A function that returns the encoded response to an encoded query, or None if no response
     should be sent."""
 
-    def __call__(self, question: bytes, *, is_udp: bool) -> bytes | None: ...
+    def __call__(self, question: bytes, *, is_udp: bool, client: Hashable) -> bytes | None: ...
 
 
 class Listeners:
-    """The UDP and TCP sockets of the server."""
+    """The UDP and TCP sockets of the server. `report` is told about each client that they fail."""
 
-    def __init__(self, host: str, port: int, reply: Reply) -> None:
+    def __init__(self, host: str, port: int, reply: Reply, report: Report) -> None:
         self.address = host, port
         """The listen address. `start` replaces port 0 with the bound port."""
         self._reply = reply
+        self._report = report
         self._server: asyncio.Server | None = None
         self._datagrams: list[asyncio.DatagramTransport] = []
         self._connections: set[Connection] = set()
@@ -40,12 +57,15 @@ class Listeners:
         loop = asyncio.get_running_loop()
         host, port = self.address
         self._server = await loop.create_server(
-            lambda: Connection(self._reply, self._connections), host, port
+            lambda: Connection(self._reply, self._report, self._connections), host, port
         )
         for listening in self._server.sockets:
             sock = socket(listening.family, SOCK_DGRAM)
             try:
                 sock.setblocking(False)
+                for buffer in (SO_RCVBUF, SO_SNDBUF):
+                    with suppress(OSError):  # The system may have a lower limit.
+                        sock.setsockopt(SOL_SOCKET, buffer, UDP_BUFFER_BYTES)
                 # Do not accept IPv4 traffic on an IPv6 socket. The TCP socket does not accept it
                 # either.
                 if listening.family == AF_INET6:
@@ -53,7 +73,7 @@ class Listeners:
                 # Bind here rather than in uvloop, whose errors do not say why binding failed.
                 sock.bind(listening.getsockname())
                 transport, _ = await loop.create_datagram_endpoint(
-                    lambda: Datagrams(self._reply), sock=sock
+                    lambda: Datagrams(self._reply, self._report), sock=sock
                 )
             except BaseException:
                 sock.close()
@@ -75,16 +95,21 @@ class Listeners:
 class Datagrams(asyncio.DatagramProtocol):
     """Serves queries over UDP, one in each datagram."""
 
-    def __init__(self, reply: Reply) -> None:
+    def __init__(self, reply: Reply, report: Report) -> None:
         self._reply = reply
+        self._report = report
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.DatagramTransport, transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        reply = self._reply(data, is_udp=True)
-        if reply is not None:
+        if cast(asyncio.WriteTransport, self._transport).get_write_buffer_size() > UDP_BUFFER_BYTES:
+            self._report("dropping UDP queries: the network cannot send the responses fast enough")
+        elif (reply := self._reply(data, is_udp=True, client=addr)) is not None:
             self._transport.sendto(reply, addr)
+
+    def error_received(self, exc: Exception) -> None:
+        self._report(f"failed to respond over UDP: {exc}")
 
 
 class Connection(asyncio.Protocol):
@@ -95,8 +120,9 @@ class Connection(asyncio.Protocol):
     read the responses.
     """
 
-    def __init__(self, reply: Reply, others: set[Connection]) -> None:
+    def __init__(self, reply: Reply, report: Report, others: set[Connection]) -> None:
         self._reply = reply
+        self._report = report
         self._others = others
         self._received = bytearray()
         self._is_full = False
@@ -106,6 +132,7 @@ class Connection(asyncio.Protocol):
         self._others.add(self)
         self._wait()
         if len(self._others) > CONNECTIONS_MAX:
+            self._report(f"rejecting TCP connections: {CONNECTIONS_MAX} are already open")
             self.end()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -148,7 +175,8 @@ class Connection(asyncio.Protocol):
         del self._received[:end]
         self._idle.cancel()
         self._wait()
-        reply = self._reply(question, is_udp=False)
+        client = self._transport.get_extra_info("peername")
+        reply = self._reply(question, is_udp=False, client=client)
         if reply is None:
             self.end()
             return

@@ -67,6 +67,9 @@ class ChangeTracker:
             self._bad[pair.key] = pair.raw_value
             return ()
         self._bad.pop(pair.key, None)
+        for record in records:
+            for warning in record.warnings:
+                self._report(f"{pair.key!r} {warning}")
         return records
 
 
@@ -93,12 +96,16 @@ class OutageTracker:
         self._report = report
         self._clock = clock
         self._lost: dict[str, float] = {}
+        self._was_stale = False
 
     def lost(self, prefix: str, why: str) -> None:
         """Record that the keys under `prefix` can no longer be watched."""
         if not self._lost:
             self._report(f"cannot watch the keys, serving the last known records: {why}")
         self._lost.setdefault(prefix, self._clock())
+        was_stale, self._was_stale = self._was_stale, self.is_stale()
+        if self._was_stale and not was_stale:
+            self._report(f"responding with SERVFAIL, because the outage exceeds --stale: {why}")
 
     def found(self, prefix: str) -> None:
         """Record that the keys under `prefix` are being watched."""
@@ -163,8 +170,9 @@ class Mirror:
                     self._apply_changes()
             except ClientClosed:
                 return
-            except ClientError as error:
-                self._outages.lost(self._prefix, str(error))
+            except Exception as error:  # If this thread ended, the records would never change.
+                why = str(error) if isinstance(error, ClientError) else repr(error)
+                self._outages.lost(self._prefix, why)
                 self._stopping.wait(RETRY_S)
 
     def _apply_changes(self) -> None:
@@ -177,6 +185,8 @@ class Mirror:
             changes = self._cache.changes
             self._publish_changes()
             while not self._cache.changed(changes, CHECK_S):
+                if (error := self._cache.error) is not None:  # A watch can fail while reads work.
+                    raise error
                 page = self._client.range(prefix=self._prefix, limit=1, keys_only=True)
                 if page.revision < self._cache.revision:
                     return

@@ -6,7 +6,7 @@
 | `/skydns/local/skydns/web/a` | `{"host": "10.0.0.7", "port": 80}` | `a.web.skydns.local` |
 
 A query for `web.services.petcd.local` returns all records under that name; `directory` does the
-lookup.
+lookup. An instance with an IP address is stored one level lower, under its port: `80.10-0-0-7.web`.
 """
 
 from __future__ import annotations
@@ -14,8 +14,7 @@ from __future__ import annotations
 import ipaddress
 import json
 import zlib
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
@@ -31,6 +30,7 @@ from dns.rdatatype import AAAA, TXT, A, RdataType
 
 from petcd.base.go_text.numbers import is_digits
 from petcd.base.go_text.strings import fold_name
+from petcd.client.blocking.recipes.balancer import weight_of
 from petcd.client.blocking.recipes.registry import services_of
 from petcd.client.endpoint import AddressError, parse_endpoint, split_host_port
 from petcd.client.results import KeyValue
@@ -38,7 +38,6 @@ from petcd.client.results import KeyValue
 PORTS: Final = {"http": 80, "https": 443}
 PRIORITY: Final = 10
 WEIGHT: Final = 100
-WEIGHT_MAX: Final = 1e9
 TTL_S: Final = 300
 TTL_WITH_LEASE_S: Final = 30
 """The maximum DNS TTL for the record of a SkyDNS key that has a lease. It is short because the
@@ -71,10 +70,14 @@ class Record:
     target: Name
     port: int = 0
     priority: int = PRIORITY
-    weight: int = WEIGHT
+    weight: float = WEIGHT
     ttl_s: int = TTL_S
     group: str = ""
     is_mail: bool = False
+    is_registered: bool = False
+    """Whether the key belongs to the service registry instead of the SkyDNS layout."""
+    warnings: Sequence[str] = ()
+    """Describes the parts of the key's value that are not served."""
 
     @property
     def has_address(self) -> bool:
@@ -147,20 +150,25 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
     name = name_of(f"{path}.{domain}")
     # Each service gets its own SkyDNS group, so that a query for the service `web` does not also
     # return the records of the service `web/admin`, whose DNS name is a subdomain.
-    make = partial(Record, key=pair.key, name=name, port=port, ttl_s=ttl_s, group=service.name)
-    weight = _weight(service.metadata)
-    if address is None:
-        to = name_of(host)
-        records = [make(host=to, target=to, weight=weight)]
-    else:
-        back = dns.reversename.from_address(address.to_text())
-        pointer = Record(key=pair.key, name=back, host=name, target=name, ttl_s=ttl_s)
-        records = [make(value=address, target=name, weight=weight), pointer]
+    own = name if address is None else name_of(f"{port}.{path}.{domain}")
+    make = partial(Record, key=pair.key, name=own, port=port, ttl_s=ttl_s, group=service.name)
+    texts, warnings = [], []
     if service.metadata:
         shown = [f"{key}={_shown(value)}" for key, value in service.metadata.items()]
-        with suppress(BadRecord):
-            records.append(make(value=text_of(*shown), target=name))
-    return records
+        try:
+            texts.append(make(value=text_of(*shown), target=name))
+        except BadRecord as error:
+            warnings.append(f"has no TXT record: {error}")
+    weight = weight_of(service)
+    if weight is None:
+        warnings.append("counts as weight 0: its weight is not a non-negative number")
+    instance = partial(make, weight=weight or 0, is_registered=True, warnings=warnings)
+    if address is None:
+        to = name_of(host)
+        return [instance(host=to, target=to), *texts]
+    back = dns.reversename.from_address(address.to_text())
+    pointer = Record(key=pair.key, name=back, host=name, target=name, ttl_s=ttl_s)
+    return [instance(value=address, target=name), pointer, *texts]
 
 
 def _host_and_port(address: str) -> tuple[str, int]:
@@ -182,20 +190,6 @@ def _host_and_port(address: str) -> tuple[str, int]:
     if not (is_digits(port) and int(port) <= 65535):
         raise BadRecord(f"{port!r} in {address!r} is not a port")
     return host, int(port)
-
-
-def _weight(metadata: Mapping[str, Any]) -> int:
-    """Return a service's SRV weight: the `weight` field of its metadata (default 1) multiplied by
-    100.
-
-    The factor turns a fractional weight into an integer. If the field is invalid, the result is 1.
-    """
-    weight = metadata.get("weight", 1)
-    if isinstance(weight, str):  # some clients can only store strings as metadata
-        with suppress(ValueError):
-            weight = float(weight)
-    is_usable = isinstance(weight, int | float) and 0 < weight < WEIGHT_MAX
-    return max(1, round(100 * weight)) if is_usable else 1
 
 
 def _shown(value: object) -> str:

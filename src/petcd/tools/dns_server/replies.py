@@ -1,4 +1,4 @@
-"""Parses DNS queries, and encodes and caches the responses.
+"""Parses DNS queries, caches their answers and builds the responses.
 
 | query | response |
 | --- | --- |
@@ -9,61 +9,77 @@
 | uses an EDNS version above 0 | BADVERS |
 | arrives while the records are stale | SERVFAIL, so that the client tries another server |
 
-A response that is too long is truncated and has the TC flag, so that the client retries over TCP.
+A response that is too long has as many records as fit, and the TC flag, so that the client can
+retry over TCP. A UDP response may be as long as the client's EDNS payload size.
 
-Responses are cached until a key changes, in several record orders that are served round-robin.
+Answers are cached until a key changes. Each response has its own order of the records.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
-from random import randrange
-from typing import Final
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+from functools import lru_cache
+from typing import Final, NamedTuple
 
 import dns.message
-from dns.flags import AA, QR
+import dns.rdatatype
+from dns.flags import AA, QR, RD, TC
 from dns.message import Message
+from dns.name import Name
 from dns.opcode import QUERY
 from dns.rcode import BADVERS, FORMERR, NOTIMP, REFUSED, SERVFAIL, Rcode
 from dns.rdataclass import ANY, IN
+from dns.rdatatype import OPT, RdataType
 
-from petcd.tools.dns_server.answers import Answers
+from petcd.tools.dns_server.answers import Answer, Answers, wire_of
+from petcd.tools.dns_server.encoding import FIELDS, HEADER_BYTES, Sections, encode
+from petcd.tools.dns_server.ordering import Ordering, Positions
 
-HEADER_BYTES: Final = 12
+QUERY_BYTES_MAX: Final = 1232
+"""No real query is longer, and a longer query would be slow to parse."""
 UDP_BYTES: Final = 512
 """The UDP payload size that every client can receive."""
-UDP_BYTES_MAX: Final = 1232
-"""The largest UDP payload that avoids IP fragmentation on nearly all networks."""
+UDP_BYTES_MAX: Final = 65507
+"""The largest UDP payload of an IPv4 packet."""
 TCP_BYTES_MAX: Final = 65535
-RECORD_BYTES: Final = 16
-"""The encoded size of an A record, which is the shortest record that a response can contain."""
-ORDERS: Final = 12
-"""How many copies of each response are cached, each with its records rotated by a different number
-of positions. 12 is divisible by 2, 3, 4 and 6, so if a name has 2, 3, 4 or 6 addresses, each
-address comes first equally often."""
-CACHE_BYTES_MAX: Final = 8 * 2**20
-"""The cache size limit, for queries and responses together. Exceeding it clears the cache."""
-CACHE_ENTRY_BYTES: Final = 500
-"""The estimated memory that the Python objects of one cache entry use, in addition to the bytes of
-the query and the response."""
+RECORD_BYTES_MIN: Final = 13
+OPT_RECORD: Final = b"\0" + FIELDS.pack(OPT, QUERY_BYTES_MAX, 0, 0)
+CACHE_RECORDS_MAX: Final = 100_000
+"""Limits the memory of the cached answers. Exceeding the limit clears the cache."""
+CACHE_ENTRY_RECORDS: Final = 5
+"""An empty cached answer uses about as much memory as this many records."""
+QUERIES_MAX: Final = 8192
+"""How many parsed queries are cached. HAProxy may send two queries for each instance."""
+CLIENTS_MAX: Final = 10_000
+"""How many of the latest recipients of incomplete responses are remembered."""
+FAILURE: Final = Answer(SERVFAIL, is_authoritative=False)
+
+Key = tuple[bytes, RdataType, bool]
+"""A name in lower case, a type, and whether the transport is UDP. A client that retries over TCP
+discards the UDP response, so each transport has its own `Ordering`."""
 
 
-class CachedResponses:
-    """The cached responses to one query. They contain the same DNS records, each rotated by a
-    different number of positions, for round-robin load balancing."""
+class Query(NamedTuple):
+    """A valid query."""
 
-    __slots__ = ("replies", "rotation")
-
-    def __init__(self, rotation: int) -> None:
-        self.rotation = rotation
-        self.replies: dict[int, bytes] = {}
+    name: Name
+    kind: RdataType
+    question: bytes
+    """The encoded question section, which ends with four bytes for the type and the class."""
+    flags: int
+    """The flags of every response to the query."""
+    udp_bytes: int
+    opt: bytes
+    """The OPT record of the response. It is empty unless the query uses EDNS."""
 
 
 class Replies:
     """Turns encoded queries into encoded responses.
 
-    `is_stale` returns True if the records are too old to serve. `report` receives internal errors.
+    `is_stale` returns True if the records are too old to serve. `report` receives a message for
+    each internal error and each incomplete response.
     """
 
     def __init__(
@@ -72,74 +88,104 @@ class Replies:
         self._answers = answers
         self._is_stale = is_stale
         self._report = report
-        self._cache_by_query: dict[tuple[bytes, bool], CachedResponses] = {}
-        self._cached_at = self._cache_bytes = 0
+        self._cache: dict[Key, tuple[Answer, Ordering]] = {}
+        self._cached_at = self._cached_records = 0
+        self._positions: OrderedDict[tuple[Key, Hashable], Positions] = OrderedDict()
 
-    def reply(self, question: bytes, *, is_udp: bool) -> bytes | None:
-        """Return the response to a query, or None if no response should be sent."""
+    def reply(self, question: bytes, *, is_udp: bool, client: Hashable = None) -> bytes | None:
+        """Return the response to a query from the socket address `client`, or None if no response
+        should be sent."""
         if len(question) < HEADER_BYTES or question[2] & (QR >> 8):
             return None
-        if self._is_stale():
-            return self._build(question, 0, is_udp=is_udp)
-        if self._cached_at != self._answers.changes or self._cache_bytes > CACHE_BYTES_MAX:
-            self._cache_by_query.clear()
-            self._cached_at, self._cache_bytes = self._answers.changes, 0
-        key = question[2:], is_udp
-        cached = self._cache_by_query.get(key)
-        if cached is None:
-            cached = self._cache_by_query[key] = CachedResponses(randrange(ORDERS))
-        cached.rotation = (cached.rotation + 1) % ORDERS
-        reply = cached.replies.get(cached.rotation)
-        if reply is None:
-            reply = cached.replies[cached.rotation] = self._build(
-                question, cached.rotation, is_udp=is_udp
-            )
-            self._cache_bytes += CACHE_ENTRY_BYTES + len(question) + len(reply)
-        return question[:2] + reply[2:]
-
-    def _build(self, question: bytes, rotation: int, *, is_udp: bool) -> bytes:
-        # Reject oversized queries: they are slow to parse, and no real query is this long.
-        if len(question) > UDP_BYTES_MAX:
+        if len(question) > QUERY_BYTES_MAX:
             return _failed(question, FORMERR)
-        try:
-            query = dns.message.from_wire(question)
-        except Exception:  # on malformed input, dnspython also raises built-in exceptions
-            return _failed(question, FORMERR)
-        size = TCP_BYTES_MAX
-        if is_udp:
-            size = min(max(query.payload, UDP_BYTES), UDP_BYTES_MAX)
-        try:
-            reply = self._reply(query, rotation, size // RECORD_BYTES)
-            return reply.to_wire(max_size=size, prefer_truncation=True, want_shuffle=False)
-        except Exception as error:  # one failed query must not stop the server
-            what = " ".join(str(each) for each in query.question)
-            self._report(f"failed to answer {what!r}: {type(error).__name__}: {error}")
-            return _failed(question, SERVFAIL)
+        query = _parse(bytes(2) + question[2:])
+        if isinstance(query, bytes):
+            return question[:2] + query[2:]
+        if not self._is_stale():
+            try:
+                return question[:2] + self._respond(query, client, is_udp=is_udp)
+            except Exception as error:  # one failed query must not stop the server
+                self._report(f"failed to answer {_shown(query)}: {type(error).__name__}: {error}")
+        empty = Sections(query.question, UDP_BYTES)
+        return question[:2] + _response(query, FAILURE, empty, is_truncated=False)
 
-    def _reply(self, query: Message, rotation: int, records_max: int) -> Message:
-        reply = dns.message.make_response(query, our_payload=UDP_BYTES_MAX)
-        if query.edns > 0:
-            reply.set_rcode(BADVERS)
-        elif query.opcode() != QUERY:
-            reply.set_rcode(NOTIMP)
-        elif len(query.question) != 1:
-            reply.set_rcode(FORMERR)
-        elif query.question[0].rdclass not in (IN, ANY):
-            reply.set_rcode(REFUSED)
-        elif self._is_stale():
-            reply.set_rcode(SERVFAIL)
-        else:
-            question = query.question[0]
-            answer = self._answers.answer(
-                question.name, question.rdtype, rotation=rotation, records_max=records_max
+    def _respond(self, query: Query, client: Hashable, *, is_udp: bool) -> bytes:
+        key = query.question[:-4].lower(), query.kind, is_udp
+        answer, ordering = self._resolve(key, query)
+        size = query.udp_bytes if is_udp else TCP_BYTES_MAX
+        positions = ordering.next(self._positions.pop((key, client), {}))
+        records = ordering.records(positions, min(answer.count, size // RECORD_BYTES_MIN))
+        sections = encode(query.question, answer, [*answer.chain, *records], size - len(query.opt))
+        sent = sum(sections.counts[:2])
+        total = len(answer.chain) + answer.count + len(answer.zone)
+        if sent < total:
+            self._positions[key, client] = positions
+            if len(self._positions) > CLIENTS_MAX:
+                self._positions.popitem(last=False)
+            advice = "; the client needs TCP or a larger EDNS size" if is_udp else ""
+            self._report(
+                f"truncated {_shown(query)} to {size} bytes: sent {sent} of {total} records{advice}"
             )
-            reply.set_rcode(answer.rcode)
-            if answer.is_authoritative:
-                reply.flags |= AA
-            reply.answer.extend(answer.records)
-            reply.authority.extend(answer.zone)
-            reply.additional.extend(answer.additional)
-        return reply
+        is_truncated = sent < total or (is_udp and sections.compresses_srv)
+        return _response(query, answer, sections, is_truncated=is_truncated)
+
+    def _resolve(self, key: Key, query: Query) -> tuple[Answer, Ordering]:
+        is_full = self._cached_records > CACHE_RECORDS_MAX and key not in self._cache
+        if is_full or self._cached_at != self._answers.changes:
+            self._cache.clear()
+            self._cached_at, self._cached_records = self._answers.changes, 0
+        if key not in self._cache:
+            answer = self._answers.answer(query.name, query.kind)
+            self._cache[key] = answer, Ordering(answer.records)
+            # A long TXT record counts as several records.
+            sizes = [1 + len(each.data) // 256 for each in (*answer.chain, *answer.records)]
+            self._cached_records += CACHE_ENTRY_RECORDS + sum(sizes)
+        return self._cache[key]
+
+
+@lru_cache(QUERIES_MAX)
+def _parse(wire: bytes) -> Query | bytes:
+    """Return the parsed query, or the response that rejects it."""
+    try:
+        query = dns.message.from_wire(wire)
+        if (rcode := _rejection(query)) is not None:
+            reply = dns.message.make_response(query, our_payload=QUERY_BYTES_MAX)
+            reply.set_rcode(rcode)
+            return reply.to_wire(max_size=UDP_BYTES, prefer_truncation=True)
+    except Exception:  # on malformed input, dnspython also raises built-in exceptions
+        return _failed(wire, FORMERR)
+    asked = query.question[0]
+    return Query(
+        name=asked.name,
+        kind=asked.rdtype,
+        question=wire_of(asked.name) + struct.pack("!HH", asked.rdtype, asked.rdclass),
+        flags=int(QR | query.flags & RD),
+        udp_bytes=min(max(query.payload, UDP_BYTES), UDP_BYTES_MAX),
+        opt=OPT_RECORD if query.edns == 0 else b"",
+    )
+
+
+def _rejection(query: Message) -> Rcode | None:
+    if query.edns > 0:
+        return BADVERS
+    if query.opcode() != QUERY:
+        return NOTIMP
+    if len(query.question) != 1:
+        return FORMERR
+    return None if query.question[0].rdclass in (IN, ANY) else REFUSED
+
+
+def _shown(query: Query) -> str:
+    return f"{query.name.canonicalize()} {dns.rdatatype.to_text(query.kind)}"
+
+
+def _response(query: Query, answer: Answer, sections: Sections, *, is_truncated: bool) -> bytes:
+    """Build a response, without its ID."""
+    flags = query.flags | answer.rcode | AA * answer.is_authoritative | TC * is_truncated
+    answers, authority, additional = sections.counts
+    header = struct.pack("!5H", flags, 1, answers, authority, additional + bool(query.opt))
+    return header + sections.wire + query.opt
 
 
 def _failed(question: bytes, rcode: Rcode) -> bytes:

@@ -4,8 +4,9 @@ of records, and the UDP and TCP listeners."""
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from dns.name import Name
 
@@ -16,6 +17,33 @@ from petcd.tools.dns_server.directory import Directory
 from petcd.tools.dns_server.listeners import Listeners
 from petcd.tools.dns_server.mirror import Mirror, OutageTracker, Source
 from petcd.tools.dns_server.replies import Replies
+
+REPEAT_S: Final = 600.0
+SUBJECTS_MAX: Final = 100
+
+
+class LimitedReport:
+    """Limits the warnings that queries cause, so that clients cannot fill the log.
+
+    The subject of a warning is its text before the first colon. Each period of `REPEAT_S` has one
+    warning per subject, for at most `SUBJECTS_MAX` subjects.
+    """
+
+    def __init__(
+        self, report: Callable[[str], None], clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._report = report
+        self._clock = clock
+        self._since = clock()
+        self._subjects: set[str] = set()
+
+    def __call__(self, message: str) -> None:
+        if (now := self._clock()) - self._since >= REPEAT_S:
+            self._since, self._subjects = now, set()
+        subject = message.partition(":")[0]
+        if subject not in self._subjects and len(self._subjects) < SUBJECTS_MAX:
+            self._subjects.add(subject)
+            self._report(message)
 
 
 class NameServer:
@@ -44,8 +72,8 @@ class NameServer:
         self._directory = Directory()
         self._outages = OutageTracker(stale_s, report)
         answers = Answers(self._directory, zones, domain)
-        replies = Replies(answers, self._outages.is_stale, report)
-        self._listeners = Listeners(*address, replies.reply)
+        replies = Replies(answers, self._outages.is_stale, LimitedReport(report))
+        self._listeners = Listeners(*address, replies.reply, LimitedReport(report))
         self._mirrors: list[Mirror] = []
 
     @property

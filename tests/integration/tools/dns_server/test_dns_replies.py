@@ -4,6 +4,7 @@ import asyncio
 import errno
 import random
 import socket
+from contextlib import AsyncExitStack
 from threading import Event
 
 import dns.flags
@@ -15,11 +16,12 @@ from commands import run
 from dns_keys import SERVICES, answers_of, registered
 
 from petcd.cli import petcd_runner as program
-from petcd.client.errors import ClientClosed
-from petcd.tools.dns_server.listeners import Listeners
+from petcd.client.errors import ClientClosed, Unavailable
+from petcd.tools.dns_server.listeners import CONNECTIONS_MAX, Listeners
 from petcd.tools.dns_server.mirror import Mirror, OutageTracker
-from petcd.tools.dns_server.replies import ORDERS, UDP_BYTES_MAX, Replies
+from petcd.tools.dns_server.replies import QUERY_BYTES_MAX, Replies
 from petcd.transport.event_loop import new_event_loop
+from testkit.ports import free_port
 
 FEW = [registered("few", f"10.0.0.{each}:80") for each in range(3)]
 MANY = [registered("many", f"10.0.1.{each}:80") for each in range(100)]
@@ -30,7 +32,7 @@ NAME = "few.services.petcd.local"
 def replies():
     told: list[str] = []
     yield Replies(answers_of([*FEW, *MANY]), lambda: False, told.append)
-    assert not told
+    assert all(line.startswith("truncated many.") for line in told)
 
 
 def asked(replies: Replies, query: dns.message.Message, *, is_udp: bool = True):
@@ -41,13 +43,14 @@ def asked(replies: Replies, query: dns.message.Message, *, is_udp: bool = True):
 
 def test_an_oversized_query_is_not_parsed(replies: Replies) -> None:
     query = dns.message.make_query(NAME, "A").to_wire()
-    reply = replies.reply(query + bytes(UDP_BYTES_MAX), is_udp=False)
+    reply = replies.reply(query + bytes(QUERY_BYTES_MAX), is_udp=False)
     assert reply is not None and dns.message.from_wire(reply).rcode() == dns.rcode.FORMERR
 
 
-def test_addresses_rotate_round_robin_despite_interleaved_queries(replies: Replies) -> None:
+def test_addresses_rotate_round_robin_despite_interleaved_queries() -> None:
+    replies = Replies(answers_of(FEW), lambda: False, pytest.fail)
     first = []
-    for _ in range(ORDERS):
+    for _ in range(12):
         reply = asked(replies, dns.message.make_query(NAME, "A"))
         asked(replies, dns.message.make_query(NAME, "AAAA"))
         assert reply.flags & dns.flags.AA
@@ -64,14 +67,14 @@ def test_replies_keep_the_id_and_the_letter_case_of_the_query(replies: Replies) 
 
 
 @pytest.mark.parametrize("kind", ["A", "SRV"])
-@pytest.mark.parametrize(("payload", "size"), [(0, 512), (100, 512), (4096, UDP_BYTES_MAX)])
+@pytest.mark.parametrize(("payload", "size"), [(0, 512), (100, 512), (1232, 1232)])
 def test_an_oversized_reply_is_truncated_over_udp_and_complete_over_tcp(
     replies: Replies, kind: str, payload: int, size: int
 ) -> None:
     query = dns.message.make_query("many.services.petcd.local", kind, payload=payload or None)
     wire = replies.reply(query.to_wire(), is_udp=True)
     assert wire is not None
-    assert len(wire) <= size
+    assert size - 50 < len(wire) <= size
     assert dns.message.from_wire(wire).flags & dns.flags.TC
     reply = asked(replies, query, is_udp=False)
     assert (reply.flags & dns.flags.TC, len(reply.answer[0])) == (0, 100)
@@ -111,7 +114,7 @@ def test_cached_records_are_served_for_a_limited_time_during_an_outage() -> None
     replies = Replies(answers_of(FEW), outages.is_stale, told.append)
     query = dns.message.make_query(NAME, "A")
     codes = []
-    for step in ("", "lost a", "lost b", "found a", "later", "found b"):
+    for step in ("", "lost a", "lost b", "found a", "later", "lost b", "lost b", "found b"):
         what, _, prefix = step.partition(" ")
         if what == "lost":
             outages.lost(prefix, "nobody is there")
@@ -119,9 +122,10 @@ def test_cached_records_are_served_for_a_limited_time_during_an_outage() -> None
             outages.found(prefix)
         now[0] += 60 if what == "later" else 1
         codes.append(dns.rcode.to_text(asked(replies, query).rcode()))
-    assert codes == ["NOERROR"] * 4 + ["SERVFAIL", "NOERROR"]
+    assert codes == ["NOERROR"] * 4 + ["SERVFAIL"] * 3 + ["NOERROR"]
     assert told == [
         "cannot watch the keys, serving the last known records: nobody is there",
+        "responding with SERVFAIL, because the outage exceeds --stale: nobody is there",
         "watching the keys again",
     ]
 
@@ -131,6 +135,7 @@ class OlderStore:
 
     def __init__(self) -> None:
         self.revision = 9
+        self.error: Exception | None = None
         self.changes = self.reads = 0
         self.is_over = Event()
 
@@ -174,10 +179,37 @@ def test_keys_are_read_again_after_a_restore() -> None:
     assert (taken, told) == ([(0, 9), (1, 8), (1, 7)], [])
 
 
+@pytest.mark.parametrize("error", [Unavailable("no watch"), RuntimeError("no watch")])
+def test_a_watch_that_fails_while_reads_work_is_an_outage(error: Exception) -> None:
+    store, told = OlderStore(), []
+    store.error = error
+    outages = OutageTracker(0, told.append)
+    mirror = Mirror(store, SERVICES, outages=outages, report=print, on_change=lambda *_: None)
+    mirror.start()
+    assert store.is_over.wait(30)
+    mirror.stop()
+    assert told[0].startswith("cannot watch the keys") and "no watch" in told[0]
+
+
+def test_a_rejected_connection_is_reported() -> None:
+    async def connect() -> str:
+        told = asyncio.Queue()
+        listeners = Listeners("127.0.0.1", free_port(), lambda *_, **__: None, told.put_nowait)
+        async with AsyncExitStack() as stack:
+            await listeners.start()
+            stack.push_async_callback(listeners.stop)
+            for _ in range(CONNECTIONS_MAX + 1):
+                stack.callback((await asyncio.open_connection(*listeners.address))[1].close)
+            return await asyncio.wait_for(told.get(), 30)
+
+    with asyncio.Runner(loop_factory=new_event_loop) as runner:
+        assert runner.run(connect()) == "rejecting TCP connections: 200 are already open"
+
+
 def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("127.0.0.1", 0))
-        listeners = Listeners(*taken.getsockname(), lambda question, *, is_udp: None)
+        listeners = Listeners(*taken.getsockname(), lambda question, **_: None, print)
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             with pytest.raises(OSError) as caught:
                 runner.run(listeners.start())
@@ -192,6 +224,8 @@ def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
         ("--listen-addr=127.0.0.1:dns", "--listen-addr: 'dns' is not a port"),
         ("--domain=a..b", "'a..b' is not a valid DNS name: A DNS label is empty."),
         ("--stale=-1s", "--stale must not be negative"),
+        ("--ttl=1500ms", "--ttl must be whole seconds, at most 2147483647s"),
+        ("--ttl=999999h", "--ttl must be whole seconds, at most 2147483647s"),
         ("web", "dns takes no arguments, only flags"),
     ],
 )

@@ -1,24 +1,44 @@
 """`petcd dns`, from keys to the records of an answer. The cases of SkyDNS' layout are those that
 CoreDNS documents for it."""
 
+import struct
+from typing import NamedTuple
+
 import dns.message
 import dns.name
 import pytest
 from dns_keys import SERVICES, SKYDNS, answers_of, pair, registered, skydns
 
 from petcd.client.results import KeyValue
-from petcd.tools.dns_server.answers import Answer, Answers
+from petcd.tools.dns_server.answers import Answers
 from petcd.tools.dns_server.directory import Directory
+from petcd.tools.dns_server.encoding import encode
 from petcd.tools.dns_server.mirror import ChangeTracker
 from petcd.tools.dns_server.records import BadRecord, name_of
 from petcd.tools.dns_server.zones import zones_of
 
 
-def ask(pairs: list[KeyValue], name: str, kind: str, rotation: int = 0) -> Answer:
-    question = dns.message.make_query(name, kind).question[0]
-    return answers_of(pairs).answer(
-        question.name, question.rdtype, rotation=rotation, records_max=100
-    )
+class Response(NamedTuple):
+    rcode: int
+    records: list
+    zone: list
+    additional: list
+    is_authoritative: bool
+
+
+def ask(pairs: list[KeyValue], name: str, kind: str) -> Response:
+    return resolve(answers_of(pairs), name, kind)
+
+
+def resolve(answers: Answers, name: str, kind: str) -> Response:
+    """Encodes the answer in key order, and decodes it with dnspython."""
+    query = dns.message.make_query(name, kind)
+    answer = answers.answer(query.question[0].name, query.question[0].rdtype)
+    records = [*answer.chain, *answer.records[: answer.count]]
+    sections = encode(query.to_wire()[12:], answer, records, 65535)
+    header = struct.pack("!6H", 0, 0x8000, 1, *sections.counts)
+    decoded = dns.message.from_wire(header + sections.wire)
+    return Response(answer.rcode, *decoded.sections[1:], answer.is_authoritative)
 
 
 def lines(rrsets) -> list[str]:
@@ -47,9 +67,9 @@ WEB = [
             "_web._tcp.services.petcd.local",
             "SRV",
             [
-                "SRV 10 60 80 10-0-0-7.web.services.petcd.local.",
-                "SRV 10 20 80 10-0-0-8.web.services.petcd.local.",
-                "SRV 10 20 80 fd00--8.web.services.petcd.local.",
+                "SRV 10 61440 80 10-0-0-7.web.services.petcd.local.",
+                "SRV 10 20480 80 10-0-0-8.web.services.petcd.local.",
+                "SRV 10 20480 80 fd00--8.web.services.petcd.local.",
             ],
         ),
     ],
@@ -89,14 +109,6 @@ def test_addresses_are_read_as_people_register_them(address: str, wanted: str) -
     assert lines(answer.records) == [f"api.prod.services.petcd.local. 5 SRV {wanted}"]
 
 
-def test_addresses_rotate_round_robin() -> None:
-    answers = [
-        ask(WEB, "web.services.petcd.local", "A", rotation).records[0] for rotation in range(4)
-    ]
-    first = [each[0].to_text() for each in answers]
-    assert first == ["10.0.0.7", "10.0.0.8", "10.0.0.7", "10.0.0.8"]
-
-
 @pytest.mark.parametrize(
     ("name", "kind", "rcode"),
     [
@@ -123,7 +135,7 @@ def test_names_in_other_zones_are_refused() -> None:
         ("9.9.9.10.in-addr.arpa", "PTR"),
     ):
         answer = ask(WEB, name, kind)
-        assert (answer.rcode.name, answer.is_authoritative, answer.zone) == ("REFUSED", False, ())
+        assert (answer.rcode.name, answer.is_authoritative, answer.zone) == ("REFUSED", False, [])
 
 
 # -- SkyDNS' layout --------------------------------------------------------------------------------
@@ -220,8 +232,7 @@ def test_the_root_may_be_a_zone() -> None:
     directory = Directory()
     directory.change(ChangeTracker(SKYDNS, print).changes(ZONE), 1)
     answers = Answers(directory, {dns.name.root: 30}, dns.name.empty)
-    question = dns.message.make_query("nobody.example.org", "A").question[0]
-    answer = answers.answer(question.name, question.rdtype, rotation=0, records_max=100)
+    answer = resolve(answers, "nobody.example.org", "A")
     assert lines(answer.zone) == [". 30 SOA ns.dns. hostmaster. 1 7200 1800 86400 30"]
 
 
@@ -268,14 +279,17 @@ def test_records_follow_the_keys() -> None:
     assert directory.find(dns.name.root) is None
 
 
-def test_an_address_with_several_ports_is_named_once() -> None:
+def test_instances_that_share_an_address_have_their_own_srv_targets() -> None:
     ports = [registered("web", f"10.0.0.7:{port}") for port in (80, 443)]
     assert lines(ask(ports, "web.services.petcd.local", "A").records) == [
         "web.services.petcd.local. 5 A 10.0.0.7"
     ]
     answer = ask(ports, "web.services.petcd.local", "SRV")
     assert len(answer.records[0]) == 2
-    assert lines(answer.additional) == ["10-0-0-7.web.services.petcd.local. 5 A 10.0.0.7"]
+    host = "10-0-0-7.web.services.petcd.local."
+    assert lines(answer.additional) == [f"{port}.{host} 5 A 10.0.0.7" for port in (443, 80)]
+    for name in (host, f"80.{host}"):
+        assert lines(ask(ports, name, "A").records) == [f"{name} 5 A 10.0.0.7"]
 
 
 @pytest.mark.parametrize(
@@ -319,4 +333,33 @@ def test_keys_that_end_in_a_container_id_are_served_under_distinct_names() -> No
 def test_a_weight_that_is_stored_as_a_string_counts() -> None:
     pairs = [registered("web", "10.0.0.7:80", weight="3"), registered("web", "10.0.0.8:80")]
     found = lines(ask(pairs, "web.services.petcd.local", "SRV").records)
-    assert [line.split()[4] for line in found] == ["75", "25"]
+    assert [line.split()[4] for line in found] == ["61440", "20480"]
+
+
+def test_weights_keep_their_ratio_in_a_large_service() -> None:
+    values = {f"web_{n}": {"host": f"10.0.0.{n}", "weight": 1 + n % 2 * 2} for n in range(200)}
+    [found] = ask(skydns(**values), "web.skydns.local", "SRV").records
+    assert {each.weight for each in found} == {20480, 61440}
+
+
+def test_every_alias_of_a_large_service_is_followed() -> None:
+    values = {f"web_{n}": {"host": f"{n}.hosts.skydns.local"} for n in range(150)}
+    values |= {f"hosts_{n}": {"host": f"10.0.0.{n}"} for n in range(150)}
+    assert len(ask(skydns(**values), "web.skydns.local", "A").records[0]) == 150
+    assert len(ask(skydns(**values), "web.skydns.local", "SRV").additional) == 150
+
+
+def test_metadata_does_not_displace_addresses() -> None:
+    pairs = [registered("web", f"10.0.{n // 250}.{n % 250}:80", rack=1) for n in range(2001)]
+    assert len(ask(pairs, "web.services.petcd.local", "A").records[0]) == 2001
+
+
+def test_metadata_that_is_not_served_is_reported() -> None:
+    told: list[str] = []
+    pairs = [registered("a", "h:1", weight="heavy"), registered("b", "h:1", notes="x" * 70_000)]
+    changes = ChangeTracker(SERVICES, told.append).changes(pairs)
+    assert all(records for _, records in changes)
+    assert told == [
+        "'services/a/h:1' counts as weight 0: its weight is not a non-negative number",
+        "'services/b/h:1' has no TXT record: the text is longer than 60000 bytes",
+    ]

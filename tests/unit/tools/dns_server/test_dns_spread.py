@@ -1,0 +1,94 @@
+"""Which records the responses of a large service contain, and in which order."""
+
+from collections import Counter
+
+import dns.message
+import pytest
+from dns.flags import TC
+from dns_keys import answers_of, registered, skydns
+
+from petcd.tools.dns_server.replies import Replies
+from petcd.tools.dns_server.service import REPEAT_S, SUBJECTS_MAX, LimitedReport
+
+WEB = "web.services.petcd.local"
+
+
+def serving(size: int, host: str = "10.0.0.{}", report=lambda message: None) -> Replies:
+    pairs = [registered("web", host.format(n) + ":80") for n in range(size)]
+    return Replies(answers_of(pairs), lambda: False, report)
+
+
+def ask(replies: Replies, kind: str, name=WEB, *, is_udp=True, client=None, payload=None):
+    query = dns.message.make_query(name, kind, payload=payload).to_wire()
+    wire = replies.reply(query, is_udp=is_udp, client=client)
+    return dns.message.from_wire(wire, one_rr_per_rrset=True)
+
+
+def values(response: dns.message.Message) -> list[str]:
+    return [each[0].to_text() for each in response.answer]
+
+
+@pytest.mark.parametrize("size", [1, 5, 13, 50])
+@pytest.mark.parametrize("is_one_client", [True, False])
+@pytest.mark.parametrize(
+    ("kind", "host"),
+    [("A", "10.0.0.{}"), ("AAAA", "[fd00::{}]"), ("SRV", "10.0.0.{}"), ("A", "h{}.example.org")],
+)
+def test_every_instance_comes_first_once_per_round(size, is_one_client, kind, host) -> None:
+    replies = serving(size, host)
+    clients = [0] * size if is_one_client else range(size)
+    # Different clients also send different bytes.
+    first = {values(ask(replies, kind, client=n, payload=512 + n))[0] for n in clients}
+    assert len(first) == size
+
+
+def test_a_client_that_skips_responses_and_addresses_spreads_its_load() -> None:
+    replies, usable = serving(8), {"10.0.0.0", "10.0.0.1"}
+    responses = [values(ask(replies, "A")) for _ in range(600)][::2]
+    assert len({each[0] for each in responses}) == 8
+    used = Counter(next(filter(usable.__contains__, each)) for each in responses)
+    assert max(used.values()) < 205  # 150, plus six standard deviations
+
+
+def test_a_load_balancer_replaces_one_server_per_truncated_response() -> None:
+    replies = serving(100, "10.0.0.1{:02}")
+    before = values(ask(replies, "SRV", client="haproxy"))
+    for other in range(20):
+        ask(replies, "SRV", client=other)
+        response = ask(replies, "SRV", client="haproxy")
+        assert values(response)[:-1] == before[1:]
+        before = values(response)
+        targets = [each[0].target for each in response.answer]
+        assert [each.name for each in response.additional][:3] == targets[:3]
+
+
+def test_truncation_omits_the_backups_first() -> None:
+    keys = {f"web_{n}": {"host": f"10.0.0.{n}", "priority": 2 if n % 20 else 1} for n in range(60)}
+    replies = Replies(answers_of(skydns(**keys)), lambda: False, print)
+    for client in range(10):
+        response = ask(replies, "SRV", "web.skydns.local", client=client)
+        assert [each[0].priority for each in response.answer][:4] == [1, 1, 1, 2]
+
+
+@pytest.mark.parametrize("size", range(6, 18))
+def test_only_a_truncated_udp_response_compresses_srv_targets(size: int) -> None:
+    replies, suffix = serving(size), b"\3web\x08services\5petcd\5local\0"
+    for is_udp in (True, False):
+        response = ask(replies, "SRV", is_udp=is_udp)
+        wire = replies.reply(dns.message.make_query(WEB, "SRV").to_wire(), is_udp=is_udp)
+        assert bool(response.flags & TC) == (is_udp and size > 8)
+        assert wire.count(suffix) == (1 if response.flags & TC else 1 + size)
+
+
+def test_omitted_records_are_reported_at_a_limited_rate() -> None:
+    now, told = [0.0], []
+    report = LimitedReport(told.append, lambda: now[0])
+    replies = serving(40, report=report)
+    for now[0] in (0, 1, REPEAT_S):
+        ask(replies, "A")
+        ask(replies, "A", payload=1232)
+    advice = "the client needs TCP or a larger EDNS size"
+    assert told == [f"truncated {WEB}. A to 512 bytes: sent 29 of 40 records; {advice}"] * 2
+    for number in range(2 * SUBJECTS_MAX):
+        report(str(number))
+    assert len(told) == 1 + SUBJECTS_MAX
