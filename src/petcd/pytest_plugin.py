@@ -13,13 +13,16 @@ The marker `@pytest.mark.petcd(tls=True, users={"root": "secret"})` passes optio
 A server starts when a test first needs it. Tests with the same options share the server, which is
 cleared before each test. Each pytest-xdist worker has its own servers.
 
-pytest loads this module in every run where petcd is installed, so it imports the rest of petcd
-lazily. PYTEST_DONT_REWRITE
+pytest loads this module in every run where petcd is installed, with any version of pytest and of
+other plugins. Until a test uses a fixture, the module therefore imports neither those plugins nor
+the rest of petcd, and declares no async fixture. PYTEST_DONT_REWRITE
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import suppress
+from functools import partial
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, cast
 
@@ -31,7 +34,6 @@ if TYPE_CHECKING:
     from petcd.embedded.server import Server
 
 _MARK = "petcd(**options): options of petcd.Server for the server of this test"
-_LOOP_SCOPES = ("function", "class", "module", "package", "session")
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -53,10 +55,8 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the `petcd` marker, and the fixtures that depend on pytest-asyncio."""
+    """Register the `petcd` marker."""
     config.addinivalue_line("markers", _MARK)
-    if config.pluginmanager.hasplugin("asyncio"):
-        config.pluginmanager.register(_asyncio_fixtures(), "petcd-asyncio")
 
 
 class _Servers:
@@ -185,14 +185,29 @@ def petcd_async_client(request: pytest.FixtureRequest) -> AsyncClient[str]:
     user, password = server._options.root
     tls = Tls(ca=server.ca) if server.ca else None
     client = AsyncClient(server.endpoints, user=user, password=password, tls=tls)
-    request.getfixturevalue(_closing_fixture(request)).append(client)
+    _close_after_test(request, client)
     return client
 
 
-def _closing_fixture(request: pytest.FixtureRequest) -> str:
-    """Return the name of the fixture whose teardown runs on the event loop of this test."""
+def _close_after_test(request: pytest.FixtureRequest, client: AsyncClient[str]) -> None:
+    """Close `client` during the teardown of this test, on the test's event loop."""
     if "anyio_backend" in request.fixturenames:
-        return "_petcd_closed_by_anyio"
+        _closed_by_fixture(request, "_petcd_closed_by_anyio", pytest.fixture).append(client)
+        return
+    scope = _loop_scope(request)
+    import pytest_asyncio
+
+    version = getattr(pytest_asyncio, "__version__", "")
+    if version.startswith(("0.", "1.0.")):  # These ignore async fixtures added after collection.
+        loop = request.getfixturevalue(_loop_fixture(request, version, scope))
+        request.addfinalizer(lambda: loop.run_until_complete(client.close()))
+    else:
+        declare = partial(pytest_asyncio.fixture, loop_scope=cast(Any, scope))
+        _closed_by_fixture(request, f"_petcd_closed_on_{scope}", declare).append(client)
+
+
+def _loop_scope(request: pytest.FixtureRequest) -> str:
+    """Return the scope of the event loop on which pytest-asyncio runs this test."""
     marker = request.node.get_closest_marker("asyncio")
     if marker is None or not request.config.pluginmanager.hasplugin("asyncio"):
         pytest.fail(
@@ -200,35 +215,36 @@ def _closing_fixture(request: pytest.FixtureRequest) -> str:
             "@pytest.mark.asyncio, or install anyio and mark the test with @pytest.mark.anyio",
             pytrace=False,
         )
-    scope = marker.kwargs.get("loop_scope")
-    return f"_petcd_closed_on_{scope or request.config.getini('asyncio_default_test_loop_scope')}"
+    scope = marker.kwargs.get("loop_scope") or marker.kwargs.get("scope")  # `scope` in 0.23
+    with suppress(ValueError):  # The option is new in pytest-asyncio 0.26.
+        scope = scope or request.config.getini("asyncio_default_test_loop_scope")
+    return str(scope or "function")
 
 
-async def _closed_at_teardown() -> AsyncIterator[list[AsyncClient[str]]]:
-    clients: list[AsyncClient[str]] = []
-    yield clients
-    for client in clients:
-        await client.close()
+def _loop_fixture(request: pytest.FixtureRequest, version: str, scope: str) -> str:
+    """Return the name of the fixture with a scope's event loop, in pytest-asyncio up to 1.0."""
+    if version.startswith("1.") or scope == "session":
+        return f"_{scope}_event_loop"
+    if scope == "function":
+        return "event_loop"
+    collector = request.node.getparent(getattr(pytest, scope.capitalize()))
+    return f"{collector.nodeid}::<event_loop>"
 
 
-@pytest.fixture
-async def _petcd_closed_by_anyio() -> AsyncIterator[list[AsyncClient[str]]]:
-    async for clients in _closed_at_teardown():
+def _closed_by_fixture(
+    request: pytest.FixtureRequest, name: str, declare: Callable[..., Any]
+) -> list[AsyncClient[str]]:
+    """Return the list of clients that the async fixture `name` closes. The first call declares that
+    fixture with the decorator `declare`."""
+
+    async def closing() -> AsyncIterator[list[AsyncClient[str]]]:
+        clients: list[AsyncClient[str]] = []
         yield clients
+        for client in clients:
+            await client.close()
 
-
-def _asyncio_fixtures() -> object:
-    """Return a plugin with one closing fixture for each event loop scope of pytest-asyncio."""
-    import pytest_asyncio
-
-    def closing_fixture(loop_scope: Any) -> object:
-        @pytest_asyncio.fixture(loop_scope=loop_scope, name=f"_petcd_closed_on_{loop_scope}")
-        async def closing() -> AsyncIterator[list[AsyncClient[str]]]:
-            async for clients in _closed_at_teardown():
-                yield clients
-
-        return closing
-
-    plugin = ModuleType("petcd_asyncio_fixtures")
-    vars(plugin).update({scope: closing_fixture(scope) for scope in _LOOP_SCOPES})
-    return plugin
+    if not request.config.pluginmanager.hasplugin(name):
+        plugin = ModuleType(name)
+        vars(plugin)[name] = declare(name=name)(closing)
+        request.config.pluginmanager.register(plugin, name)
+    return cast("list[AsyncClient[str]]", request.getfixturevalue(name))
