@@ -16,7 +16,6 @@ POLICIES = ["round robin", "least used", "weighted"]
 class Instances(list):
     """A fake cache, so that a test can afford thousands of balancers."""
 
-    _prefix = ""
     changes = 0
 
     def add(self, *weights: float) -> None:
@@ -89,8 +88,7 @@ def test_applications_with_the_same_seed_pick_different_instances(petcd_client, 
     assert picked == set("abc")
 
 
-def test_a_balancer_reports_skipped_keys_and_an_empty_service(petcd_client, caplog) -> None:
-    petcd_client["services/web/a"] = "10.0.0.7:80"
+def test_a_balancer_reports_invalid_weights_and_an_empty_service(petcd_client, caplog) -> None:
     register(petcd_client, "admin/another-service")
     with petcd_client.registry().balancer("web", "weighted") as balancer:
         assert isinstance(balancer.error, petcd.errors.NotFound)
@@ -98,10 +96,7 @@ def test_a_balancer_reports_skipped_keys_and_an_empty_service(petcd_client, capl
         register(petcd_client, "c")
         wait_until(lambda: len(balancer.services) == 2, "the instances are missing", timeout_s=30)
         assert (balancer.state, balancer.error) == ("running", None)
-        assert balancer.skipped == {
-            "services/web/a": "the value is not a service registration",
-            "services/web/b": "the weight is not a non-negative number",
-        }
-        assert caplog.text.count("the balancer of 'web' skips") == 2
+        assert balancer.skipped == ["services/web/b"]
+        assert caplog.text.count("'services/web/b' counts as weight 0") == 1
         with pytest.warns(RuntimeWarning, match="without `with`"):
             balancer.using()

@@ -172,7 +172,7 @@ class Balancer(Stateful):
         self._choosing = allocate_lock()
         self._seen = -1
         self._services: list[Service] = []
-        self._skipped: dict[str, str] = {}
+        self._skipped: list[str] = []
         self._picker = _Weighted() if self._policy == "weighted" else _Rotation()
         self._owner = Owner()
 
@@ -192,11 +192,11 @@ class Balancer(Stateful):
             return list(self._known())
 
     @property
-    def skipped(self) -> dict[str, str]:
-        """The service's keys that have an invalid value or weight, each with the reason."""
+    def skipped(self) -> list[str]:
+        """The keys of the instances whose invalid weight the `"weighted"` policy counts as 0."""
         with self._locked():
             self._known()
-            return dict(self._skipped)
+            return list(self._skipped)
 
     def pick(self) -> Service:
         """Pick the next instance according to the policy.
@@ -252,26 +252,18 @@ class Balancer(Stateful):
     def _known(self) -> list[Service]:
         changes = self._cache.changes
         if changes != self._seen:
-            pairs = self._cache.pairs()
-            self._services = self._decode(pairs)
+            self._services = self._decode(self._cache.pairs())
             self._picker.update(self._services)
-            self._find_skipped(pairs)
+            if self._policy == "weighted":
+                self._check_weights()
             self._seen = changes
         return self._services
 
-    def _find_skipped(self, pairs: list[KeyValue[Any]]) -> None:
-        start = len(
-            self._cache._prefix
-        )  # A further slash belongs to a service such as `web/admin`.
-        own = [pair.key for pair in pairs if not self._name or "/" not in pair.key[start:]]
-        skipped = dict.fromkeys(own, "the value is not a service registration")
-        for each in self._services:
-            skipped.pop(each.key, None)
-            if self._policy == "weighted" and weight_of(each) is None:
-                skipped[each.key] = "the weight is not a non-negative number"
-        before, self._skipped = self._skipped, skipped
-        for key, reason in skipped.items() - before.items():
-            LOGGER.warning("the balancer of %r skips %r: %s", self._name, key, reason)
+    def _check_weights(self) -> None:
+        before = self._skipped
+        self._skipped = [each.key for each in self._services if weight_of(each) is None]
+        for key in set(self._skipped).difference(before):
+            LOGGER.warning("%r counts as weight 0: its weight is not a non-negative number", key)
 
     def _not_found(self) -> e.ClientError:
         return e.NotFound("no such service is registered").during(f"pick {self._name!r}")
