@@ -65,6 +65,8 @@ EXTENDED = {
     WHEEL: (
         "robustness/test_migration.py::test_a_cluster_moves_to_petcd_and_back_member_by_member[3.6",
         "conformance/test_article.py::test_on_three_members[flags",
+        "conformance/test_dns_consumers.py::test_haproxy_uses_every_instance[2000-65000",
+        "conformance/test_pytest_versions.py::test_the_plugin_affects_only_its_users[extended",
         "robustness/test_colliding_ids.py",
         "robustness/test_disasters.py::test_the_recoveries_of_other_tools",
         "robustness/test_lifecycle.py::test_without_a_package",

@@ -42,8 +42,8 @@ def run(session: Session) -> None:
     if session.args:
         raise CommandError(BAD_ARGUMENTS, "dns takes no arguments, only flags")
     address, ttl_s = _address(flags.string("listen-addr")), seconds(session, "ttl")
-    if flags.integer("ttl") % SECOND or ttl_s > TTL_S_MAX:
-        raise CommandError(BAD_ARGUMENTS, f"--ttl must be whole seconds, at most {TTL_S_MAX}s")
+    if ttl_s > TTL_S_MAX:
+        raise CommandError(BAD_ARGUMENTS, f"--ttl must be at most {TTL_S_MAX}s")
     if flags.integer("stale") < 0:
         raise CommandError(BAD_ARGUMENTS, "--stale must not be negative")
     prefix, path = flags.string("prefix"), flags.string("skydns-path").rstrip("/") + "/"

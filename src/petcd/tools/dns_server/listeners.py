@@ -24,7 +24,8 @@ from typing import Final, Protocol, cast
 from petcd.transport.event_loop import finish_accepts, stop_accepting
 
 IDLE_S: Final = 10.0
-CONNECTIONS_MAX: Final = 200
+CONNECTIONS_MAX: Final = 2000
+"""HAProxy opens one connection for every four pending queries, and may query every instance."""
 LENGTH_BYTES: Final = 2
 UDP_BUFFER_BYTES: Final = 4 * 2**20
 """HAProxy queries the addresses of all instances in one burst, and macOS cannot send a datagram
@@ -57,7 +58,10 @@ class Listeners:
         loop = asyncio.get_running_loop()
         host, port = self.address
         self._server = await loop.create_server(
-            lambda: Connection(self._reply, self._report, self._connections), host, port
+            lambda: Connection(self._reply, self._report, self._connections),
+            host,
+            port,
+            backlog=CONNECTIONS_MAX,
         )
         for listening in self._server.sockets:
             sock = socket(listening.family, SOCK_DGRAM)

@@ -17,7 +17,7 @@ from dns_keys import SERVICES, answers_of, registered
 
 from petcd.cli import petcd_runner as program
 from petcd.client.errors import ClientClosed, Unavailable
-from petcd.tools.dns_server.listeners import CONNECTIONS_MAX, Listeners
+from petcd.tools.dns_server.listeners import Listeners
 from petcd.tools.dns_server.mirror import Mirror, OutageTracker
 from petcd.tools.dns_server.replies import QUERY_BYTES_MAX, Replies
 from petcd.transport.event_loop import new_event_loop
@@ -191,19 +191,21 @@ def test_a_watch_that_fails_while_reads_work_is_an_outage(error: Exception) -> N
     assert told[0].startswith("cannot watch the keys") and "no watch" in told[0]
 
 
-def test_a_rejected_connection_is_reported() -> None:
+def test_a_rejected_connection_is_reported(monkeypatch) -> None:
+    monkeypatch.setattr("petcd.tools.dns_server.listeners.CONNECTIONS_MAX", 2)
+
     async def connect() -> str:
         told = asyncio.Queue()
         listeners = Listeners("127.0.0.1", free_port(), lambda *_, **__: None, told.put_nowait)
         async with AsyncExitStack() as stack:
             await listeners.start()
             stack.push_async_callback(listeners.stop)
-            for _ in range(CONNECTIONS_MAX + 1):
+            for _ in range(3):
                 stack.callback((await asyncio.open_connection(*listeners.address))[1].close)
             return await asyncio.wait_for(told.get(), 30)
 
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        assert runner.run(connect()) == "rejecting TCP connections: 200 are already open"
+        assert runner.run(connect()) == "rejecting TCP connections: 2 are already open"
 
 
 def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
@@ -224,8 +226,7 @@ def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
         ("--listen-addr=127.0.0.1:dns", "--listen-addr: 'dns' is not a port"),
         ("--domain=a..b", "'a..b' is not a valid DNS name: A DNS label is empty."),
         ("--stale=-1s", "--stale must not be negative"),
-        ("--ttl=1500ms", "--ttl must be whole seconds, at most 2147483647s"),
-        ("--ttl=999999h", "--ttl must be whole seconds, at most 2147483647s"),
+        ("--ttl=999999h", "--ttl must be at most 2147483647s"),
         ("web", "dns takes no arguments, only flags"),
     ],
 )
