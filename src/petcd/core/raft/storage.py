@@ -46,7 +46,7 @@ class Storage(Protocol):
         ...
 
     def compacted_stamp(self) -> bytes:
-        """The stamp of the entry before `first_index`, or b"" if it is unknown (see `history`)."""
+        """The last stamp before `first_index`, or b"" if it is unknown (see `history`)."""
         ...
 
     def first_index(self) -> int:
@@ -87,7 +87,7 @@ class MemoryStorage:
         if lo <= offset:
             raise Compacted
         if hi > offset + len(self._entries) + 1:
-            broken(f"entries' hi({hi}) is out of bound lastindex({self.last_index()})")
+            broken(f"cannot read entry {hi - 1}: the log ends at {self.last_index()}")
         if not self._entries:
             raise Unavailable
         return limit_size(self._entries[lo - offset - 1 : hi - offset - 1], max_size)
@@ -104,7 +104,7 @@ class MemoryStorage:
         return self._entries[at - 1].term
 
     def compacted_stamp(self) -> bytes:
-        """Return the stamp of the entry before `first_index`, or b"" if it is unknown."""
+        """Return the last stamp before `first_index`, or b"" if it is unknown."""
         return self._offset_stamp
 
     def first_index(self) -> int:
@@ -119,8 +119,8 @@ class MemoryStorage:
         """Return the latest snapshot."""
         return self._snapshot
 
-    def apply_snapshot(self, snapshot: Snapshot, last_data: bytes = b"") -> None:
-        """Replace the log with `snapshot`. `last_data` is the payload of its last entry, if known.
+    def apply_snapshot(self, snapshot: Snapshot, stamp: bytes = b"") -> None:
+        """Replace the log with `snapshot`. `stamp` is its last stamp, if known.
 
         Raises `SnapshotOutOfDate` if the storage already holds a snapshot with the same or a higher
         index.
@@ -132,7 +132,7 @@ class MemoryStorage:
         self._entries = []
         self._offset = snapshot.metadata.index
         self._offset_term = snapshot.metadata.term
-        self._offset_stamp = stamp_of(last_data)
+        self._offset_stamp = stamp
 
     def create_snapshot(self, index: int, conf_state: ConfState | None, data: bytes) -> Snapshot:
         """Create, store and return a snapshot at `index`. The entries remain until `compact`.
@@ -143,7 +143,7 @@ class MemoryStorage:
         if index <= self._snapshot.metadata.index:
             raise SnapshotOutOfDate
         if index > self.last_index():
-            broken(f"snapshot {index} is out of bound lastindex({self.last_index()})")
+            broken(f"cannot create a snapshot at {index}: the log ends at {self.last_index()}")
         conf = self._snapshot.metadata.conf_state if conf_state is None else conf_state
         self._snapshot = Snapshot(data, SnapshotMetadata(conf, index, self.term(index)))
         return self._snapshot
@@ -156,9 +156,12 @@ class MemoryStorage:
         if index <= self._offset:
             raise Compacted
         if index > self.last_index():
-            broken(f"compact {index} is out of bound lastindex({self.last_index()})")
+            broken(f"cannot compact up to {index}: the log ends at {self.last_index()}")
         self._offset_term = self.term(index)
-        self._offset_stamp = stamp_of(self._entries[index - self._offset - 1].data)
+        for position in range(index - self._offset - 1, -1, -1):
+            if stamp := stamp_of(self._entries[position].data):
+                self._offset_stamp = stamp
+                break
         self._entries = self._entries[index - self._offset :]
         self._offset = index
 
@@ -180,5 +183,5 @@ class MemoryStorage:
             entries = entries[-at:]
             at = 0
         if at > len(self._entries):
-            broken(f"missing log entry [last: {self.last_index()}, append at: {entries[0].index}]")
+            broken(f"cannot append entry {entries[0].index}: the log ends at {self.last_index()}")
         self._entries = self._entries[:at] + entries
