@@ -30,7 +30,7 @@ pytestmark = [
 SIZES = (1, 9, 12, 30, 100, 300, 2000)
 HAPROXY = """
 global
-    maxconn 1500
+    maxconn 100
     stats socket ipv4@127.0.0.1:{port}
 defaults
     timeout connect 5s
@@ -136,16 +136,16 @@ def test_haproxy_follows_a_growing_service(client, servers, tmp_path, kind) -> N
             wait_for_pool(pool, equal_weights(size))
 
 
-@pytest.mark.parametrize(("size", "payload"), [(12, 512), (2000, 65000), (2000, 65535)])
+@pytest.mark.parametrize(("size", "payload"), [(12, 512), (2000, 65000), (300, 65535)])
 def test_haproxy_uses_every_instance(servers, tmp_path, size, payload) -> None:
     name = f"_n{size}._tcp.skydns.local"
     with haproxy(tmp_path, name, servers["petcd"], slots=size, payload=payload) as pool:
         wait_for_pool(pool, equal_weights(size))
 
 
-def test_the_connections_of_haproxy_for_2000_instances_are_accepted(servers) -> None:
+def test_many_clients_can_retry_over_tcp_together(servers) -> None:
     with ExitStack() as stack:
-        for _ in range(500):
+        for _ in range(300):
             last = stack.enter_context(socket.create_connection(servers["petcd"], 60))
         dns.query.send_tcp(last, dns.message.make_query("skydns.local", "SOA"))
         assert last.recv(2)

@@ -91,7 +91,7 @@ def run_pytest(versions: str, folder: Path, *arguments: str) -> str:
     environment = {k: v for k, v in os.environ.items() if not k.startswith("PYTEST")}
     if wanted := VERSIONS[versions]:
         if wanted[0] < "7" and sys.version_info >= (3, 12):
-            pytest.skip("pytest 6 needs Python 3.11")
+            pytest.skip("does not apply: pytest 6 needs Python 3.11")
         names = ("pytest", "pytest-asyncio", "anyio")
         requirements = tuple(map("==".join, zip(names, wanted, strict=True)))
         python = python_with(Client(f"pytest-asyncio-{wanted[1]}", requirements))

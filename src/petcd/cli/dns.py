@@ -33,6 +33,8 @@ def run(session: Session) -> None:
 
     import dns.name
 
+    from petcd.server.config.flag_texts import ConfigError
+    from petcd.server.process.file_descriptors import connections_max
     from petcd.tools.dns_server.mirror import Source
     from petcd.tools.dns_server.records import BadRecord, of_service, of_skydns
     from petcd.tools.dns_server.service import NameServer
@@ -60,7 +62,8 @@ def run(session: Session) -> None:
             names.insert(0, flags.string("domain"))
             zones = {domain: ttl_s, **zones}
             sources.insert(0, Source(prefix, partial(of_service, prefix, domain, ttl_s)))
-    except BadRecord as error:
+        sockets_max = connections_max()
+    except (BadRecord, ConfigError) as error:
         raise CommandError(BAD_ARGUMENTS, str(error)) from None
     if not sources:
         raise CommandError(BAD_ARGUMENTS, "no zones to serve; set --domain or --skydns-zones")
@@ -72,6 +75,7 @@ def run(session: Session) -> None:
             domain=domain,
             address=address,
             stale_s=flags.seconds("stale"),
+            sockets_max=sockets_max,
             report=session.console.error_line,
         )
         _serve(server, ", ".join(dict.fromkeys(names)), session.console)

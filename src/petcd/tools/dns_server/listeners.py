@@ -1,7 +1,7 @@
 """Listens for DNS queries over UDP and TCP on one address.
 
 Over TCP, each message has a length prefix and a connection may carry several queries. A connection
-is closed after `IDLE_S` without a query, or immediately if `CONNECTIONS_MAX` are already open.
+is closed after `IDLE_S` without a query, or immediately if too many are already open.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ class Reply(Protocol):
 class Listeners:
     """The UDP and TCP sockets of the server. `report` is told about each client that they fail."""
 
-    def __init__(self, host: str, port: int, reply: Reply, report: Report) -> None:
+    def __init__(
+        self, host: str, port: int, reply: Reply, report: Report, sockets_max: int
+    ) -> None:
+        self._connections_max = min(sockets_max, CONNECTIONS_MAX)
         self.address = host, port
         """The listen address. `start` replaces port 0 with the bound port."""
         self._reply = reply
@@ -58,7 +61,7 @@ class Listeners:
         loop = asyncio.get_running_loop()
         host, port = self.address
         self._server = await loop.create_server(
-            lambda: Connection(self._reply, self._report, self._connections),
+            lambda: Connection(self._reply, self._report, self._connections, self._connections_max),
             host,
             port,
             backlog=CONNECTIONS_MAX,
@@ -124,7 +127,10 @@ class Connection(asyncio.Protocol):
     read the responses.
     """
 
-    def __init__(self, reply: Reply, report: Report, others: set[Connection]) -> None:
+    def __init__(
+        self, reply: Reply, report: Report, others: set[Connection], open_max: int
+    ) -> None:
+        self._open_max = open_max
         self._reply = reply
         self._report = report
         self._others = others
@@ -135,8 +141,8 @@ class Connection(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         self._others.add(self)
         self._wait()
-        if len(self._others) > CONNECTIONS_MAX:
-            self._report(f"rejecting TCP connections: {CONNECTIONS_MAX} are already open")
+        if len(self._others) > self._open_max:
+            self._report(f"rejecting TCP connections: {self._open_max} are already open")
             self.end()
 
     def connection_lost(self, exc: Exception | None) -> None:

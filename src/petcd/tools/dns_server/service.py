@@ -52,7 +52,7 @@ class NameServer:
     `zones` maps each zone to its negative caching TTL in seconds. `domain` is the DNS domain that
     contains the names of registered services. Once the cluster has been unreachable for `stale_s`
     seconds, queries get SERVFAIL. If `stale_s` is 0, the last known records are served
-    indefinitely. `report` receives warnings.
+    indefinitely. Clients may use `sockets_max` file descriptors. `report` receives warnings.
     """
 
     def __init__(
@@ -64,6 +64,7 @@ class NameServer:
         domain: Name,
         address: tuple[str, int],
         stale_s: float,
+        sockets_max: int,
         report: Callable[[str], None],
     ) -> None:
         self._client = client
@@ -73,7 +74,7 @@ class NameServer:
         self._outages = OutageTracker(stale_s, report)
         answers = Answers(self._directory, zones, domain)
         replies = Replies(answers, self._outages.is_stale, LimitedReport(report))
-        self._listeners = Listeners(*address, replies.reply, LimitedReport(report))
+        self._listeners = Listeners(*address, replies.reply, LimitedReport(report), sockets_max)
         self._mirrors: list[Mirror] = []
 
     @property

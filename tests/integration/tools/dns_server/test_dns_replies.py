@@ -191,12 +191,10 @@ def test_a_watch_that_fails_while_reads_work_is_an_outage(error: Exception) -> N
     assert told[0].startswith("cannot watch the keys") and "no watch" in told[0]
 
 
-def test_a_rejected_connection_is_reported(monkeypatch) -> None:
-    monkeypatch.setattr("petcd.tools.dns_server.listeners.CONNECTIONS_MAX", 2)
-
+def test_a_rejected_connection_is_reported() -> None:
     async def connect() -> str:
         told = asyncio.Queue()
-        listeners = Listeners("127.0.0.1", free_port(), lambda *_, **__: None, told.put_nowait)
+        listeners = Listeners("127.0.0.1", free_port(), lambda *_, **__: None, told.put_nowait, 2)
         async with AsyncExitStack() as stack:
             await listeners.start()
             stack.push_async_callback(listeners.stop)
@@ -211,7 +209,7 @@ def test_a_rejected_connection_is_reported(monkeypatch) -> None:
 def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("127.0.0.1", 0))
-        listeners = Listeners(*taken.getsockname(), lambda question, **_: None, print)
+        listeners = Listeners(*taken.getsockname(), lambda question, **_: None, print, 1)
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             with pytest.raises(OSError) as caught:
                 runner.run(listeners.start())
