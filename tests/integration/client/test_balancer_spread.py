@@ -98,5 +98,7 @@ def test_a_balancer_reports_invalid_weights_and_an_empty_service(petcd_client, c
         assert (balancer.state, balancer.error) == ("running", None)
         assert balancer.skipped == ["services/web/b"]
         assert caplog.text.count("'services/web/b' counts as weight 0") == 1
-        with pytest.warns(RuntimeWarning, match="without `with`"):
-            balancer.using()
+        with balancer.using():
+            pass
+        balancer.using()
+        assert caplog.text.count("using() was never used") == 1

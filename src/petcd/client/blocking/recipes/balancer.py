@@ -22,7 +22,6 @@ from math import inf
 from random import Random
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
-from warnings import warn
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
@@ -32,6 +31,7 @@ from petcd.client.blocking.recipes.service import Service
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.results import KeyValue
+from petcd.client.unused import Unused
 
 if TYPE_CHECKING:
     from petcd.client.blocking.lifecycle import Status
@@ -135,17 +135,6 @@ class _Rotation:
                 del self._levels[before]
 
 
-class _Block:
-    """Warns if the result of `Balancer.using` is discarded without a `with` block."""
-
-    is_entered = False
-
-    def __del__(self) -> None:
-        if not self.is_entered:
-            message = "Balancer.using() does nothing without `with`; use `with` or call pick()"
-            warn(message, RuntimeWarning, stacklevel=2)
-
-
 class Balancer(Stateful):
     """A client-side load balancer, returned by `Registry.balancer`.
 
@@ -229,11 +218,11 @@ class Balancer(Stateful):
                     print(service.address)
             ```
         """
-        return self._using(_Block())
+        return self._using(Unused("using()", "use it in a `with` statement, or call pick()"))
 
     @contextmanager
-    def _using(self, block: _Block) -> Iterator[Service]:
-        block.is_entered = True
+    def _using(self, unused: Unused) -> Iterator[Service]:
+        unused.dismiss()
         with self._locked():
             service = self._next()
             picker = self._picker
