@@ -48,11 +48,10 @@ _DENSITY_MIN: Final = 0.5
 _LEAF_RATIO_MAX: Final = 1.55
 # The pages of the trees' roots and of the rows that count as no data.
 _FIXED_BYTES: Final = 128 << 10
-# The last quota leaves this part of the pages free for tombstones, and room for this many commits
-# like the last one, which can run before the alarm takes effect. A fixed margin would stop a small
-# database on a disk that still has room for many of its writes.
-_MARGIN_PART: Final = 16
-_MARGIN_COMMITS: Final = 4
+# The last quota leaves this part of the pages free, for tombstones and for the writes that Raft has
+# already accepted. A fixed margin would stop a small database on a disk that still has room for
+# many of its writes, and so would a margin that follows the size of a delayed commit.
+_MARGIN_PART: Final = 12
 # The last quota does not apply while the data can still double, and a large commit fits.
 _COMMIT_BYTES: Final = 32 << 20
 
@@ -72,7 +71,6 @@ class FileSpace:
     """
 
     __slots__ = (
-        "_grown_bytes",
         "_has_holes",
         "_quota_bytes",
         "_tried_live_bytes",
@@ -90,7 +88,7 @@ class FileSpace:
     def __init__(self, data_bytes: int) -> None:
         self.data_bytes = data_bytes
         self.live_bytes = self.manifest_bytes = self.file_bytes = self.map_bytes = 0
-        self.overflow_bytes = self._unpackable_bytes = self._grown_bytes = 0
+        self.overflow_bytes = self._unpackable_bytes = 0
         self._has_holes = True
         self.disk = Disk()
         self.limit_bytes = NO_LIMIT
@@ -104,8 +102,6 @@ class FileSpace:
 
     def note_pages(self, *, live_bytes: int, manifest_bytes: int, overflow_bytes: int) -> None:
         """Record the pages in use, after `data_bytes` has been updated."""
-        is_commit = self.live_bytes > 0 and self._unpackable_bytes != NO_LIMIT
-        self._grown_bytes = max(0, live_bytes - self.live_bytes) if is_commit else 0
         self.live_bytes, self.manifest_bytes = live_bytes, manifest_bytes
         self.overflow_bytes = overflow_bytes
         self._unpackable_bytes = min(self._unpackable_bytes, self._excess_bytes())
@@ -167,10 +163,7 @@ class FileSpace:
             max(pages_bytes - self.live_bytes, quota_bytes // _FLOOR_PART - self.in_use_bytes()),
         )
         # The margin is below what a copy leaves free (`DiskSpace`), so no copy raises an alarm.
-        margin_bytes = min(
-            reserve_bytes(total_bytes) * 3 // 8,
-            self.live_bytes // _MARGIN_PART + _MARGIN_COMMITS * self._grown_bytes,
-        )
+        margin_bytes = min(reserve_bytes(total_bytes) * 3 // 8, self.live_bytes // _MARGIN_PART)
         end_bytes = self.file_bytes + disk.free_bytes + disk.privileged_bytes
         last_bytes = (
             min(end_bytes, self.limit_bytes, self.map_bytes) - self.live_bytes - margin_bytes
