@@ -63,7 +63,11 @@ LONG_FIRST = (
 # Long tests whose scenario also runs with another version or in another phase. To keep CI short, a
 # phase runs the tests whose IDs start with these prefixes only with `--extended`.
 EXTENDED = {
-    WHEEL: ("conformance/test_article.py::test_on_three_members[flags",),
+    WHEEL: (
+        "conformance/test_article.py::test_on_three_members[flags",
+        "conformance/test_dns_consumers.py::test_haproxy_uses_every_instance[2000",
+        "conformance/test_pytest_versions.py::test_the_plugin_affects_only_its_users[extended",
+    ),
     ROBUSTNESS: (
         "robustness/test_migration.py::test_a_cluster_moves_to_petcd_and_back_member_by_member[3.6",
         "robustness/test_colliding_ids.py",

@@ -20,6 +20,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from petcd.tools.dns_server.service import NameServer
 
+TTL_S_MAX = 2**31 - 1
+"""The largest DNS TTL (RFC 2181)."""
 SKYDNS_NEGATIVE_TTL_S = 30
 """How long resolvers may cache a "no such record" response for a SkyDNS zone. CoreDNS uses this TTL
 too."""
@@ -31,6 +33,8 @@ def run(session: Session) -> None:
 
     import dns.name
 
+    from petcd.server.config.flag_texts import ConfigError
+    from petcd.server.process.file_descriptors import connections_max
     from petcd.tools.dns_server.mirror import Source
     from petcd.tools.dns_server.records import BadRecord, of_service, of_skydns
     from petcd.tools.dns_server.service import NameServer
@@ -40,6 +44,8 @@ def run(session: Session) -> None:
     if session.args:
         raise CommandError(BAD_ARGUMENTS, "dns takes no arguments, only flags")
     address, ttl_s = _address(flags.string("listen-addr")), seconds(session, "ttl")
+    if ttl_s > TTL_S_MAX:
+        raise CommandError(BAD_ARGUMENTS, f"--ttl must be at most {TTL_S_MAX}s")
     if flags.integer("stale") < 0:
         raise CommandError(BAD_ARGUMENTS, "--stale must not be negative")
     prefix, path = flags.string("prefix"), flags.string("skydns-path").rstrip("/") + "/"
@@ -56,7 +62,8 @@ def run(session: Session) -> None:
             names.insert(0, flags.string("domain"))
             zones = {domain: ttl_s, **zones}
             sources.insert(0, Source(prefix, partial(of_service, prefix, domain, ttl_s)))
-    except BadRecord as error:
+        sockets_max = connections_max()
+    except (BadRecord, ConfigError) as error:
         raise CommandError(BAD_ARGUMENTS, str(error)) from None
     if not sources:
         raise CommandError(BAD_ARGUMENTS, "no zones to serve; set --domain or --skydns-zones")
@@ -68,6 +75,7 @@ def run(session: Session) -> None:
             domain=domain,
             address=address,
             stale_s=flags.seconds("stale"),
+            sockets_max=sockets_max,
             report=session.console.error_line,
         )
         _serve(server, ", ".join(dict.fromkeys(names)), session.console)
