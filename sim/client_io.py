@@ -169,6 +169,9 @@ class SimIo(Io):
         """Return `now`, which continues while the process is paused."""
         return self.now()
 
+    def identity(self) -> bytes:
+        return b"sim:1"
+
     def random(self) -> float:
         """Return a seeded random number."""
         return self._random.random()

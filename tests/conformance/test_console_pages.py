@@ -2,6 +2,8 @@
 
 import base64
 import json
+import os
+import socket
 import tarfile
 import time
 from collections.abc import Iterator
@@ -132,6 +134,9 @@ def test_locks_among_many_keys_and_the_revocation_of_a_holder(
     page.see(f"x/writers/{holder}", "dialog")
     page.click("Revoke", "dialog button")
     page.see(waiter, f"{LOCKS} .holders")
+    with petcd_client.lock("named", ttl=300):
+        page.click("Refresh")
+        page.see(f"{socket.gethostname()}:{os.getpid()}", f"{LOCKS} .holders")
 
 
 def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(

@@ -50,7 +50,7 @@ def run(session: Session) -> None:
     renderer = Renderer(session.console, wanted, noop=flags.boolean("noop"))
     with _exit_codes(), _open_reader(session, keys, outage) as reader:
         if flags.boolean("onetime") or flags.boolean("noop"):
-            if failed := renderer.update(reader.read()):
+            if failed := renderer.update(reader.read(), reader.revisions):
                 raise CommandError(ERROR, f"{failed} of the files could not be updated")
             return
         interval_s, debounce_s = flags.seconds("interval"), flags.seconds("debounce")

@@ -182,7 +182,11 @@ class FailedPrecondition(ClientError):
 
 
 class Aborted(ClientError):
-    """The operation was aborted and can be retried."""
+    """The operation was aborted and can be retried.
+
+    As the `error` of a recipe, it means that the application's task, health check or callback has
+    failed. `__cause__` holds the exception, if there was one.
+    """
 
     code = 10
 
@@ -306,6 +310,13 @@ def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:
 def invalid(message: str) -> InvalidArgument:
     """Build the error for a request that the client rejects without sending it."""
     return InvalidArgument(message, unprocessed=True)
+
+
+def callback_failed(what: str, cause: BaseException) -> Aborted:
+    """Build the `error` of a recipe in which `what`, a function of the application, has raised."""
+    error = Aborted(f"raised {cause!r:.200}").during(what)
+    error.__cause__ = cause
+    return error
 
 
 def out_of_time(message: str, unprocessed: bool, endpoint: str = "") -> DeadlineExceeded:

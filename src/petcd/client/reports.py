@@ -1,4 +1,4 @@
-"""Result types of the administration API: members, status, alarms, hashes, permissions, leases."""
+"""Result types that describe members, status, alarms, hashes, permissions, leases and locks."""
 
 from __future__ import annotations
 
@@ -8,6 +8,25 @@ from typing import Literal
 Access = Literal["read", "write", "readwrite"]
 ConnectionState = Literal["connected", "disconnected", "closed"]
 """The value of `client.state`, and the argument of a connection listener."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LockHolder:
+    """A holder of a lock, as returned by `Lock.holders`.
+
+    Attributes:
+        host: The holder's host name. `None` if its client does not record it, as in Go.
+        pid: The holder's process ID, or `None` if `host` is.
+        key: The key that represents the holder.
+        lease: The ID of the key's lease, or 0 if it has none.
+        token: The holder's fencing token.
+    """
+
+    host: str | None
+    pid: int | None
+    key: str
+    lease: int
+    token: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,17 +6,20 @@ they follow no redirects and use no proxies.
 
 from __future__ import annotations
 
+import os
 import shlex
 import socket
 import string
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import ExitStack, suppress
 from http.client import HTTPConnection, HTTPSConnection
 from threading import Thread
 from urllib.parse import quote, urlsplit
 
 from petcd.base.go_text.numbers import is_digits
+from petcd.base.process_trees import kill_tree
 from petcd.base.saved_text import to_os
 from petcd.client.endpoint import AddressError, split_host_port
 
@@ -101,14 +104,33 @@ def command_check(text: str) -> Check:
     if not words:
         raise ValueError("the command is empty")
 
-    def check() -> bool:
-        quiet = subprocess.DEVNULL
-        done = subprocess.run(
-            words, stdin=quiet, stdout=quiet, stderr=quiet, timeout=TIMEOUT_S, check=False
-        )
-        return done.returncode == 0
+    return lambda: _run(words) == 0
 
-    return check
+
+def _run(words: list[str]) -> int:
+    """Return a command's exit code. At the timeout, kill all its processes and raise."""
+    with ExitStack() as cleanup:
+        process = _start(words, subprocess.DEVNULL)
+        # Signals to this process's group do not reach the command's session. If this process is
+        # killed, a shell therefore sees the end of its input and kills the command.
+        with suppress(OSError):  # A container may have no shell.
+            script = f"read _; kill -s KILL -- -{process.pid}"
+            watchdog = cleanup.enter_context(_start(["/bin/sh", "-c", script], subprocess.PIPE))
+            cleanup.callback(watchdog.kill)
+        try:
+            return process.wait(TIMEOUT_S)
+        finally:
+            if process.returncode is None:
+                kill_tree(process.pid)
+                process.wait()
+                with suppress(ChildProcessError):  # Process 1 of a container inherits the orphans.
+                    while True:
+                        os.waitpid(-process.pid, 0)
+
+
+def _start(words: list[str], stdin: int) -> subprocess.Popen[bytes]:
+    quiet = subprocess.DEVNULL
+    return subprocess.Popen(words, stdin=stdin, stdout=quiet, stderr=quiet, start_new_session=True)
 
 
 CHECKS: dict[str, Callable[[str], Check]] = {

@@ -29,6 +29,7 @@ from petcd.wire.kv import (
     RangeResponse,
     TxnResponse,
 )
+from petcd.wire.lease import LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
 from petcd.wire.lock_queue import first_waiter, join_request, joined_at, waiter_key
 from petcd.wire.queue_position import Predecessors, decode_predecessors, predecessors_request
 from petcd.wire.watch import FilterType, WatchCreateRequest
@@ -72,6 +73,12 @@ class Waiter:
     def read(self) -> RangeResponse:
         """Read the waiter's own key. The response is empty if the key was deleted."""
         return read(self._channel, RangeRequest(key=self.key))
+
+    def has_lease(self, timeout_s: float) -> bool:
+        """Return whether the waiter's lease still exists. Raises ClientError."""
+        request = LeaseTimeToLiveRequest(ID=self._lease_id).encode()
+        body = self._channel.unary(methods.LEASE_TIME_TO_LIVE, request, timeout_s, repeatable=True)
+        return LeaseTimeToLiveResponse.decode(body).TTL >= 0
 
     def _predecessors(self, request: bytes) -> Predecessors:
         ahead = decode_predecessors(self._channel.unary(methods.TXN, request, repeatable=True))

@@ -12,11 +12,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import groupby
+from math import inf
 from operator import attrgetter
 
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
+from petcd.client.blocking.relisting import current_revision
 from petcd.client.blocking.watcher import Watcher
+from petcd.client.errors import TRANSIENT
 from petcd.tools import ToolError
 from petcd.wire.kv import (
     DeleteRangeRequest,
@@ -33,6 +36,7 @@ from petcd.wire.ranges import prefix_end
 from petcd.wire.watch import WatchCreateRequest
 
 PAGE_KEYS = 1_000
+RETRY_S = 1.0
 BATCH_BYTES = 1 << 20
 """The maximum total size of the values in one transaction, which stays below the server's default
 request size limit of 1.5 MiB."""
@@ -41,11 +45,17 @@ request size limit of 1.5 MiB."""
 class Mirror:
     """Writes the keys with `prefix` to the cluster at `channel`, under `new_prefix`.
 
-    `total` counts the puts and deletes that were applied.
+    `total` counts the puts and deletes that were applied. `waiting_for` is "source" or
+    "destination" while the mirror needs a response from that cluster, and otherwise "".
     """
 
     def __init__(self, channel: Channel, ops_max: int, *, prefix: bytes, new_prefix: bytes) -> None:
         self.total = 0
+        self.waiting_for = "source"
+        self._highest = 0
+        """The highest revision that the source is known to have reached."""
+        self._is_ahead = False
+        """Whether the source member is below `_highest`: it lags, or was rolled back."""
         self._channel = channel
         self._ops_max = max(ops_max, 1)
         self._prefix, self._new_prefix = prefix, new_prefix
@@ -66,8 +76,8 @@ class Mirror:
     def follow(self, source: Channel, revision: int) -> None:
         """Mirror all changes from `revision` on. Raises ToolError if the watch is canceled."""
         key, end = self._range
-        watcher = Watcher(source, persistent=True)
-        watcher.create(
+        watcher = Watcher(source, persistent=True, on_break=self._broke)
+        watch = watcher.create(
             WatchCreateRequest(
                 key=key,
                 range_end=end,
@@ -77,12 +87,38 @@ class Mirror:
                 progress_notify=True,
             )
         )
+        watch.on_created = self._created
         while True:
-            for update in watcher.wait():
+            updates = watcher.wait()
+            while self._is_ahead:
+                self._check_history(source)
+            for update in updates:
+                self._highest = max(self._highest, update.header.revision)
                 for _, events in groupby(update.events or (), attrgetter("kv.mod_revision")):
                     self._write(self._operation(event) for event in events)
                 if update.canceled:
                     raise ToolError(update.reason)
+
+    def _broke(self, cause: str) -> None:
+        self.waiting_for = "source"
+
+    def _created(self, revision: int) -> None:
+        self._is_ahead, self._highest = 0 < revision < self._highest, max(self._highest, revision)
+        self.waiting_for = "source" if self._is_ahead else ""
+
+    def _check_history(self, source: Channel) -> None:
+        """Raise ToolError if the source has lost revisions: the watch would skip their reuse."""
+        try:
+            revision = current_revision(source, self._range[0], inf)
+        except TRANSIENT:
+            source.io.sleep(RETRY_S)
+            return
+        if revision < self._highest:
+            raise ToolError(
+                f"the source went back from revision {self._highest} to {revision}, as after a "
+                "restore; run make-mirror again without --rev to copy its keys"
+            )
+        self._created(revision)
 
     def _operation(self, event: Event) -> RequestOp:
         assert event.kv is not None
@@ -110,5 +146,7 @@ class Mirror:
 
     def _send(self, ops: list[RequestOp]) -> None:
         request = TxnRequest(success=ops).encode()
+        before, self.waiting_for = self.waiting_for, "destination"
         self._channel.unary(methods.TXN, request, repeatable=True)
+        self.waiting_for = before
         self.total += len(ops)

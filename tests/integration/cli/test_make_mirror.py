@@ -12,6 +12,7 @@ from petcd.client.errors import NO_LEADER
 from petcd.tools import ToolError
 from petcd.tools.mirror import Mirror
 from petcd.wire.header import ResponseHeader
+from petcd.wire.kv import RangeResponse
 from petcd.wire.watch import WatchRequest, WatchResponse
 
 
@@ -47,7 +48,8 @@ from petcd.cli.ctl import make_mirror
 from petcd.cli.ctl.console import Console
 make_mirror.PROGRESS_S = 0
 streams = [stream.buffer for stream in (sys.stdin, sys.stdout, sys.stderr)]
-make_mirror._show_progress(SimpleNamespace(console=Console(*streams)), SimpleNamespace(total=1))
+mirror = SimpleNamespace(total=1, waiting_for="")
+make_mirror._show_progress(SimpleNamespace(console=Console(*streams)), mirror)
 """
 
 
@@ -59,3 +61,32 @@ def test_a_mirror_exits_silently_when_its_stdout_is_closed() -> None:
     )
     os.close(writer)
     assert (ended.returncode, ended.stderr) == (141, b"")
+
+
+@pytest.mark.parametrize(("current", "end"), [(4, "went back from revision 9 to 4"), (9, "enough")])
+def test_a_mirror_stops_at_a_restored_source_but_not_at_a_lagging_member(
+    serve, current: int, end: str
+) -> None:
+    revisions, waits = [4, 9], []
+
+    def watch(call) -> None:
+        def on_message(body: bytes) -> None:
+            waits.append(mirror.waiting_for)
+            header = ResponseHeader(revision=revisions.pop())
+            call.send(WatchResponse(header=header, created=True).encode())
+            if revisions:
+                call.finish(14, NO_LEADER)
+            else:
+                call.send(WatchResponse(canceled=True, cancel_reason="enough").encode())
+
+        call.on_message = on_message
+
+    read = RangeResponse(header=ResponseHeader(revision=current)).encode()
+    server = serve().stream(methods.WATCH, watch)
+    server.unary(methods.RANGE, lambda call, body: call.reply(read))
+    channel = Channel(endpoints=[server.start().endpoint])
+    mirror = Mirror(channel, 1, prefix=b"", new_prefix=b"")
+    with pytest.raises(ToolError, match=end):
+        mirror.follow(channel, 10)
+    channel.close()
+    assert waits == ["source", "source"] and bool(mirror.waiting_for) == (current == 4)

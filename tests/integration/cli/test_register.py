@@ -104,6 +104,8 @@ def test_each_health_change_is_reported_once() -> None:
         (["web", "a:80", "--metadata=[1]"], "metadata must be an object"),
         (["web", "a:80", "--metadata=" + "[" * 100_000], ""),  # Python's text varies by version.
         (["web", "a:80", '--metadata={"weight": NaN}'], "metadata cannot be stored as JSON"),
+        (["web", "a:80", '--metadata={"a": 1, "a": 2}'], "metadata sets 'a' twice"),
+        (["web", "a:80", "--ttl=2500ms"], "--ttl must be a whole number of seconds"),
         (["--file=/no/such/file"], "/no/such/file: No such file or directory"),
     ],
 )
@@ -147,6 +149,11 @@ def test_a_weight_that_balancers_cannot_use_is_reported(tmp_path: Path, text: st
 def test_dates_times_and_leading_zeros_stay_as_written(tmp_path: Path) -> None:
     metadata = metadata_of(tmp_path, "built: 2024-01-31, at: 12:30, rack: 010, cores: 8")
     assert metadata == {"built": "2024-01-31", "at": "12:30", "rack": "010", "cores": 8}
+
+
+def test_a_metadata_key_that_json_would_change_is_rejected(tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match="the key True is not a string"):
+        metadata_of(tmp_path, "on: call")
 
 
 def test_a_forgotten_dash_does_not_drop_a_service(tmp_path: Path) -> None:

@@ -56,7 +56,9 @@ class Trial(ExitStack):
         self.client = self.enter_context(server.client(namespace=next(NAMESPACES), timeout=WAIT_S))
         self.kind, self.calls = kind, []
         self.arguments = {
-            name: self.recorder(value) if name in ("on_lost", "task", "check") else value
+            name: self.recorder(value)
+            if name in ("on_lost", "task", "check", "on_change")
+            else value
             for name, value in arguments.items()
         }
 
@@ -174,8 +176,26 @@ def checked_again(trial: Trial) -> bool:
 
 
 def cached(trial: Trial) -> bool:
-    trial.client["second"] = ""
+    trial.client["second"] = "1"
     return "second" in trial.use()
+
+
+def cached_number(trial: Trial) -> bool:
+    trial.client[key := trial.arguments.setdefault("prefix", "first")] = "1"
+    return trial.use()[key] == 1
+
+
+def told_of_change(trial: Trial) -> bool:
+    key = trial.arguments.setdefault("prefix", "first")
+    trial.use()
+    trial.client[key] = "1"
+    return wait_until(lambda: trial.calls) == ["second"]
+
+
+def omits_bad_value(trial: Trial) -> bool:
+    trial.arguments["codec"] = petcd.JSON
+    trial.client[trial.arguments.setdefault("prefix", "first")] = "{"
+    return not trial.use()
 
 
 def picks(trial: Trial) -> list:
@@ -217,6 +237,10 @@ CASES = {
     ),
     "lease timeout": Case(0, timedelta(seconds=WAIT_S), granted),
     "cache prefix": Case("first", "second", cached),
+    "cache codec": Case(None, petcd.JSON, cached_number),
+    "election codec": Case(None, petcd.JSON, lambda trial: trial.stored()[0].value == '""'),
+    "on_change": Case("first", "second", told_of_change),
+    "keep_last_good": Case(False, True, omits_bad_value),
     "balancer name": Case("first", "second", lambda trial: picks(trial)[0].name == "second"),
 }
 BASE = {"name": "first", "address": "a:1", "seats": 1, "count": 1, "ttl": 60, "after": 0}

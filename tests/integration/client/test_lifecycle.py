@@ -41,6 +41,12 @@ def users():
             yield root, app
 
 
+def test_a_watch_shows_a_denial_before_its_first_read(users) -> None:
+    root, app = users
+    root.users.revoke("app", "app")
+    assert isinstance(app.watch("key").error, errors.PermissionDenied)
+
+
 def test_every_object_shows_a_denial_and_recovers_from_it(users) -> None:
     root, app = users
     rivals = [root.lock(name, ttl=300) for name in ("cron", "election")]

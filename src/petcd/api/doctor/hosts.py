@@ -15,10 +15,11 @@ from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
-from subprocess import TimeoutExpired, run
+from subprocess import PIPE, Popen, TimeoutExpired
 
 from petcd.api.doctor.survey import Survey
 from petcd.base.go_text.redaction import redact_urls
+from petcd.base.process_trees import kill_tree
 
 TIMEOUT_S = 40  # An overloaded host is slow, and its output shows the cause.
 LINES_MAX = 4
@@ -92,12 +93,17 @@ def _run(user: str, host: str) -> str:
     command = ["ssh", "-ax", *(f"-o{each}" for each in _OPTIONS.split()), "-l", user, host, "sh"]
     script = f"echo {_START}{_SCRIPT}".encode()
     try:
-        ended = run(command, input=script, capture_output=True, timeout=TIMEOUT_S)
+        with Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE) as ssh:
+            try:
+                streams = ssh.communicate(script, TIMEOUT_S)
+            finally:
+                if ssh.returncode is None:
+                    kill_tree(ssh.pid)  # including the user's ProxyCommand
     except TimeoutExpired:
         return f"SSH did not finish within {TIMEOUT_S}s"
     except OSError as error:
         return f"cannot run ssh: {error.strerror}"
-    output, errors = (each.decode(errors="replace") for each in (ended.stdout, ended.stderr))
+    output, errors = (each.decode(errors="replace") for each in streams)
     if "ActiveState=" in output:
         return output.partition(_START)[2]
     if "IDENTIFICATION HAS CHANGED" in errors:

@@ -10,6 +10,8 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import Ownership, acquired, ignore_signals
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import INT, Flag
+from petcd.client.errors import ClientError
+from petcd.client.identity import own_identity
 
 DEFAULT_TTL_S = 60  # used if --ttl is zero or negative
 
@@ -23,7 +25,7 @@ def run(session: Session) -> None:
 
     ttl_s = session.flags.integer("ttl")
     with acquired(
-        session, b"", ttl_s if ttl_s > 0 else DEFAULT_TTL_S, "mutex: session is expired"
+        session, own_identity(), ttl_s if ttl_s > 0 else DEFAULT_TTL_S, "mutex: session is expired"
     ) as ownership:
         if len(session.args) > 1:
             _run_command(session, ownership)
@@ -35,6 +37,7 @@ def _hold(session: Session, ownership: Ownership) -> None:
     found = ownership.waiter.read()
     if not found.kvs:
         raise CommandError(ERROR, "lock lost on init")
+    found.kvs[0].value = b""  # Scripts expect the output of etcd's command, which stores no value.
     session.printer.get(found)
     session.console.flush()
     if not ownership.hold():
@@ -45,17 +48,37 @@ def _run_command(session: Session, ownership: Ownership) -> None:
     """Run the user's command while holding the lock.
 
     etcdctl ignores SIGINT and SIGTERM meanwhile, so that it does not release the lock before the
-    command has exited.
+    command has exited. It fails if the lease was lost. A deleted key is only reported, because a
+    command may delete ETCD_LOCK_KEY to release the lock early.
     """
     ignore_signals()
     variables = {
         "ETCD_LOCK_KEY": os.fsdecode(ownership.waiter.key),
         "ETCD_LOCK_REV": str(ownership.waiter.revision),
     }
+    is_running, is_lost = True, False
+
+    def report_loss() -> None:
+        nonlocal is_lost
+        is_lost = True
+        if is_running:
+            session.console.error_line(
+                "Warning: the lock is lost, but the command is still running"
+            )
+
+    ownership.on_loss(report_loss)
     try:
         run_command(session.args[1:], variables)
     except Failed as failure:
         raise CommandError(failure.code, str(failure)) from None
+    finally:
+        is_running = False
+    try:  # After a pause of this process, the other threads may not have noticed the loss yet.
+        has_lease = ownership.waiter.has_lease(session.timeout_s)
+    except ClientError:
+        has_lease = not is_lost
+    if not has_lease:
+        raise CommandError(ERROR, "session expired")
 
 
 LOCK = Command(
@@ -70,7 +93,10 @@ command's environment contains ETCD_LOCK_KEY and ETCD_LOCK_REV. ETCD_LOCK_REV is
 that increases with each holder: a service that remembers the highest token can reject requests
 from a client that has lost the lock without noticing.
 
-If the holder crashes or is disconnected, the lock is released after --ttl seconds.""",
+If the holder crashes or is disconnected, the lock is released after --ttl seconds. If that happens
+while the command runs, the exit code is not 0.
+
+`etcdctl elect -l <name>` shows the holder's host name and process ID.""",
     (
         ("% lock backup", "hold the lock until Ctrl-C"),
         ("% lock backup -- make -C /srv backup", "hold the lock while a command runs"),

@@ -59,10 +59,15 @@ def _destination(session: Session) -> Session:
 
 def _show_progress(session: Session, mirror: Mirror) -> None:
     while True:
+        before = mirror.total, mirror.waiting_for
         sleep(PROGRESS_S)
         try:
             session.console.line(str(mirror.total))
             session.console.flush()
+            if (cluster := mirror.waiting_for) and before == (mirror.total, cluster):
+                session.console.error_line(
+                    f"Warning: not mirroring: the {cluster} does not respond"
+                )
         except BrokenPipeError:
             # Exit with the code that shells report for a process killed by SIGPIPE. This thread
             # cannot use the real signal, because only the main thread can restore the signal's

@@ -16,6 +16,7 @@ import signal
 from _thread import start_new_thread
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from select import select
 from types import FrameType
 
 from petcd.cli.ctl.exits import ERROR, CommandError
@@ -53,10 +54,14 @@ class Wakeup:
         """Wake the current or next call of `wait`."""
         os.write(self._write_fd, b"\0")
 
-    def wait(self) -> None:
-        """Block until another thread wakes this one or a signal arrives."""
-        if os.read(self._read_fd, 1) != b"\0":
+    def wait(self, timeout_s: float | None = None) -> bool:
+        """Block until `wake`, a signal or the timeout. Return whether `wake` was the cause."""
+        if timeout_s is not None and not select([self._read_fd], [], [], timeout_s)[0]:
+            return False
+        is_woken = os.read(self._read_fd, 1) == b"\0"
+        if not is_woken:
             self.is_interrupted = True
+        return is_woken
 
     @staticmethod
     def restore_signals() -> None:
@@ -78,7 +83,24 @@ class Ownership:
 
         Return True after SIGINT or SIGTERM, and False if the waiter's key or its lease was lost.
         """
+        self._watch_key()
+        self._wakeup.wait()
+        return self._wakeup.is_interrupted
+
+    def on_loss(self, callback: Callable[[], None]) -> None:
+        """Call `callback` in another thread once the key or its lease is lost."""
+
+        def wait() -> None:
+            while not self._wakeup.wait():
+                pass
+            callback()
+
+        self._watch_key()
+        start_new_thread(wait, ())
+
+    def _watch_key(self) -> None:
         channel, key, wake = dedicated_channel(self._session), self.waiter.key, self._wakeup.wake
+        channel.log = silent
 
         def watch() -> None:
             with suppress(ClientError):  # if this watch fails, renewals still detect lease expiry
@@ -86,8 +108,6 @@ class Ownership:
                 wake()
 
         start_new_thread(watch, ())
-        self._wakeup.wait()
-        return self._wakeup.is_interrupted
 
 
 def ignore_signals() -> None:

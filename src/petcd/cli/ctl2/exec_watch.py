@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 from collections.abc import Sequence
+from contextlib import suppress
 
 from petcd.cli.ctl2.exits import BAD_ARGUMENTS, ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session
@@ -16,10 +17,11 @@ from petcd.client.v2.keys import Event
 
 
 class Children:
-    """The running child processes. A SIGCHLD handler reaps those that have exited."""
+    """The running child processes. A SIGCHLD handler reaps them, and reports their failures."""
 
     def __init__(self) -> None:
-        self._running: list[subprocess.Popen[bytes]] = []
+        self._running: dict[subprocess.Popen[bytes], str] = {}
+        """The index of the change that each child handles."""
         signal.signal(signal.SIGCHLD, lambda number, frame: self._reap())
 
     def start(self, command: Sequence[str], env: dict[str, str]) -> None:
@@ -28,11 +30,19 @@ class Children:
             child = subprocess.Popen(command, stdin=subprocess.DEVNULL, env=env)
         except OSError as error:
             raise CommandFailed(_not_started(command[0], error), ERROR) from None
-        self._running.append(child)
-        self._reap()  # the child may have exited before it was added to the list
+        except ValueError:  # The key or the value contains a NUL character.
+            raise CommandFailed(f"fork/exec {command[0]}: invalid argument", ERROR) from None
+        self._running[child] = env["ETCD_WATCH_MODIFIED_INDEX"]
+        self._reap()  # the child may have exited before it was recorded
 
     def _reap(self) -> None:
-        self._running = [child for child in self._running if child.poll() is None]
+        # The handler can interrupt this loop or a buffered write, so use `pop` and `os.write`.
+        for child in list(self._running):
+            code = child.poll()
+            if code is not None and (index := self._running.pop(child, None)) and code:
+                how = f"exit status {code}" if code > 0 else f"signal {-code}"
+                with suppress(OSError):
+                    os.write(2, f"The command failed for index {index}: {how}\n".encode())
 
 
 def _not_started(program: str, error: OSError) -> str:

@@ -53,10 +53,14 @@ def name_of(session: Session, what: str) -> str:
 
 
 def seconds(session: Session, name: str) -> int:
-    """Return a duration flag in whole seconds. Raises CommandError if it is less than 1s."""
-    value = int(session.flags.seconds(name))
+    """Return a duration flag. Raises CommandError unless it is 1 or more whole seconds."""
+    exact = session.flags.seconds(name)
+    value = int(exact)
     if value < 1:
         raise CommandError(BAD_ARGUMENTS, f"--{name} must be at least 1s")
+    if value != exact:
+        text = f"--{name} must be a whole number of seconds, such as {value}s or {value + 1}s"
+        raise CommandError(BAD_ARGUMENTS, text)
     return value
 
 

@@ -19,10 +19,13 @@ from petcd.cli.ctl.waiting import Wakeup
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import DURATION, STRING, Flag
 from petcd.cli.recipes.cluster import open_client, seconds
-from petcd.client.blocking.recipes.registry import CHECK_S
+from petcd.client.blocking.recipes.registry import CHECK_S, Registration, check_metadata
+from petcd.client.errors import Aborted
 from petcd.tools.health_checks import CHECKS, Check
 
 FIELDS = {"name", "address", "metadata", *CHECKS}
+POLL_S = 0.5
+"""How often the states of the registrations are read, which makes no request."""
 
 
 class ServiceSpec(NamedTuple):
@@ -51,7 +54,7 @@ def parse_service(fields: object) -> ServiceSpec:
     if isinstance(metadata.get("weight"), str):
         metadata = {**metadata, "weight": _number(metadata["weight"])}
     try:
-        json.dumps(metadata, allow_nan=False)
+        check_metadata(metadata)
     except (ValueError, TypeError) as error:
         raise ValueError(f"metadata cannot be stored as JSON: {error}") from None
     checks = [make(fields[kind]) for kind, make in CHECKS.items() if fields.get(kind)]
@@ -96,7 +99,9 @@ def services_of(session: Session) -> list[ServiceSpec]:
     try:
         if not path:
             own = {kind: from_os(flags.string(kind)) for kind in CHECKS}
-            metadata = json.loads(from_os(flags.string("metadata")) or "{}")
+            metadata = json.loads(
+                from_os(flags.string("metadata")) or "{}", object_pairs_hook=_unique
+            )
             return [
                 parse_service({"name": args[0], "address": args[1], "metadata": metadata, **own})
             ]
@@ -113,6 +118,15 @@ def services_of(session: Session) -> list[ServiceSpec]:
     except (ValueError, TypeError, RecursionError, yaml.YAMLError) as error:
         text = " ".join(str(error).split())
         raise CommandError(BAD_ARGUMENTS, f"{where}{text}") from None
+
+
+def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for key, value in pairs:
+        if key in found:
+            raise ValueError(f"metadata sets {key!r} twice")
+        found[key] = value
+    return found
 
 
 def reporting(service: ServiceSpec, report: Callable[[str], None]) -> Check | None:
@@ -137,7 +151,9 @@ def reporting(service: ServiceSpec, report: Callable[[str], None]) -> Check | No
 
 
 def run(session: Session) -> None:
-    services, ttl, every = services_of(session), seconds(session, "ttl"), seconds(session, "every")
+    services, ttl = services_of(session), seconds(session, "ttl")
+    if (every := session.flags.seconds("every")) < 1:
+        raise CommandError(BAD_ARGUMENTS, "--every must be at least 1s")
     prefix, report = from_os(session.flags.string("prefix")), session.console.error_line
     for one in services:
         if problem := weight_problem(one.metadata):
@@ -150,6 +166,7 @@ def run(session: Session) -> None:
         # cannot interrupt a registration halfway, and every registered service is deregistered on
         # exit.
         wakeup = Wakeup()
+        registrations = []
         for one in services:
             if wakeup.is_interrupted:
                 break
@@ -161,8 +178,26 @@ def run(session: Session) -> None:
                 check=reporting(one, report),
                 every=CHECK_S if one.check is None else every,
             )
-            registered.enter_context(registration)
-        wakeup.wait()
+            registrations.append(registered.enter_context(registration))
+        _report_errors(registrations, wakeup, report)
+
+
+def _report_errors(
+    registrations: list[Registration], wakeup: Wakeup, report: Callable[[str], None]
+) -> None:
+    """Report each new kind of cluster error and each recovery, until a signal arrives."""
+    reported: dict[Registration, set[type]] = {each: set() for each in registrations}
+    while not wakeup.is_interrupted:
+        for each, kinds in reported.items():
+            what, error = f"{each.service.name} at {each.service.address}", each.error
+            if error is None:
+                if kinds and each.is_registered:
+                    report(f"{what} is registered again")
+                    kinds.clear()
+            elif type(error) not in (*kinds, Aborted):  # `reporting` covers the health check.
+                report(f"{what} may not be registered, retrying: {error}")
+                kinds.add(type(error))
+        wakeup.wait(POLL_S)
 
 
 REGISTER = Command(
@@ -173,8 +208,8 @@ Registers services until Ctrl-C or SIGTERM, then deregisters them.  Applications
 through the Python client's registry, and Go gRPC clients through the target services/<name>.
 
 With a health check (--http, --tcp or --command), a service is registered only while the check
-passes.  A check times out after 3 seconds.  If this process is killed, its services expire after
---ttl.
+passes.  A check times out after 3 seconds, which kills a command and its child processes.  If this
+process is killed, its services expire after --ttl.
 
 --file takes a list of services with the fields name, address, metadata, http, tcp and command:
 

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from petcd.client.aio.connection import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, Connection, connect_any
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import ClientError
+from petcd.client.identity import own_identity
 from petcd.client.lease_clock import lease_time
 from petcd.transport.dialing import Dialer
 from petcd.transport.name_lookups import run_in_thread
@@ -109,6 +110,10 @@ class Io:
     def now(self) -> float:
         """Return the monotonic time in seconds."""
         return time.monotonic()
+
+    def identity(self) -> bytes:
+        """Identify this process to other clients, as the holder of a lock."""
+        return own_identity()
 
     def lease_time(self) -> float:
         """Return the time on the clock of lease deadlines, which includes machine sleep."""

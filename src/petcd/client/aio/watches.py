@@ -453,7 +453,10 @@ class Watch(Stateful, Generic[T]):
         if isinstance(error, e.Compacted) or not is_retried:
             self._lifecycle.close(error)
             raise error
-        self._lifecycle.failed(error)
+        try:
+            self._lifecycle.failed(error)
+        finally:  # `_start_now` does not raise a rejection, so `error` must show it.
+            self._lifecycle.error = error
         if self._end is not None and not self._end.compact_revision:
             self._request.start_revision = self._end.watch.next_revision
             self._state, self._is_dropped = self._feed.begin(self, self._request), False

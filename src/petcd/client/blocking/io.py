@@ -22,6 +22,7 @@ from petcd.client.blocking.connection import Connection, hello
 from petcd.client.dialing import Clock, DialError, DialTimeout, Race, connect_any
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, ClientError
+from petcd.client.identity import own_identity
 from petcd.client.lease_clock import lease_time
 from petcd.client.methods import USER_AGENT
 
@@ -84,6 +85,10 @@ class Io:
     def caller(self) -> object:
         """Identify the current thread, as the owner of a reentrant lock."""
         return _thread.get_ident()
+
+    def identity(self) -> bytes:
+        """Identify this process to other clients, as the holder of a lock."""
+        return own_identity()
 
     def lease_time(self) -> float:
         """Return the time on the clock of lease deadlines, which includes machine sleep."""

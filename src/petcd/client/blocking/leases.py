@@ -105,7 +105,10 @@ class Lease(Stateful):
 
     def _status(self) -> Status:
         if self.lost:
-            return "closed", None
+            if self._renewal is None or self._renewal.is_stopped or self.is_inherited:
+                return "closed", None
+            loss = e.NotFound("lost: it was revoked, or not renewed within its TTL")
+            return "closed", loss.during(f"lease {self._session.lease_id}")
         if self._renewal is None:
             return "running", None
         if self._renewal.is_stopped:

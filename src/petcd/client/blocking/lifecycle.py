@@ -117,5 +117,5 @@ class Stateful:
 
     @property
     def error(self) -> e.ClientError | None:
-        """The error that this object is retrying or that closed it, or `None`."""
+        """The error that keeps this object from working or that closed it, or `None`."""
         return self._status()[1]

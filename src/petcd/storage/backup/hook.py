@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import shlex
-import signal
 import subprocess
 import tempfile
 import threading
@@ -19,6 +18,7 @@ from contextlib import suppress
 from typing import Final
 
 from petcd.base.go_text.redaction import redact_urls
+from petcd.base.process_trees import kill_tree
 from petcd.base.saved_text import MARK
 
 # The most files that wait for the command. At one segment per second, that is several hours. Most
@@ -87,8 +87,7 @@ def _wait(
         with suppress(subprocess.TimeoutExpired):
             code = process.wait(_POLL_S)
             return f"exit code {code}" if code else None
-    with suppress(OSError):
-        os.killpg(process.pid, signal.SIGKILL)
+    kill_tree(process.pid)
     with suppress(subprocess.TimeoutExpired):
         process.wait(1.0)
     return "canceled" if cancelled.is_set() else f"killed after {timeout_s:g}s"

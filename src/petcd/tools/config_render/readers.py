@@ -72,6 +72,9 @@ class WatchCanceled(Exception):
 class Reader(Protocol):
     """The source of the values that templates see."""
 
+    revisions: dict[str, int]
+    """The modification revision of each key that the last `read` returned."""
+
     def read(self) -> dict[str, str]:
         """Return all keys with their values. Raises Unreachable, ReadFailed, ClientError."""
 
@@ -120,6 +123,7 @@ class _Snapshot:
         self._timeout_s = calls.timeout_s
         self.revision = 0
         self.values: dict[str, str] = {}
+        self.revisions: dict[str, int] = {}
         self.ranges: list[tuple[bytes, bytes]] = []
         """The `key` and `range_end` of each range that the user was permitted to read."""
 
@@ -139,6 +143,7 @@ class _Snapshot:
                 scan.received(page)
                 self.revision = self.revision or page.revision
                 self.values.update(map(_decoded, page))
+                self.revisions.update((pair.key, pair.revision) for pair in page)
         except PermissionDenied:
             return False
         self.ranges.append((key, end))
@@ -175,6 +180,7 @@ class V3Reader:
         name of each key must be readable. `timeout_s` limits the first request of a read, and
         `page_timeout_s` limits each later request.
         """
+        self.revisions: dict[str, int] = {}
         self._channel = channel
         self._calls = Calls(channel, timeout_s)
         self._page_timeout_s = page_timeout_s
@@ -183,6 +189,8 @@ class V3Reader:
         self._revision = 0
         self._ranges: list[tuple[bytes, bytes]] = []
         self._watcher: Watcher | None = None
+        self._is_broken = False
+        self._retry_at = 0.0
 
     def read(self) -> dict[str, str]:
         while True:
@@ -214,6 +222,7 @@ class V3Reader:
         if snapshot.ranges != self._ranges:  # the user's permissions have changed
             self._close_watcher()
         self._revision, self._ranges = snapshot.revision, snapshot.ranges
+        self.revisions = snapshot.revisions
         return snapshot.values
 
     def _close_watcher(self) -> None:
@@ -235,6 +244,10 @@ class V3Reader:
                 self._close_watcher()
                 return
             updates = watcher.wait()
+            if self._is_broken:  # The next read reports an outage, and is correct after a restore.
+                self._close_watcher()
+                time.sleep(max(self._retry_at - time.monotonic(), 0))
+                return
             for update in updates:
                 if update.canceled:
                     self._close_watcher()
@@ -249,8 +262,14 @@ class V3Reader:
         pairs = [event.kv for event in update.events or () if event.kv is not None]
         return any(pair.mod_revision > self._revision for pair in pairs)
 
+    def _broke(self, cause: str) -> None:
+        self._is_broken = True
+        if self._watcher is not None:
+            self._watcher.interrupt()
+
     def _start_watcher(self) -> Watcher:
-        self._watcher = Watcher(self._channel, persistent=True)
+        self._is_broken, self._retry_at = False, time.monotonic() + RETRY_S
+        self._watcher = Watcher(self._channel, persistent=True, on_break=self._broke)
         for key, end in self._ranges:
             request = WatchCreateRequest(key=key, range_end=end, start_revision=self._revision + 1)
             self._watcher.create(request)
@@ -261,6 +280,7 @@ class V2Reader:
     """Reads and watches keys through the v2 API."""
 
     def __init__(self, api: Keys, timeout_s: float, keys: Sequence[str]) -> None:
+        self.revisions: dict[str, int] = {}
         self._api = api
         self._timeout_s = timeout_s
         self._keys = outermost(keys)
@@ -271,7 +291,7 @@ class V2Reader:
 
     def read(self) -> dict[str, str]:
         found: dict[str, str] = {}
-        self._index = 0
+        self._index, self.revisions = 0, {}
         for key in self._keys:
             found |= self._below(key)
         return found
@@ -300,6 +320,7 @@ class V2Reader:
             rest += node.nodes or []
             if not node.is_dir and self._is_wanted(node):
                 found[node.key] = node.value
+                self.revisions[node.key] = node.modified_index
         return found
 
     def _is_wanted(self, node: Node) -> bool:

@@ -1,17 +1,23 @@
 """Renders the template resources (the `conf.d/*.toml` files), either once or after every change to
 their keys.
 
-The keys of all resources are read first, then each resource is rendered. If a resource fails, the
-error is reported and the other resources are still rendered.
+    read all keys -> render, check and replace each file -> undo incomplete changes -> reload
+
+No `reload_cmd` runs before all files have their final content. Each file is replaced right after
+its check, because the checks and templates of later resources may read it. If a resource fails,
+the files that depend on it (see `dependencies`) are restored, and the others are still updated.
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NoReturn, Protocol
 
+from petcd.base.saved_text import to_os
+from petcd.tools.config_render.dependencies import Dependencies
 from petcd.tools.config_render.functions import FUNCTIONS, Keys
 from petcd.tools.config_render.readers import Outage, Reader, Unreachable
 from petcd.tools.config_render.resources import BadResource, Resource, read_text
@@ -78,51 +84,119 @@ class Renderer:
         self._output = output
         self._noop = noop
         self._wanted = wanted
-        self._pending_reloads: set[str] = set()
-        """The destination files that were replaced but whose `reload_cmd` failed. The command is
-        retried on the next update."""
-        self._warnings: dict[str, list[str]] = {}
-        """The warnings from each resource's last update, by resource path. The next update does not
-        print these warnings again."""
+        self._dependencies = Dependencies()
+        self._written: dict[Resource, Staged] = {}
+        """The replaced files that may still have to be restored."""
+        self._failures: dict[Resource, str] = {}
+        """Why the latest update has left each of these files outdated."""
+        self._pending_reloads: set[Resource] = set()
+        """The replaced files whose `reload_cmd` has not succeeded yet. Each update retries it."""
+        self._warnings: set[str] = set()
+        self._earlier_warnings: set[str] = set()
+        """The warnings of the previous update, which are not printed again."""
 
-    def update(self, values: Mapping[str, str]) -> int:
-        """Write the files that have changed. Returns the number of resources that failed."""
-        failed = 0
-        for resource in self._wanted:
-            warnings: list[str] = []
-            try:
-                self._one(resource, resource.visible(values), warnings.append)
-            except BadResource as error:
-                self._output.error_line(f"Error: {error}")
-                failed += 1
-            for text in dict.fromkeys(warnings):
-                if text not in self._warnings.get(resource.path, ()):
-                    self._output.error_line(f"Warning: {text}")
-            self._warnings[resource.path] = warnings
+    def update(self, values: Mapping[str, str], revisions: Mapping[str, int]) -> int:
+        """Write the files that have changed, and reload. Returns the number of failed resources.
+
+        `revisions` has the modification revision of each key.
+        """
+        self._dependencies.begin(revisions, self._failures.keys())
+        self._earlier_warnings, self._warnings, self._failures = self._warnings, set(), {}
+        started: set[str] = set()
+        try:
+            self._write_all(values)
+            self._restore_dependents()
+            for resource in self._wanted:
+                if resource in self._failures:
+                    self._output.error_line(f"Error: {self._failures[resource]}")
+                elif resource in self._written:
+                    self._output.line(f"{resource.dest}: written")
+                    if resource.reload_cmd:
+                        self._pending_reloads.add(resource)
+            self._reload_all(started)
+        except KeyboardInterrupt:
+            # The next run would find the files up to date, and never run the remaining commands.
+            if {each.reload_cmd for each in self._written} - {"", *started}:
+                for resource in list(reversed(self._written)):
+                    self._restore(resource)
+            raise
+        self._written = {each: old for each, old in self._written.items() if each in self._failures}
         self._output.flush()
-        return failed
+        return len(self._failures.keys() | self._pending_reloads)
 
-    def _one(
-        self, resource: Resource, values: Mapping[str, str], warn: Callable[[str], None]
-    ) -> None:
+    def _warn(self, text: str) -> None:
+        if text not in self._warnings and text not in self._earlier_warnings:
+            self._output.error_line(f"Warning: {text}")
+        self._warnings.add(text)
+
+    def _write_all(self, values: Mapping[str, str]) -> None:
+        """Write each file. A resource that failed is retried if another file was written after it,
+        because its check may need that file."""
+        rest = self._wanted
+        while rest:
+            retries: list[Resource] = []
+            for resource in rest:
+                self._failures.pop(resource, None)
+                try:
+                    if self._write(resource, resource.visible(values)):
+                        retries = list(self._failures)
+                except BadResource as error:
+                    self._failures[resource] = str(error)
+            rest = retries
+
+    def _write(self, resource: Resource, values: Mapping[str, str]) -> bool:
+        """Render one resource, and return whether its file was replaced. Raises BadResource."""
         if resource.keys and not values:
             roots = ", ".join([root for spellings in resource.keys for root in spellings])
-            warn(f"{resource.path}: found no keys at or under {roots}")
+            self._warn(f"{resource.path}: found no keys at or under {roots}")
         staged = Staged(resource, rendered(resource, values))
         if self._noop:
             difference = staged.difference()
             if staged.is_new and not difference:
                 difference = f"{resource.dest}: mode or owner would change\n"
             self._output.write(difference.encode("utf-8", "surrogateescape"))
-            return
-        if staged.is_new and staged.install(warn):
-            self._output.line(f"{resource.dest}: written")
-        elif resource.dest not in self._pending_reloads:
-            return
-        if resource.reload_cmd:
-            self._pending_reloads.add(resource.dest)
-            run(resource.reload_cmd, f"{resource.dest} was written, but reload_cmd failed")
-            self._pending_reloads.discard(resource.dest)
+        elif staged.is_new and staged.install(self._warn):
+            self._written.setdefault(resource, staged)
+            return True
+        return False
+
+    def _restore_dependents(self) -> None:
+        """Restore each new file that would otherwise be used together with an outdated file."""
+        outdated = [each for each in self._failures if os.path.lexists(to_os(each.dest))]
+        while outdated:
+            cause = outdated.pop()
+            for each in [*self._failures, *reversed(self._written)]:
+                if self._dependencies.link(cause, each) and each not in self._failures:
+                    self._failures[each] = (
+                        f"{each.dest} was not updated: it must change together with {cause.dest}"
+                    )
+                    self._restore(each)
+                    outdated.append(each)
+
+    def _restore(self, resource: Resource) -> None:
+        try:
+            self._written[resource].restore(self._warn)
+            del self._written[resource]
+        except BadResource as error:
+            self._output.error_line(f"Error: cannot restore the previous file: {error}")
+
+    def _reload_all(self, started: set[str]) -> None:
+        """Run each distinct pending command once, and add it to `started` first."""
+        commands: dict[str, list[Resource]] = {}
+        for each in self._wanted:
+            if each in self._pending_reloads:
+                # A shared command takes its last position, after the commands that prepare for it.
+                commands[each.reload_cmd] = [*commands.pop(each.reload_cmd, []), each]
+        unrestored = {each.reload_cmd for each in self._written if each in self._failures}
+        for command, resources in commands.items():
+            if command in unrestored:
+                continue
+            started.add(command)
+            try:
+                run(command, f"{resources[0].dest} was written, but reload_cmd failed")
+                self._pending_reloads.difference_update(resources)
+            except BadResource as error:
+                self._output.error_line(f"Error: {error}")
 
 
 def keep_updated(
@@ -140,7 +214,7 @@ def keep_updated(
             time.sleep(RETRY_S)
             continue
         outage.end()
-        renderer.update(values)
+        renderer.update(values, reader.revisions)
         if interval_s:
             time.sleep(interval_s)
         else:

@@ -74,6 +74,10 @@ class Resource:
     check_cmd: str = ""
     reload_cmd: str = ""
 
+    def reads(self, key: str) -> bool:
+        """Return whether the template can read the stored key `key`."""
+        return any(is_below(key, root) for spellings in self.keys for root in spellings)
+
     def visible(self, values: Mapping[str, str]) -> dict[str, str]:
         """Select this resource's keys from `values`, under the names that its template uses.
 
@@ -82,11 +86,10 @@ class Resource:
         names, such as `/a` and `a`. If the store has both `/a` and `a`, the name `/a` refers to the
         key `/a`.
         """
-        roots = [root for spellings in self.keys for root in spellings]
         start = len(self.prefix.rstrip("/"))
         absolute, relative = {}, {}
         for key, value in values.items():
-            if not any(is_below(key, root) for root in roots):
+            if not self.reads(key):
                 continue
             if key.startswith("/"):
                 absolute[_cleaned(key[start:])] = value

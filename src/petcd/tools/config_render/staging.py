@@ -1,12 +1,11 @@
 """Replaces a destination file with newly rendered content.
 
 ```
-compare -> write a temporary file next to it -> check_cmd -> rename -> reload_cmd
+compare -> write a temporary file next to it -> check_cmd -> rename
 ```
 
 The rename is atomic, so a reader sees either the old file or the new file. If the check fails, the
-old file is kept. If the reload fails, the renderer retries it on the next update, even though the
-file is up to date by then.
+old file is kept. The `renderer` module decides when `reload_cmd` runs.
 """
 
 from __future__ import annotations
@@ -19,6 +18,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from petcd.base.saved_text import from_os, to_os
@@ -122,6 +122,20 @@ class Staged:
         finally:
             with suppress(FileNotFoundError):
                 os.unlink(path)
+
+    def restore(self, warn: Callable[[str], None]) -> None:
+        """Undo `install`: restore the old content, mode and ownership. Raises BadResource."""
+        if self._old is None or self._status is None:
+            try:
+                os.unlink(self._path)
+            except FileNotFoundError:
+                pass
+            except OSError as error:
+                raise _failed(self._resource.dest, error) from None
+            return
+        mode, uid, gid = _permissions(self._status)
+        before = replace(self._resource, mode=mode, uid=uid, gid=gid, check_cmd="")
+        Staged(before, self._old.decode("utf-8", "surrogateescape")).install(warn)
 
     def _write(self, handle: int, warn: Callable[[str], None]) -> None:
         rest = memoryview(self._new)

@@ -53,9 +53,9 @@ def test_a_reload_that_failed_is_tried_again_with_the_next_change(site: Site) ->
     wanted = resources(str(site.folder), "", print)
     renderer = renderer_module.Renderer(console, wanted, noop=False)
     values = {f"/web/{name}": value for name, value in KEYS.items()}
-    assert renderer.update(values) == 1
+    assert renderer.update(values, {}) == 1
     (site.folder / "up").touch()
-    assert [renderer.update(values), renderer.update(values)] == [0, 0]
+    assert [renderer.update(values, {}), renderer.update(values, {})] == [0, 0]
     assert (site.folder / "reloads").read_text() == "x\n"
 
 

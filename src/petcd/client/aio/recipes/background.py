@@ -64,7 +64,9 @@ class Background(Wait):
                 LOGGER.error("%s cannot start: %s", self.what, error)
             self.close(None if self.is_ended and self.has_run else error)
         except BaseException as error:
-            if isinstance(error, Exception) or not self.is_reader:
+            if isinstance(error, Exception):
+                self.close(e.Internal(f"stopped by {error!r}").during(self.what))
+            elif not self.is_reader:
                 self.close()
             raise
 

@@ -7,22 +7,27 @@ from __future__ import annotations
 
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 from weakref import finalize
 
 from petcd.client import errors as e
-from petcd.client.aio.items import guard_block, guarded_exit, run_now
+from petcd.client.aio.items import check_callback, guard_block, guarded_exit, run_now
 from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes.background import Background
 from petcd.client.aio.recipes.cache_contents import Contents
+from petcd.client.aio.recipes.cache_notifier import Notifier
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.waiting import GRACE_S
 from petcd.client.aio.watches import Watch
+from petcd.client.codecs import BYTES, TEXT, to_bytes
 from petcd.client.durations import Duration
+from petcd.client.logger import LOGGER
 from petcd.client.requests.scan import Scan
 from petcd.client.results import Event, KeyValue
 from petcd.client.transactions import Get
+from petcd.client.unused import Unused
 
 if TYPE_CHECKING:
     from petcd.client.aio.lifecycle import Status
@@ -63,7 +68,8 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
     in a forked child.
 
     Reading raises `PermissionDenied` for as long as the user cannot read the keys, and
-    `ClientClosed` if the client was closed before the cache.
+    `ClientClosed` if the client was closed before the cache. While the codec rejects a stored
+    value, `state` is `"recovering"` and `error` is a `BadValue`.
 
     Example:
         ```python
@@ -74,14 +80,39 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
         ```
     """
 
-    def __init__(self, context: RecipeContext[V], prefix: str | bytes) -> None:
+    def __init__(
+        self,
+        context: RecipeContext[V],
+        prefix: str | bytes,
+        *,
+        on_change: Callable[[list[Event[V]]], object] | None = None,
+        keep_last_good: bool = False,
+    ) -> None:
+        check_callback("on_change", on_change)
         self._context = context
         self._prefix = prefix
-        self._copy = _Copy(context, prefix, changes=0)
+        self._new_copy = partial(
+            _Copy, context, prefix, on_change=on_change, keep_last_good=keep_last_good
+        )
+        self._copy: _Copy[V] = self._new_copy(changes=0)
         self._starting = context.io.lock()
+        advice = "use it in a `with` statement, or call start()"
+        self._unused = Unused(self._copy.what, advice, is_background=on_change is not None)
 
     def _status(self) -> Status:
-        return self._copy.status()
+        state, error = self._copy.status()
+        return state, error or (self._unused.error if self._copy.notifier else None)
+
+    @property
+    def bad_values(self) -> dict[str, e.BadValue]:
+        """The keys whose stored values the codec rejects, each with its error."""
+        return self._current().bad_values.copy()
+
+    @property
+    def skipped(self) -> int:
+        """The number of events that were merged into later ones because `on_change` was slow."""
+        notifier = self._copy.notifier
+        return 0 if notifier is None else notifier.skipped
 
     @property
     def revision(self) -> int:
@@ -111,7 +142,13 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
         pair = self._known().find(key)
         if pair is None:
             raise KeyError(key)
-        return pair.value
+        try:
+            return pair.value
+        except KeyError as error:  # `get` would mistake the codec's error for a missing key.
+            raise _bad_value(pair, error) from error
+
+    def __contains__(self, key: object) -> bool:
+        return isinstance(key, str) and self._known().find(key) is not None
 
     def __iter__(self) -> Iterator[str]:
         return self._known().keys()
@@ -202,6 +239,7 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
         Raises:
             ClientError: The keys could not be read within the client's timeout.
         """
+        self._unused.dismiss()
         holder = object()
         try:
             until = self._context.finite(self._context.deadline(None))
@@ -214,7 +252,8 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
 
     async def _replace_copy(self) -> None:
         before = self._copy
-        copy = _Copy(self._context, self._prefix, changes=before.changes)
+        copy = self._new_copy(changes=before.changes)
+        copy.contents.apply({pair.key: pair for pair in before.contents.pairs()})
         try:
             await copy.load()
             copy.start()
@@ -252,29 +291,105 @@ class _Copy(Background, Generic[V]):
 
     is_reader = True
 
-    def __init__(self, context: RecipeContext[V], prefix: str | bytes, *, changes: int) -> None:
+    def __init__(
+        self,
+        context: RecipeContext[V],
+        prefix: str | bytes,
+        *,
+        changes: int,
+        on_change: Callable[[list[Event[V]]], object] | None,
+        keep_last_good: bool,
+    ) -> None:
         super().__init__(context, f"the cache of {prefix!r}")
         self.contents: Contents[V] = Contents(context.io)
         self.revision = 0
         self.changes = changes
         self.changed = context.io.event()
+        self.bad_values: dict[str, e.BadValue] = {}
+        self.notifier = None if on_change is None else Notifier(context, self.what, on_change)
         self._prefix = prefix
+        self._keep_last_good = keep_last_good
+
+    def status(self) -> Status:
+        """Also report bad values, and the failures of `on_change`."""
+        state, error = super().status()
+        if state != "running":
+            return state, error
+        error = next(iter(self.bad_values.copy().values()), None)
+        if error is None and self.notifier is not None:
+            error = self.notifier.status()[1]
+        return "running" if error is None else "recovering", error
+
+    def start(self) -> None:
+        """Also start the calls of `on_change`."""
+        super().start()
+        if self.notifier is not None:
+            self.notifier.start()
+
+    def resume(self) -> None:
+        """Also resume the calls of `on_change`."""
+        super().resume()
+        if self.notifier is not None:
+            self.notifier.resume()
 
     def end(self) -> None:
-        """Also wake the callers that wait for a change."""
+        """Also end the calls of `on_change`, and wake the callers that wait for a change."""
         super().end()
+        if self.notifier is not None:
+            self.notifier.end()
         self._notify()
 
+    async def stop(self, until: float) -> None:
+        """Also wait for a call of `on_change` that is running."""
+        await super().stop(until)
+        if self.notifier is not None:
+            await self.notifier.stop(until)
+
     async def load(self) -> None:
-        """Read all keys, and count those that differ from the last contents as changes."""
+        """Read all keys, and apply their differences from the last contents as one change."""
         pairs, revision = await self._read()
         self.check()
-        old = {pair.key: pair._pair for pair in self.contents.pairs()}
-        self.contents.replace({pair.key: pair for pair in pairs})
-        differences = sum(old.pop(pair.key, None) != pair._pair for pair in pairs) + len(old)
-        changes = self.changes + (differences if self.has_run else 0)
+        gone = {pair.key for pair in self.contents.pairs()} | self.bad_values.keys()
+        gone -= {pair.key for pair in pairs}
+        events = [Event("put", pair) for pair in pairs]
+        for key in sorted(gone):
+            deleted = KeyValue((to_bytes(key), 0, revision, 0, b"", 0), self._context.view.codec)
+            events.append(Event("delete", deleted))
+        changes = self._store(events)
+        is_reload = self.has_run
         self.running()
-        self.changes, self.revision = changes, revision
+        self._announce(changes if is_reload else [], revision)
+
+    def _store(self, events: list[Event[V]]) -> list[Event[V]]:
+        """Apply `events` atomically, and return those that have changed the contents."""
+        changes = []
+        for event in events:
+            previous = self.contents.latest(event.key)
+            is_served = self._validate(event) or not self._keep_last_good
+            if is_served and previous != _pair_after(event):
+                changes.append(Event(event.kind, event.kv, previous))
+        self.contents.apply({event.key: _pair_after(event) for event in changes})
+        return changes
+
+    def _validate(self, event: Event[V]) -> bool:
+        """Decode the event's value, update `bad_values`, and return whether the value is good."""
+        try:
+            if self._context.view.codec not in (TEXT, BYTES):  # These two accept every value.
+                _ = event.value
+        except Exception as cause:  # An application's codec can raise anything.
+            error = _bad_value(event.kv, cause)
+            if event.key not in self.bad_values:  # Errors are printed by default, so log only one.
+                (LOGGER.warning if self.bad_values else LOGGER.error)("%s: %s", self.what, error)
+            self.bad_values[event.key] = error
+            return False
+        self.bad_values.pop(event.key, None)
+        return True
+
+    def _announce(self, changes: list[Event[V]], revision: int) -> None:
+        self.changes += len(changes)
+        self.revision = revision
+        if changes and self.notifier is not None:
+            self.notifier.add(changes)
         self._notify()
 
     async def _read(self) -> tuple[list[KeyValue[V]], int]:
@@ -301,15 +416,24 @@ class _Copy(Background, Generic[V]):
 
     async def _apply(self, watch: Watch[Event[V]]) -> None:
         """Collect the events of each revision, and apply them together."""
-        changes: dict[str, KeyValue[V] | None] = {}
+        events: dict[str, Event[V]] = {}
         async for event in watch:
-            changes[event.key] = event.kv if event.kind == "put" else None
+            events[event.key] = Event(event.kind, self._context.with_codec(event.kv))
             if watch.revision >= event.revision:
-                self.contents.apply(changes)
-                self.changes += len(changes)
-                self.revision, changes = watch.revision, {}
-                self._notify()
+                self._announce(self._store(list(events.values())), watch.revision)
+                events = {}
 
     def _notify(self) -> None:
         changed, self.changed = self.changed, self.io.event()
         changed.set()
+
+
+def _pair_after(event: Event[V]) -> KeyValue[V] | None:
+    return event.kv if event.kind == "put" else None
+
+
+def _bad_value(pair: KeyValue[V], cause: Exception) -> e.BadValue:
+    """Build a new error, because the traceback of `cause` would keep old contents in memory."""
+    if isinstance(cause, e.BadValue):
+        return e.BadValue(cause.message)
+    return e.BadValue(f"the value of {pair.key!r} cannot be decoded: {cause!r:.200}")

@@ -47,11 +47,6 @@ class Contents(Generic[V]):
         self._iterations: dict[object, _Iteration[V]] = {}
         """The last iteration of each task or thread."""
 
-    def replace(self, changes: dict[str, KeyValue[V] | None]) -> None:
-        """Replace all keys with the keys that are put in `changes`."""
-        self._pairs = {key: pair for key, pair in changes.items() if pair is not None}
-        self.size = len(self._pairs)
-
     def apply(self, changes: dict[str, KeyValue[V] | None]) -> None:
         """Apply puts and deletions (None) atomically."""
         self._pairs.update(changes)
@@ -64,6 +59,10 @@ class Contents(Generic[V]):
         """Return the pairs in key order."""
         pairs = self._pairs.copy()
         return [pair for key in sorted(pairs) if (pair := pairs[key]) is not None]
+
+    def latest(self, key: str) -> KeyValue[V] | None:
+        """Return the pair of `key` regardless of any iteration, or None."""
+        return self._pairs.get(key)
 
     def find(self, key: str) -> KeyValue[V] | None:
         """Return the pair of `key`, or None."""

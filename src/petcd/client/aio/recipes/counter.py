@@ -15,7 +15,7 @@ from typing import Any, Self
 
 from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
-from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.context import RecipeContext, whole_number
 from petcd.client.aio.recipes.writer import Writer
 from petcd.client.durations import Duration
 from petcd.client.requests import kv
@@ -45,9 +45,11 @@ class Counter:
         Raises:
             OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
             BadValue: The key does not hold an integer.
+            InvalidArgument: `number` is not a whole number.
         """
         until = self._context.deadline(timeout)
-        number += 0  # A value that is not a number must fail here, not in a batch with other calls.
+        # An invalid number must fail here, not in a batch with other calls.
+        number = whole_number("number", number)
         total: int = await self._batcher.run(self._add_all, number, until)
         return total
 

@@ -1,6 +1,6 @@
 """The waiter queue that locks, semaphores and elections are built on.
 
-    NAME/<lease in hex>     one key per waiter
+    NAME/<lease in hex>     one key per waiter, with a candidate's value or a lock's `HOST:PID`
 
 The waiter with the oldest key under `NAME/` holds the lock, and every other waiter watches the key
 created just before its own. A semaphore's waiter watches the `seats` keys before its own, because
@@ -30,6 +30,7 @@ from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.aio.leases import AsyncLease
+from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.ownership import Ownership
 from petcd.client.aio.recipes.waiting import Wait
@@ -38,6 +39,7 @@ from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.requests import lock_queue
 from petcd.client.transactions import Comparison
+from petcd.client.unused import Unused
 from petcd.wire.lock_queue import waiter_key
 
 TTL_S = 10
@@ -198,14 +200,17 @@ def _ranges(keys: list[bytes]) -> list[tuple[bytes, bytes]]:
     return [(each[0], each[-1]) for each in (groups if len(groups) <= RANGES_MAX else [keys])]
 
 
-class Holder:
+class Holder(Stateful):
     """The base class of `Lock` and `Election`: ownership state and fencing."""
 
-    def __init__(self, context: RecipeContext[Any], queue: LockQueue, ttl: float) -> None:
+    def __init__(
+        self, context: RecipeContext[Any], queue: LockQueue, ttl: float, advice: str
+    ) -> None:
         self._context = context
         self._queue = queue
         self._ttl = ttl
         self._ownership: Ownership | None = None
+        self._unused = Unused(repr(self), advice)
 
     def _ownerships(self) -> list[Ownership]:
         """Return what the caller holds through this object, oldest first."""

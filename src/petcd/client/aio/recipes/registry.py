@@ -20,6 +20,8 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
+from logging import ERROR
+from math import inf
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, cast
 from warnings import warn
@@ -35,11 +37,13 @@ from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.ownership import Ownership
 from petcd.client.aio.recipes.service import Service
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait
+from petcd.client.codecs import BYTES
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
+from petcd.client.unused import Unused
 
 if TYPE_CHECKING:
     from petcd.client.aio.lifecycle import Status
@@ -56,8 +60,29 @@ class Registry:
     """
 
     def __init__(self, context: RecipeContext[Any], prefix: str) -> None:
+        _check_text(prefix=prefix)
         self.prefix = prefix
         self._context = context
+        self._skipped: dict[str, list[str]] = {}
+
+    @property
+    def skipped(self) -> list[str]:
+        """The keys that `discover`, `watch` and balancers have ignored in their latest results,
+        because they are not valid registrations. This makes no request."""
+        return sorted({key for keys in self._skipped.copy().values() for key in keys})
+
+    def _services(self, name: str, pairs: Iterable[KeyValue[Any]]) -> list[Service]:
+        """Decode the instances of service `name`, and record the invalid keys."""
+        found = {pair.key: _service(self.prefix, pair) for pair in pairs}
+        skipped = [key for key, each in found.items() if each is None]
+        if not skipped:
+            self._skipped.pop(name, None)
+        elif skipped != self._skipped.get(name):
+            self._skipped[name] = skipped
+            LOGGER.warning(
+                "ignoring %d invalid registration(s), such as %r", len(skipped), skipped[0]
+            )
+        return _named(name, found.values())
 
     def register(
         self,
@@ -88,6 +113,11 @@ class Registry:
         Returns:
             A context manager that registers the instance on entry and deregisters it on exit.
 
+        Raises:
+            InvalidArgument: `name` or `address` is empty, `every` is negative, or `metadata` has
+                NaN, infinity or a key that is not a string.
+            TypeError: `name` or `address` is not a string, or JSON has no type for a value.
+
         Example:
             ```python
             async with client.registry().register("web", "10.0.0.7:80", metadata={"weight": 2}):
@@ -95,6 +125,15 @@ class Registry:
             ```
         """
         ttl, every = to_seconds(ttl), to_seconds(every)
+        _check_text(name=name, address=address)
+        if not name or not address:
+            raise e.invalid("the name and the address of a service cannot be empty")
+        if check is not None and not every >= 0:
+            raise e.invalid(f"every={every}: must be 0 or more seconds")
+        try:
+            check_metadata(dict(metadata or {}))
+        except ValueError as error:
+            raise e.invalid(f"metadata cannot be stored as JSON: {error}") from None
         if check is None and every != CHECK_S:
             warn("every has no effect without check; remove it", DeprecationWarning, stacklevel=2)
         service = Service(name, address, metadata or {}, self._key(name, address))
@@ -116,9 +155,7 @@ class Registry:
             ClientError: The registry could not be read within the client's timeout.
         """
         call = kv.page(self._context.raw, Get(prefix=self.below(name)))
-        return services_of(
-            self.prefix, name, await self._context.send(call, self._context.deadline(None))
-        )
+        return self._services(name, await self._context.send(call))
 
     async def watch(self, name: str = "") -> AsyncIterator[list[Service]]:
         """Follow the instances of a service until the client is closed.
@@ -129,7 +166,7 @@ class Registry:
         Yields:
             The full list of instances: once immediately, then after each change.
         """
-        cache, wait = self.cache(name), Wait(self._context)
+        cache, wait = self._raw_cache(name), Wait(self._context)
         try:
             await wait.persist(cache.start)
             async with cache:  # Unlike `finally`, this survives a signal during the cleanup.
@@ -137,7 +174,7 @@ class Registry:
                 with suppress(e.ClientClosed):
                     while True:
                         changes = cache.changes
-                        services = services_of(self.prefix, name, cache._copy.contents.pairs())
+                        services = self._services(name, cache._copy.contents.pairs())
                         if services != seen:
                             seen = services
                             yield services
@@ -160,7 +197,11 @@ class Registry:
         Raises:
             TypeError: `policy` is unknown.
         """
-        return Balancer(name, policy, self.cache(name), partial(services_of, self.prefix, name))
+        return Balancer(name, policy, self._raw_cache(name), partial(self._services, name))
+
+    def _raw_cache(self, name: str) -> Cache[bytes]:
+        """Registrations are JSON, so the client's codec must not judge them."""
+        return Cache(self._context.using(BYTES), self.below(name))
 
     def cache(self, name: str) -> Cache[Any]:
         """Create a local cache of a service's registration keys.
@@ -179,6 +220,7 @@ class Registry:
         Args:
             name: The service name. `""` returns the registry's own prefix.
         """
+        _check_text(name=name)
         return f"{self.prefix}{name}/" if name else self.prefix
 
 
@@ -206,9 +248,14 @@ class Registration(Stateful):
         self._context = context
         self._new_keeper = partial(_Keeper, context, service, ttl=ttl, check=check, every=every)
         self._keeper = self._new_keeper()
+        advice = "use the result of register() in a `with` statement"
+        self._unused = Unused(
+            f"the registration of {service.key!r}", advice, is_background=True, level=ERROR
+        )
 
     def _status(self) -> Status:
-        return self._keeper.status()
+        state, error = self._keeper.status()
+        return state, error or self._unused.error
 
     @property
     def is_registered(self) -> bool:
@@ -216,6 +263,7 @@ class Registration(Stateful):
         return self._keeper.is_registered
 
     async def __aenter__(self) -> Self:
+        self._unused.dismiss()
         keeper = self._keeper = self._new_keeper()
         guard_block(self, self._context.io, keeper.leave)
         try:
@@ -255,6 +303,10 @@ class _Keeper(Background):
         self._lease: AsyncLease | None = None
         self._ownership: Ownership | None = None
         self._wake = context.io.event()
+        self._check_name = f"the health check of {service.key!r}"
+        self._check_failure: e.ClientError | None = None
+        self._check_due = inf
+        """When the running health check counts as hung."""
 
     @property
     def is_registered(self) -> bool:
@@ -263,9 +315,18 @@ class _Keeper(Background):
         return ownership is not None and not ownership.lost
 
     def status(self) -> Status:
-        """Also report the errors of the lease and of the key's watch."""
-        ownership = self._ownership
-        return super().status() if ownership is None or ownership.lost else ownership.status()
+        """Also report the errors of the health check, the lease and the key's watch."""
+        (state, error), ownership = super().status(), self._ownership
+        if state != "running":
+            return state, error
+        if ownership is not None:
+            state, error = ownership.status()
+            if isinstance(error, e.ClientClosed) or self.owner.is_inherited:
+                return state, error
+        error = self._check_failure or error
+        if self.io.now() >= self._check_due:
+            error = e.Aborted("has not returned").during(self._check_name)
+        return "running" if error is None else "recovering", error
 
     async def enter(self) -> None:
         """Register the instance if it is healthy, and start the background job."""
@@ -299,11 +360,12 @@ class _Keeper(Background):
 
     async def _adjust(self) -> None:
         """Register or deregister the instance according to its health."""
-        if not await self._is_healthy():
+        if failure := await self._run_check():
+            self._check_failure = failure
             await self._deregister(None)
         elif not self.is_registered and not self.is_ended:
             if self._ownership is not None:
-                self.report(e.Unavailable("the registration's lease or key was lost"))
+                self.report(e.Unavailable("the lease or the key was lost").during(self.what))
             await self._deregister(GRACE_S)
             context, key, until = self._context, self._service.key, self._context.deadline(None)
             grant = partial(context.grant, self._ttl, store=self._store, on_lost=self._lost)
@@ -315,6 +377,7 @@ class _Keeper(Background):
             )
             self._ownership = ownership
             ownership.watch(0)
+        self._check_failure = failure
 
     def _store(self, lease: AsyncLease) -> None:
         self._lease = lease
@@ -331,14 +394,40 @@ class _Keeper(Background):
         if self._ownership is ownership and self._lease is lease:
             self._ownership = self._lease = None
 
-    async def _is_healthy(self) -> bool:
+    async def _run_check(self) -> e.ClientError | None:
+        """Return why the instance is unhealthy, or None."""
+        self._check_due = self._context.until(max(self._ttl, self._every))
         try:
             result = True if self._check is None else self._check()
             outcome = await cast(Any, result) if isawaitable(result) else result
-            return bool(outcome) and not isawaitable(outcome)  # The blocking client cannot await.
+            if outcome and not isawaitable(outcome):  # The blocking client cannot await.
+                return None
+            return e.Aborted(f"returned {outcome!r:.60}").during(self._check_name)
         except Exception as error:  # A check that raises counts as unhealthy.
-            LOGGER.info("the health check of %r failed: %r", self._service.key, error)
-            return False
+            LOGGER.info("%s failed: %r", self._check_name, error)
+            return e.callback_failed(self._check_name, error)
+        finally:
+            self._check_due = inf
+
+
+def _check_text(**arguments: object) -> None:
+    for name, value in arguments.items():
+        if not isinstance(value, str):
+            raise TypeError(f"{name} must be a str, not {type(value).__name__}")
+
+
+def check_metadata(metadata: dict[str, Any]) -> None:
+    """Raise ValueError or TypeError unless JSON stores `metadata` exactly."""
+    json.dumps(metadata, allow_nan=False)  # This also rejects cycles.
+    rest: list[object] = [metadata]
+    while rest:
+        value = rest.pop()
+        if isinstance(value, dict):
+            if keys := [key for key in value if not isinstance(key, str)]:
+                raise ValueError(f"the key {keys[0]!r} is not a string; put it in quotes")
+            rest += value.values()
+        elif isinstance(value, list | tuple):
+            rest += value
 
 
 def _value(service: Service) -> bytes:
@@ -351,7 +440,10 @@ def services_of(prefix: str, name: str, pairs: Iterable[KeyValue[Any]]) -> list[
 
     Skip any key that has no service name, or whose value is not JSON with a string `Addr`.
     """
-    found = [_service(prefix, pair) for pair in pairs]
+    return _named(name, [_service(prefix, pair) for pair in pairs])
+
+
+def _named(name: str, found: Iterable[Service | None]) -> list[Service]:
     return [each for each in found if each is not None and name in ("", each.name)]
 
 

@@ -9,10 +9,8 @@ shortly before the lease can expire.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from functools import partial
-from socket import gethostname
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
@@ -29,6 +27,7 @@ from petcd.client.lease_clock import WAKE_CHECK_S
 from petcd.client.logger import LOGGER
 from petcd.client.requests.leases import whole_seconds
 from petcd.client.transactions import Comparison
+from petcd.client.unused import Unused
 
 if TYPE_CHECKING:
     from petcd.client.aio.lifecycle import Status
@@ -39,7 +38,8 @@ before another process is elected."""
 START_S = 5.0
 """The longest time that a `with` statement waits to raise an error at the start."""
 RESTART_S = 1.0
-"""The pause before a process campaigns again after its task raised an exception."""
+"""The pause before a process campaigns again after its task raised an exception. The failure is
+reported until the task has run for this long again, or another process leads."""
 
 
 class Leadership:
@@ -106,6 +106,23 @@ class _Candidacy(Background):
         self._ttl = ttl
         self._task = task
         self._has_failed = False
+        self._failure: e.ClientError | None = None
+        self._waiter: Waiter | None = None
+
+    def status(self) -> Status:
+        """Also report a task that fails, or that keeps running after its term."""
+        (state, error), leadership, waiter = super().status(), self.leadership, self._waiter
+        if self.is_ended:
+            return state, error
+        if leadership is None:
+            is_standby = waiter is not None and waiter.was_blocked and waiter.ownership is None
+            error = error or (None if is_standby else self._failure)
+        elif leadership.is_over:
+            late = e.Unavailable("the leadership is lost; waiting for the task to return")
+            error = self._failure or late.during(self.what)
+        else:
+            error = leadership._ownership.status()[1] or self._failure
+        return "recovering" if error and state == "running" else state, error
 
     def end(self) -> None:
         """Tell the job to stop the task and resign."""
@@ -115,8 +132,7 @@ class _Candidacy(Background):
 
     async def step(self) -> None:
         """Campaign, and lead for one term."""
-        identity = f"{gethostname()}:{os.getpid()}".encode()
-        waiter = Waiter(self._context, self._queue, self, value=identity)
+        waiter = self._waiter = Waiter(self._context, self._queue, self, value=self.io.identity())
         self._has_failed = False
         try:
             ownership = await waiter.take(self._ttl)
@@ -139,6 +155,8 @@ class _Candidacy(Background):
         LOGGER.info("%s: this process is the leader", self.what)
         job = self._context.io.spawn(partial(self._run_task, leadership))
         try:
+            if self._failure is not None and not await leadership.wait(RESTART_S):
+                self._failure = None
             await leadership.wait()
         finally:
             leadership._ownership.over.set()
@@ -153,6 +171,8 @@ class _Candidacy(Background):
             await run_task(self._task, leadership)
         except BaseException as error:
             self._has_failed = isinstance(error, Exception) or not leadership.is_over
+            if self._has_failed:
+                self._failure = e.callback_failed(f"the task of {self.what}", error)
             leadership._ownership.over.set()
             if not isinstance(error, Exception):
                 raise
@@ -179,6 +199,8 @@ class Singleton(Stateful):
         self._ttl = ttl
         self._task = task
         self._candidacy: _Candidacy | None = None
+        advice = "use it in a `with` statement, or call start()"
+        self._unused = Unused(repr(self), advice, is_background=True)
 
     def __call__(self, task: Task) -> Self:
         """Use the decorated function as the task."""
@@ -192,11 +214,7 @@ class Singleton(Stateful):
 
     def _status(self) -> Status:
         candidacy = self._own()
-        if candidacy is None:
-            return "starting", None
-        if (leadership := candidacy.leadership) and not leadership.is_over:
-            return leadership._ownership.status()
-        return candidacy.status()
+        return ("starting", self._unused.error) if candidacy is None else candidacy.status()
 
     @property
     def is_leader(self) -> bool:
@@ -212,6 +230,7 @@ class Singleton(Stateful):
             RuntimeError: This process has already started the singleton and not stopped it.
             TypeError: The singleton has no task.
         """
+        self._unused.dismiss()
         if self._task is None:
             raise TypeError(f"{self!r} has no task; pass a function, or use it as a decorator")
         if (running := self._own()) and not running.closed.is_set():

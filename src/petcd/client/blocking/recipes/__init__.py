@@ -10,6 +10,7 @@
   ownership                      a held key and its lease; notices the loss of either
   registry, balancer, service    service discovery and load balancing
   cache, cache_contents          a local copy of a key range
+  cache_notifier                 calls a cache's change callback
   barrier, double_barrier        barriers
   counter                        an atomic counter
   queue, job, topic              job queues and publish/subscribe

@@ -18,6 +18,7 @@ from petcd.client.blocking.recipes.writer import Writer
 from petcd.client.durations import Duration
 from petcd.client.requests import kv
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
+from petcd.client.unused import Unused
 
 
 class Barrier:
@@ -29,6 +30,7 @@ class Barrier:
     def __init__(self, context: RecipeContext[Any], name: str) -> None:
         self._context = context
         self._name = name
+        self._unused = Unused(repr(self), "call hold(), release() or wait()")
 
     def hold(self) -> bool:
         """Hold the barrier by creating its key, so that `wait` blocks in all clients.
@@ -50,6 +52,7 @@ class Barrier:
         self._write(Txn([], [Delete(self._name)]))
 
     def _write(self, wanted: Txn) -> bool:
+        self._unused.dismiss()
         writer = Writer(self._context, self._name, TTL_S)
         try:
             written = writer.write(wanted, self._context.deadline(None))
@@ -71,6 +74,7 @@ class Barrier:
         Raises:
             ClientError: A request failed permanently.
         """
+        self._unused.dismiss()
         wait, call = Wait(self._context, timeout), kv.page(self._context.raw, Get(self._name))
         try:
             first = page = wait.send(call)

@@ -25,7 +25,7 @@ from petcd.client.blocking.items import call_back
 from petcd.client.blocking.leases import Lease, Leases
 from petcd.client.blocking.recipes.batching import Batcher
 from petcd.client.blocking.watches import Watch
-from petcd.client.codecs import BYTES
+from petcd.client.codecs import BYTES, Codec
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.requests import kv
 from petcd.client.requests.call import Call
@@ -76,7 +76,7 @@ class RecipeContext(Generic[V]):
     """Sends requests for recipes.
 
     The attributes `view` and `raw` both add the client's namespace to keys. `view` encodes and
-    decodes values with the client's codec, whereas `raw` leaves them as bytes.
+    decodes values with the recipe's codec, whereas `raw` leaves them as bytes.
     """
 
     def __init__(
@@ -95,6 +95,16 @@ class RecipeContext(Generic[V]):
         self.shared = _SHARED.setdefault(calls.channel, Shared())
         self._calls = calls
 
+    def using(self, codec: Codec[Any] | None) -> RecipeContext[Any]:
+        """Return a context whose `view` has `codec`, or this context if `codec` is None.
+
+        Watches still use the client's codec, so pass their pairs to `with_codec`.
+        """
+        if codec is None:
+            return self
+        view = View(codec, self.view.namespace)
+        return RecipeContext(self.client, self._calls, view, self._leases)
+
     def until(self, timeout: Duration | None) -> float:
         """Return the deadline `timeout` seconds from now. `None` means no deadline."""
         return inf if timeout is None else self.io.now() + to_seconds(timeout)
@@ -103,8 +113,8 @@ class RecipeContext(Generic[V]):
         """Return the deadline `timeout` seconds from now. `None` means the client's timeout."""
         return self.until(self._calls.timeout_s if timeout is None else timeout)
 
-    def with_codec(self, pair: KeyValue[bytes]) -> KeyValue[V]:
-        """Return a copy of `pair` that decodes its value with the client's codec."""
+    def with_codec(self, pair: KeyValue[Any]) -> KeyValue[V]:
+        """Return a copy of `pair` that decodes its value with the recipe's codec."""
         return KeyValue(pair._pair, self.view.codec)
 
     def finite(self, until: float) -> float | None:
@@ -215,8 +225,15 @@ class RecipeContext(Generic[V]):
         return finished
 
 
+def whole_number(name: str, number: float) -> int:
+    """Return the argument `name` as an `int`. Raises InvalidArgument or TypeError."""
+    if not -inf < number < inf or number != int(number):
+        raise e.invalid(f"{name}={number!r}: must be a whole number")
+    return int(number)
+
+
 def check_limits(**limits: float) -> None:
     """Raise InvalidArgument for any limit below 1. In recipes, 0 does not mean "unlimited"."""
     for name, limit in limits.items():
-        if limit < 1:
+        if not limit >= 1:
             raise e.invalid(f"{name}={limit}: must be at least 1")

@@ -19,12 +19,13 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.leases import Lease
-from petcd.client.blocking.recipes.context import RecipeContext, check_limits
+from petcd.client.blocking.lifecycle import Stateful
+from petcd.client.blocking.recipes.context import RecipeContext, check_limits, whole_number
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
 from petcd.client.durations import Duration
 from petcd.client.forks import Owner
@@ -32,9 +33,13 @@ from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, lock_queue, txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
+from petcd.client.unused import Unused
+
+if TYPE_CHECKING:
+    from petcd.client.blocking.lifecycle import Status
 
 
-class DoubleBarrier:
+class DoubleBarrier(Stateful):
     """One participant in a double barrier, returned by `client.double_barrier`.
 
     Used as a context manager, it calls `enter` on entry and `leave` on exit. A forked child is not
@@ -45,7 +50,7 @@ class DoubleBarrier:
         check_limits(count=count)
         self._context = context
         self._name = name
-        self._count = count
+        self._count = whole_number("count", count)
         self._ttl = ttl
         self._lease: Lease | None = None
         self._ready_at = 0
@@ -54,6 +59,15 @@ class DoubleBarrier:
         self._owner = Owner()
         self._waits = Waits(context)
         self._waiters, self._ready = f"{name}/waiters/", f"{name}/ready"
+        self._unused = Unused(repr(self), "use it in a `with` statement, or call enter()")
+
+    def _status(self) -> Status:
+        waits, lease = self._waits.own(), self._lease
+        if self._ready_at and lease is not None and (not waits or lease.error):
+            return lease._status()
+        if waits:
+            return waits[0].status()
+        return "starting" if self._unused.error else "closed", None
 
     def enter(self, timeout: Duration | None = None) -> bool:
         """Join the barrier and wait until all participants have joined.
@@ -69,6 +83,7 @@ class DoubleBarrier:
             ResourceExhausted: The barrier is already full.
             RuntimeError: This participant has already entered.
         """
+        self._unused.dismiss()
         self._forget_parent()
         if self._ready_at:
             raise RuntimeError(f"{self!r} has already been entered")

@@ -48,10 +48,11 @@ class Election(Holder, Stateful, Generic[V]):
         *,
         on_lost: Callable[[Election[V]], object] | None = None,
     ) -> None:
-        super().__init__(context, queue, ttl)
         check_callback("on_lost", on_lost)
+        super().__init__(context, queue, ttl, "call campaign(), which `with` does not do")
         self._on_lost = on_lost
         self._campaigns = Waits(context)
+        self._observers = Waits(context)
         self._has_campaigned = False
 
     def _status(self) -> Status:
@@ -59,6 +60,8 @@ class Election(Holder, Stateful, Generic[V]):
             return campaigns[0].status()
         if ownership := self._ownership:
             return ownership.status()
+        if observers := self._observers.own():
+            return observers[0].status()
         return "closed" if self._has_campaigned else "starting", None
 
     def campaign(self, value: V | str | bytes, timeout: Duration | None = None) -> bool:
@@ -77,6 +80,7 @@ class Election(Holder, Stateful, Generic[V]):
             ClientError: The candidate could not join the election, or a later error lasted until
                 the timeout.
         """
+        self._unused.dismiss()
         if not self.lost:
             raise RuntimeError(f"{self!r}: already the leader; use proclaim() to change the value")
         wait, self._has_campaigned = Wait(self._context, timeout, repr(self)), True
@@ -187,6 +191,7 @@ class Election(Holder, Stateful, Generic[V]):
         return (self._context.send(self._first()))[0]
 
     def _first(self) -> Call[tuple[KeyValue[V] | None, int]]:
+        self._unused.dismiss()
         return lock_queue.leader(self._context.view, self._context.raw.key(self._queue.name))
 
     def observe(self) -> Iterator[KeyValue[V]]:
@@ -205,27 +210,31 @@ class Election(Holder, Stateful, Generic[V]):
         """
         wait = Wait(self._context, what=f"observing {self!r}")
         last: KeyValue[V] | None = None
-        while True:
-            try:
-                leader, revision = wait.send(self._first())
-                wait.running()
-                if leader is None:
-                    self._wait_for_candidate(wait, revision)
-                    continue
-                if last is None or leader._pair != last._pair:
-                    yield (last := leader)
-                events = self._context.client.watch(
-                    leader.raw_key, revision=revision + 1, compacted="relist"
-                )
-                with wait.watching(events):
-                    for event in events:
-                        if event.kind != "put":
-                            break
-                        yield (last := event.kv)
-            except e.ClientClosed:
-                return
-            except e.ClientError as error:
-                wait.recover(error)
+        try:
+            self._observers.add(wait, has_cleanup=False)
+            while True:
+                try:
+                    leader, revision = wait.send(self._first())
+                    wait.running()
+                    if leader is None:
+                        self._wait_for_candidate(wait, revision)
+                        continue
+                    if last is None or leader._pair != last._pair:
+                        yield (last := leader)
+                    events = self._context.client.watch(
+                        leader.raw_key, revision=revision + 1, compacted="relist"
+                    )
+                    with wait.watching(events):
+                        for event in events:
+                            if event.kind != "put":
+                                break
+                            yield (last := self._context.with_codec(event.kv))
+                except e.ClientClosed:
+                    return
+                except e.ClientError as error:
+                    wait.recover(error)
+        finally:
+            self._observers.remove(wait)
 
     def _wait_for_candidate(self, wait: Wait, revision: int) -> None:
         """Wait until a candidate joins after `revision`."""

@@ -12,8 +12,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
+from itertools import takewhile
 from types import TracebackType
-from typing import Any, Self, overload
+from typing import TYPE_CHECKING, Any, Self, overload
 
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.blocking.recipes.context import RecipeContext
@@ -21,8 +22,14 @@ from petcd.client.blocking.recipes.lock_queue import Holder, LockQueue, Waiter
 from petcd.client.blocking.recipes.ownership import Ownership
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
 from petcd.client.durations import Duration
+from petcd.client.identity import parse_identity
+from petcd.client.reports import LockHolder
 from petcd.client.requests import kv
+from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
+
+if TYPE_CHECKING:
+    from petcd.client.blocking.lifecycle import Status
 
 FOREVER = -1
 """The timeout with which `threading.Lock` waits forever."""
@@ -72,8 +79,8 @@ class Lock(Holder):
         reentrant: bool = False,
         timeout: Duration | None = None,
     ) -> None:
-        super().__init__(context, queue, ttl)
         check_callback("on_lost", on_lost)
+        super().__init__(context, queue, ttl, "use it in a `with` statement, or call acquire()")
         self._on_lost = on_lost
         self._is_reentrant = reentrant
         self._timeout = _timeout_s(timeout)
@@ -83,6 +90,16 @@ class Lock(Holder):
         self._acquired: list[_Acquisition] = []
         """The acquisitions that have not been released, oldest first. A reentrant acquisition joins
         neither queue. Threads share both lists, and use only atomic operations on them."""
+
+    def _status(self) -> Status:
+        statuses = [each.status() for each in self._ownerships()] or [
+            each.waiter.wait.status()
+            for each in self._local_queue[:1]
+            if not each.waiter.owner.is_inherited
+        ]
+        if statuses:
+            return max(statuses, key=lambda status: status[1] is not None)
+        return "starting" if self._unused.error else "closed", None
 
     @overload
     def acquire(self, blocking: bool = ..., timeout: Duration | None = ...) -> bool: ...
@@ -121,8 +138,10 @@ class Lock(Holder):
         return self._acquire(self._acquisition(timeout if blocking else 0, is_block=False))
 
     def _acquisition(self, timeout: float | None, *, is_block: bool) -> _Acquisition:
+        self._unused.dismiss()
         wait = Wait(self._context, None if timeout == FOREVER else timeout, repr(self))
-        waiter = Waiter(self._context, self._queue, wait, on_lost=self._notify)
+        identity = self._context.io.identity()
+        waiter = Waiter(self._context, self._queue, wait, value=identity, on_lost=self._notify)
         return _Acquisition(self._context, waiter, is_block=is_block)
 
     def _acquire(self, acquisition: _Acquisition) -> bool:
@@ -231,8 +250,30 @@ class Lock(Holder):
         Raises:
             ClientError: The lock could not be read within the client's timeout.
         """
+        self._unused.dismiss()
         call = kv.page(self._context.raw, Get(prefix=self._queue.before + b"/", count_only=True))
         return (self._context.send(call)).count >= self._queue.seats
+
+    def holders(self) -> list[LockHolder]:
+        """Look up the host and process of each client that holds the lock.
+
+        Returns:
+            The holders, oldest first. Both sides of a read-write lock return its writer or all its
+            readers.
+
+        Raises:
+            ClientError: The lock could not be read within the client's timeout.
+        """
+        self._unused.dismiss()
+        name, before, seats = self._queue
+        is_read_write = name != before
+        root = name.rpartition(b"/")[0] if is_read_write else name
+        get = Get(prefix=root + b"/", sort="create_revision", limit=0 if is_read_write else seats)
+        pairs = list(self._context.send(kv.page(self._context.raw, get)))
+        if is_read_write:
+            readers = takewhile(lambda pair: not pair.raw_key.startswith(root + b"/write/"), pairs)
+            pairs = list(readers) or pairs[:1]
+        return [_holder(pair) for pair in pairs]
 
     def _notify(self) -> None:
         if self._on_lost is not None:
@@ -253,6 +294,13 @@ class Lock(Holder):
         traceback: TracebackType | None,
     ) -> None:
         self.release()
+
+
+def _holder(pair: KeyValue[bytes]) -> LockHolder:
+    host, pid = parse_identity(pair.raw_value)
+    return LockHolder(
+        host=host, pid=pid, key=pair.key, lease=pair.lease, token=pair.create_revision
+    )
 
 
 def _timeout_s(timeout: Duration | None) -> float | None:

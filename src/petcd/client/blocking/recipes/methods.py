@@ -5,11 +5,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
-from petcd.client.codecs import to_bytes
+from petcd.client.codecs import Codec, to_bytes, to_text
 from petcd.client.durations import Duration, to_seconds
-from petcd.client.errors import invalid
 
 if TYPE_CHECKING:
     from petcd.client.blocking.recipes.barrier import Barrier
@@ -24,8 +23,10 @@ if TYPE_CHECKING:
     from petcd.client.blocking.recipes.registry import Registry
     from petcd.client.blocking.recipes.singleton import Leadership, Singleton
     from petcd.client.blocking.recipes.topic import Topic
+    from petcd.client.results import Event
 
 V = TypeVar("V")
+W = TypeVar("W")
 WEEK_S = 7 * 24 * 3600
 Text = str | bytes
 
@@ -162,7 +163,7 @@ class Recipes(Generic[V]):
             A lock that has not been acquired yet.
 
         Raises:
-            InvalidArgument: `seats` is less than 1.
+            InvalidArgument: `seats` is less than 1, or not a whole number.
 
         Example:
             ```python
@@ -170,8 +171,10 @@ class Recipes(Generic[V]):
                 print("one of at most three holders")
             ```
         """
-        if seats < 1:
-            raise invalid(f"seats={seats}: must be at least 1")
+        from petcd.client.blocking.recipes.context import check_limits, whole_number
+
+        check_limits(seats=seats)
+        seats = whole_number("seats", seats)
         return self._lock(_lock_queue(name, seats=seats), ttl, on_lost=on_lost, timeout=timeout)
 
     def _lock(
@@ -218,7 +221,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.barrier import Barrier
 
-        return Barrier(self._recipe_context(), name)
+        return Barrier(self._recipe_context(), _text(name))
 
     def double_barrier(self, name: str, count: int, *, ttl: Duration = 10) -> DoubleBarrier:
         """Create a double barrier, which makes `count` clients start and finish a step together.
@@ -237,7 +240,7 @@ class Recipes(Generic[V]):
             One participant's handle on the barrier.
 
         Raises:
-            InvalidArgument: `count` is less than 1.
+            InvalidArgument: `count` is less than 1, or not a whole number.
 
         Example:
             ```python
@@ -247,7 +250,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
 
-        return DoubleBarrier(self._recipe_context(), name, count=count, ttl=to_seconds(ttl))
+        return DoubleBarrier(self._recipe_context(), _text(name), count=count, ttl=to_seconds(ttl))
 
     def counter(self, name: str, *, ttl: Duration = 10) -> Counter:
         """Create an atomic distributed counter.
@@ -269,15 +272,36 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.counter import Counter
 
-        return Counter(self._recipe_context(), name, to_seconds(ttl))
+        return Counter(self._recipe_context(), _text(name), to_seconds(ttl))
 
+    @overload
     def election(
         self,
         name: Text,
         *,
         ttl: Duration = 10,
         on_lost: Callable[[Election[V]], object] | None = None,
-    ) -> Election[V]:
+        codec: None = None,
+    ) -> Election[V]: ...
+
+    @overload
+    def election(
+        self,
+        name: Text,
+        *,
+        ttl: Duration = 10,
+        on_lost: Callable[[Election[W]], object] | None = None,
+        codec: Codec[W],
+    ) -> Election[W]: ...
+
+    def election(
+        self,
+        name: Text,
+        *,
+        ttl: Duration = 10,
+        on_lost: Callable[[Election[Any]], object] | None = None,
+        codec: Codec[Any] | None = None,
+    ) -> Election[Any]:
         """Create a leader election, to campaign in or to observe.
 
         The election is compatible with Go's `concurrency.Election` and with `etcdctl elect`.
@@ -289,6 +313,7 @@ class Recipes(Generic[V]):
                 next candidate takes over after this long.
             on_lost: A function that is called, with the election as its argument, if the leader's
                 lease is lost or its key is deleted. In the asyncio client, it may be `async`.
+            codec: Converts the candidates' values. `None` uses the client's codec.
 
         Returns:
             One candidate's handle on the election. Used as a context manager, it resigns on exit.
@@ -302,7 +327,8 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.election import Election
 
-        return Election(self._recipe_context(), _lock_queue(name), to_seconds(ttl), on_lost=on_lost)
+        context = self._recipe_context().using(codec)
+        return Election(context, _lock_queue(name), to_seconds(ttl), on_lost=on_lost)
 
     def singleton(
         self, name: Text, task: Callable[[Leadership], object] | None = None, *, ttl: Duration = 10
@@ -366,7 +392,34 @@ class Recipes(Generic[V]):
 
         return Registry(self._recipe_context(), prefix)
 
-    def cache(self, *, prefix: Text) -> Cache[V]:
+    @overload
+    def cache(
+        self,
+        *,
+        prefix: Text,
+        codec: None = None,
+        on_change: Callable[[list[Event[V]]], object] | None = None,
+        keep_last_good: bool = False,
+    ) -> Cache[V]: ...
+
+    @overload
+    def cache(
+        self,
+        *,
+        prefix: Text,
+        codec: Codec[W],
+        on_change: Callable[[list[Event[W]]], object] | None = None,
+        keep_last_good: bool = False,
+    ) -> Cache[W]: ...
+
+    def cache(
+        self,
+        *,
+        prefix: Text,
+        codec: Codec[Any] | None = None,
+        on_change: Callable[[list[Event[Any]]], object] | None = None,
+        keep_last_good: bool = False,
+    ) -> Cache[Any]:
         """Create a local cache of the keys with a prefix, kept up to date by a watch.
 
         Reading the cache makes no request. While the cluster is unreachable, the cache keeps
@@ -374,6 +427,12 @@ class Recipes(Generic[V]):
 
         Args:
             prefix: The prefix of the keys to cache.
+            codec: Decodes and validates the values. `None` uses the client's codec.
+            on_change: A function that is called in the background after each change of the loaded
+                cache, with the list of that revision's events. In the asyncio client, it may be
+                `async`.
+            keep_last_good: If the codec rejects a value, keep serving the key's previous value, or
+                omit the key if it has none. By default, reading the key raises the error.
 
         Returns:
             A read-only mapping from full keys to values. With the asyncio client, enter it as a
@@ -387,7 +446,8 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.cache import Cache
 
-        return Cache(self._recipe_context(), prefix)
+        context = self._recipe_context().using(codec)
+        return Cache(context, prefix, on_change=on_change, keep_last_good=keep_last_good)
 
     def queue(
         self,
@@ -489,6 +549,11 @@ class Recipes(Generic[V]):
             max_messages=max_messages,
             max_age=to_seconds(max_age),
         )
+
+
+def _text(name: Text) -> str:
+    """Decode a name in bytes, which would otherwise be formatted into keys as `b'name'`."""
+    return to_text(name) if isinstance(name, bytes) else name
 
 
 def _lock_queue(name: Text, suffix: str = "", *, before: str = "", seats: int = 1) -> LockQueue:

@@ -49,6 +49,7 @@ class Ownership:
         self._context = context
         self._on_lost = [on_lost]
         """Emptied by the first task or thread that ends the ownership. `pop` is atomic."""
+        self._is_released = False
         self._watching = _KeyWatch(context, self)
 
     @property
@@ -68,8 +69,14 @@ class Ownership:
 
     def status(self) -> Status:
         """Return the combined state of the lease and the watch."""
-        if self.lost or self._watching.is_ended:
+        is_lost = self.lost  # Read this first: `end` sets `_is_released` before `lost` turns true.
+        if self._is_released or self.lease.is_inherited:
             return "closed", None
+        if is_lost:
+            loss = e.NotFound("lost: the key was deleted, or its lease may have expired")
+            return "closed", loss.during(f"holding {self.key!r}")
+        if self._watching.error is None and self._watching.is_ended:
+            return "draining", None
         return self.lease._status() if self.lease.error else self._watching.status()
 
     def lose(self) -> None:
@@ -91,6 +98,7 @@ class Ownership:
         if self.lease.is_inherited:
             return
         try:
+            self._is_released = True
             self._on_lost.clear()
             self._stop()
         finally:
