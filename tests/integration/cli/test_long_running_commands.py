@@ -83,7 +83,7 @@ def test_a_backup_hook_leaves_no_process(tmp_path) -> None:
 
 
 def test_register_reports_an_outage_and_its_end(start) -> None:
-    with petcd.Server(process=True) as server, server.client(timeout=60) as client:
+    with petcd.Server() as server, server.client(timeout=60) as client:
         _, err = start(server, "register", "web", "a:1", "--command-timeout=60s")
         wait_until(client.registry().discover, timeout_s=60)
         client.delete(prefix="")
