@@ -35,6 +35,7 @@ import petcd
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
 from petcd.errors import ResourceExhausted
+from petcd.storage.disk_space import measure
 from petcd.wire.maintenance import StatusResponse
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
@@ -167,7 +168,7 @@ def _disk_with_quota(directory: Path) -> Iterator[Callable[[int], None]]:
     run(["truncate", "-s", "8G", image], check=True)
     run(["mkfs.btrfs", image], check=True)
     if run(["mount", "-o", "loop", image, directory]).returncode:
-        pytest.skip("btrfs cannot be mounted")
+        pytest.skip("the kernel lacks btrfs or loop devices")
     try:
         run(["btrfs", "quota", "enable", directory], check=True)
         yield lambda size: run(["btrfs", "qgroup", "limit", str(size), directory], check=True)
@@ -265,6 +266,7 @@ def test_a_limit_that_the_disk_does_not_show_raises_the_alarm(tmp_path: Path, li
         set_limit = partial(_limit_file_size, member)
         if limit == "disk quota":
             set_limit = stack.enter_context(_disk_with_quota(tmp_path / "data"))
+            assert measure(str(tmp_path / "data")).privileged_bytes == 0
         stack.callback(member.close)
         asyncio.run(member.start())
         set_limit(int(1.6 * quota_bytes) + wal_bytes)

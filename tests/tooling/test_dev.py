@@ -171,10 +171,10 @@ def test_docs_installs_its_group_and_runs_mkdocs(
     [
         ("", "lint fast"),
         ("-k docs -x", "lint fast"),
-        ("--slow", "build slow etcd-3.7 wheel seeded-bugs"),
-        ("-x --all", "lint fast build slow etcd-3.7 wheel seeded-bugs"),
-        ("--slow --no-seeded-bugs", "build slow etcd-3.7 wheel"),
-        ("--seeded-bugs", "seeded-bugs"),
+        ("--slow", "build slow etcd-3.7 wheel robustness seeded-bugs"),
+        ("-x --all", "lint fast build slow etcd-3.7 wheel robustness seeded-bugs"),
+        ("--only=wheel,slow", "build slow wheel"),
+        ("--only=seeded-bugs", "seeded-bugs"),
         ("--compiled", "build wheel"),
         ("--compiled tests/smoke", "build wheel"),
         ("tests/robustness -k kill", ""),
@@ -208,6 +208,7 @@ def test_tests_run_in_parallel_unless_one_process_is_enough(
     ("codes", "expected"),
     [
         ({"lint": 0, "fast": 0}, 0),
+        ({"lint": 0}, 0),
         ({"lint": 1, "fast": 0}, 1),
         ({"build": 0, "slow": 5, "wheel": 0}, 0),
         ({"build": 0, "slow": 5, "wheel": 1, "etcd-3.7": 0}, 1),

@@ -72,12 +72,14 @@ class Claim(NamedTuple):
         needed_bytes: The backup uses this space only for a snapshot that replaces older files.
         wanted_bytes: The backup uses this space only for the latest snapshot and its changes.
         download_bytes: Each snapshot needs this much more space while it is being written.
+        copied_bytes: The member's temporary copies, which will return their space.
     """
 
     reserve_bytes: int = 0
     needed_bytes: int = 0
     wanted_bytes: int = 0
     download_bytes: int = 0
+    copied_bytes: int = 0
 
 
 class MemberUsage(NamedTuple):
@@ -102,8 +104,10 @@ def measure(directory: str) -> Disk:
         total, used, free = shutil.disk_usage(directory)
         if 0 < total < NO_LIMIT:  # Some FUSE file systems report no size, or the largest.
             hidden = max(0, total - used - free)
+            # btrfs, which reports no inodes, hides the space of its metadata from root too.
+            is_privileged = hidden and not os.geteuid() and os.statvfs(directory).f_files
             # ext4 reserves a twentieth. More than that can be other volumes' use of a shared pool.
-            return Disk(total - min(hidden, total // 20), free, 0 if os.geteuid() else hidden)
+            return Disk(total - min(hidden, total // 20), free, hidden if is_privileged else 0)
     return Disk()
 
 
@@ -179,6 +183,7 @@ def member_claim(disk: Disk, usage: MemberUsage, backup_bytes: int, *, has_holes
         reserve_bytes=reserve,
         needed_bytes=reserve + max(0, needed_bytes - usage.copied_bytes),
         wanted_bytes=reserve + max(0, wanted_bytes - usage.copied_bytes),
+        copied_bytes=usage.copied_bytes,
     )
 
 
