@@ -2,7 +2,8 @@
 
 `add` is a compare-and-swap loop. It writes through `Writer`, so a retry after a lost response does
 not count twice. Concurrent calls through one client are combined into one write, and a client that
-loses a race backs off.
+loses a race backs off. The backoff carries over to the next calls, because each call would
+otherwise lose several races before its pauses suit the number of clients.
 
 `petcd.client.blocking.recipes.counter` is generated from this file.
 """
@@ -22,6 +23,10 @@ from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Key, Put, Txn
 
+RIVALS_MAX = 256
+CONFLICTS_MAX = 6
+CONFLICTS_FORGOTTEN = 0.1  # by each successful write
+
 
 class Counter:
     """An atomic counter, returned by `client.counter`. Tasks or threads may share it."""
@@ -31,6 +36,7 @@ class Counter:
         self._name = name
         self._writer = Writer(context, name, ttl)
         self._batcher = context.batcher(name, "add")
+        self._conflicts = 0.0
 
     async def add(self, number: int = 1, *, timeout: Duration | None = None) -> int:
         """Atomically add to the counter. Internal retries never count twice.
@@ -55,7 +61,6 @@ class Counter:
 
     async def _add_all(self, numbers: list[int], until: float) -> list[int]:
         """Add `numbers` in one write, and return the counter's value after each."""
-        conflicts = 0
         while True:
             started = self._context.io.now()
             now = await self._read(until)
@@ -63,9 +68,10 @@ class Counter:
             revision = 0 if now is None else now.revision
             put = Put(self._name, b"%d" % totals[-1], keep_lease=now is not None)
             if await self._writer.write(Txn([Key(self._name).revision == revision], [put]), until):
+                self._conflicts = max(0.0, self._conflicts - CONFLICTS_FORGOTTEN)
                 return totals
-            conflicts += 1
-            await self._context.back_off(conflicts, started, until)
+            self._conflicts = min(self._conflicts + 1, CONFLICTS_MAX)
+            await self._context.back_off(self._conflicts, started, until, rivals_max=RIVALS_MAX)
 
     async def value(self) -> int:
         """Read the counter.
