@@ -153,11 +153,13 @@ async def run(processes: ExitStack, port: int) -> None:
     async with (
         petcd.AsyncClient(endpoints, timeout=TIMEOUT_S) as client,
         AsyncExitStack() as stack,
+        # The proxies stop before the backends deregister, which would start another HAProxy.
+        AsyncExitStack() as proxies,
         asyncio.TaskGroup() as tasks,
     ):
         backends = Backends(client, stack)
         await backends.scale(3)
-        routes = start_proxies(processes, endpoints, port)
+        routes = start_proxies(proxies.enter_context(ExitStack()), endpoints, port)
         senders = [tasks.create_task(route.send()) for route in routes]
         for size in (3, 100, 3):
             if size == 100:
