@@ -20,6 +20,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from petcd.tools.dns_server.service import NameServer
 
+DESCRIPTORS_RESERVED = 50
+"""The file descriptors for the event loop, the listeners and the connections to the cluster."""
 TTL_S_MAX = 2**31 - 1
 """The largest DNS TTL (RFC 2181)."""
 SKYDNS_NEGATIVE_TTL_S = 30
@@ -33,8 +35,6 @@ def run(session: Session) -> None:
 
     import dns.name
 
-    from petcd.server.config.flag_texts import ConfigError
-    from petcd.server.process.file_descriptors import connections_max
     from petcd.tools.dns_server.mirror import Source
     from petcd.tools.dns_server.records import BadRecord, of_service, of_skydns
     from petcd.tools.dns_server.service import NameServer
@@ -62,8 +62,7 @@ def run(session: Session) -> None:
             names.insert(0, flags.string("domain"))
             zones = {domain: ttl_s, **zones}
             sources.insert(0, Source(prefix, partial(of_service, prefix, domain, ttl_s)))
-        sockets_max = connections_max()
-    except (BadRecord, ConfigError) as error:
+    except BadRecord as error:
         raise CommandError(BAD_ARGUMENTS, str(error)) from None
     if not sources:
         raise CommandError(BAD_ARGUMENTS, "no zones to serve; set --domain or --skydns-zones")
@@ -75,10 +74,23 @@ def run(session: Session) -> None:
             domain=domain,
             address=address,
             stale_s=flags.seconds("stale"),
-            sockets_max=sockets_max,
+            sockets_max=_sockets_max(),
             report=session.console.error_line,
         )
         _serve(server, ", ".join(dict.fromkeys(names)), session.console)
+
+
+def _sockets_max() -> int:
+    """Raise the file descriptor limit, and return how many descriptors DNS clients may use."""
+    import resource
+    from contextlib import suppress
+
+    from petcd.server.config.flag_texts import ConfigError
+    from petcd.server.process.file_descriptors import connections_max
+
+    with suppress(ConfigError):  # A limit that is too low for a member can be enough here.
+        connections_max()
+    return max(1, resource.getrlimit(resource.RLIMIT_NOFILE)[0] - DESCRIPTORS_RESERVED)
 
 
 class _Warnings:

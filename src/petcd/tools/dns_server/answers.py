@@ -23,7 +23,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
-from math import ceil
 from typing import Final, NamedTuple
 
 from dns.name import Name
@@ -320,8 +319,10 @@ def _weights(records: Iterable[Record]) -> dict[Record, int]:
         least, most, total = min(weights), max(weights), sum(weights)
         if least == most:
             found |= dict.fromkeys(group, max(1, 100 // len(group)))
-        elif group[0].is_registered or 100 * least < total:
-            found |= {each: ceil(SRV_WEIGHT_MAX * each.weight / most) for each in group}
+        elif any(each.is_registered for each in group) or 100 * least < total:
+            for each in group:
+                scaled = round(SRV_WEIGHT_MAX * each.weight / most)
+                found[each] = max(1, scaled) if each.weight else 0
         else:
             found |= {each: int(100 * each.weight // total) for each in group}
     return found

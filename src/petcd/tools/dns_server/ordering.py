@@ -6,7 +6,8 @@ response could miss half of the instances.
 
 The other addresses are shuffled, because a client may skip an address or prefer those of its own
 network. SRV and MX records are sorted by priority, so that truncation omits the backups first, and
-are rotated within each priority.
+are rotated within each priority. SRV records with weight 0 count as a later priority: HAProxy sends
+them no requests, so a truncated response with only those records would leave it without a server.
 """
 
 from __future__ import annotations
@@ -22,6 +23,12 @@ Positions = Mapping[int, int]
 """For each priority, the index of the record that comes first."""
 
 
+def _priority(record: ResourceRecord) -> int:
+    """Return the sort key of an SRV or MX record."""
+    has_weight_0 = record.kind == SRV and record.data[2:4] == bytes(2)
+    return 2 * int.from_bytes(record.data[:2]) + has_weight_0
+
+
 class Ordering:
     """Chooses the order of one RRset in successive responses."""
 
@@ -29,7 +36,7 @@ class Ordering:
         self._has_priorities = bool(records) and records[0].kind in (SRV, MX)
         groups: dict[int, list[ResourceRecord]] = {}
         for each in records:
-            priority = int.from_bytes(each.data[:2]) if self._has_priorities else 0
+            priority = _priority(each) if self._has_priorities else 0
             groups.setdefault(priority, []).append(each)
         self._groups = dict(sorted(groups.items()))
         self._rounds: dict[int, list[int]] = {priority: [] for priority in groups}

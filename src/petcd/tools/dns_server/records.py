@@ -15,6 +15,7 @@ import ipaddress
 import json
 import zlib
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
@@ -147,10 +148,12 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
             f"{service.name!r} contains a dot, so it would be a subdomain of another service"
         )
     path = ".".join([place, *reversed(service.name.split("/"))])
-    name = name_of(f"{path}.{domain}")
+    own = name = name_of(f"{path}.{domain}")
+    if address is not None:
+        with suppress(BadRecord):  # A name close to the length limit has no space for the port.
+            own = name_of(f"{port}.{path}.{domain}")
     # Each service gets its own SkyDNS group, so that a query for the service `web` does not also
     # return the records of the service `web/admin`, whose DNS name is a subdomain.
-    own = name if address is None else name_of(f"{port}.{path}.{domain}")
     make = partial(Record, key=pair.key, name=own, port=port, ttl_s=ttl_s, group=service.name)
     texts, warnings = [], []
     if service.metadata:
@@ -162,7 +165,7 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
     weight = weight_of(service)
     if weight is None:
         warnings.append("counts as weight 0: its weight is not a non-negative number")
-    instance = partial(make, weight=weight or 0, is_registered=True, warnings=warnings)
+    instance = partial(make, weight=WEIGHT * (weight or 0), is_registered=True, warnings=warnings)
     if address is None:
         to = name_of(host)
         return [instance(host=to, target=to), *texts]

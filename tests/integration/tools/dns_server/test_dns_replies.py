@@ -4,12 +4,15 @@ import asyncio
 import errno
 import random
 import socket
+import subprocess
+import sys
 from contextlib import AsyncExitStack
 from threading import Event
 
 import dns.flags
 import dns.message
 import dns.opcode
+import dns.query
 import dns.rcode
 import pytest
 from commands import run
@@ -231,3 +234,18 @@ def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
 def test_invalid_arguments_give_a_one_line_error(flag: str, complaint: str) -> None:
     ran = run(program, "dns", flag, "--endpoints=unix:/no/such/socket")
     assert (ran.code, ran.err) == (128, f"Error: {complaint}\n")
+
+
+@pytest.mark.slow
+def test_the_server_needs_fewer_file_descriptors_than_a_member(petcd_server) -> None:
+    port = free_port()
+    command = ["sh", "-c", 'ulimit -n 128 && exec "$@"', "sh", sys.executable]
+    command += ["-m", "petcd.cli.petcd", "dns", f"--listen-addr=127.0.0.1:{port}"]
+    command += [f"--endpoints={petcd_server.endpoint}", "--dial-timeout=1m", "--command-timeout=1m"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as server:
+        try:
+            assert server.stdout.readline().startswith(b"Answering at")
+            query = dns.message.make_query("skydns.local", "SOA")
+            assert dns.query.tcp(query, "127.0.0.1", 60, port).answer
+        finally:
+            server.kill()

@@ -363,3 +363,38 @@ def test_metadata_that_is_not_served_is_reported() -> None:
         "'services/a/h:1' counts as weight 0: its weight is not a non-negative number",
         "'services/b/h:1' has no TXT record: the text is longer than 60000 bytes",
     ]
+
+
+@pytest.mark.parametrize(
+    ("weights", "wanted"),
+    [
+        ((0.1, 0.2, 0.3), [20480, 40960, 61440]),
+        ((0.35, 0.7), [30720, 61440]),
+        ((0.27, 0.54), [30720, 61440]),
+        ((0.01, 0.07, 0.08), [7680, 53760, 61440]),
+        ((0, 1e-9, 1e9), [0, 1, 61440]),
+    ],
+)
+def test_fractional_weights_keep_their_ratio(weights: tuple, wanted: list[int]) -> None:
+    """HAProxy rounds up, so an SRV weight that is too large by 1 counts as 256 more."""
+    pairs = [registered("web", f"10.0.0.{n}:80", weight=each) for n, each in enumerate(weights)]
+    [found] = ask(pairs, "web.services.petcd.local", "SRV").records
+    assert [each.weight for each in found] == wanted
+
+
+@pytest.mark.parametrize(("weight", "wanted"), [(1, [50, 50]), (3, [20480, 61440])])
+def test_a_skydns_key_has_the_default_weight_of_a_registered_instance(weight, wanted) -> None:
+    static = pair("/skydns/local/petcd/services/web/static", {"host": "10.0.0.1", "port": 80})
+    pairs = [static, registered("web", "10.0.0.2:80", weight=weight)]
+    [found] = ask(pairs, "web.services.petcd.local", "SRV").records
+    assert [each.weight for each in found] == wanted
+
+
+@pytest.mark.parametrize("length", range(25, 32))
+def test_a_name_that_has_no_space_for_the_port_is_served(length: int) -> None:
+    labels = ["a" * 63] * 3 + ["b" * length]
+    pairs = [registered("/".join(labels), f"10.0.0.7:{port}") for port in (80, 65535)]
+    answer = ask(pairs, ".".join([*reversed(labels), "services.petcd.local"]), "SRV")
+    assert {each.port for each in answer.records[0]} == {80, 65535}
+    for each in answer.records[0]:
+        assert ask(pairs, str(each.target), "A").records[0][0].address == "10.0.0.7"

@@ -92,3 +92,12 @@ def test_omitted_records_are_reported_at_a_limited_rate() -> None:
     for number in range(2 * SUBJECTS_MAX):
         report(str(number))
     assert len(told) == 1 + SUBJECTS_MAX
+
+
+def test_truncation_omits_the_instances_with_weight_0_first() -> None:
+    pairs = [registered("web", f"10.0.0.{n}:80", weight=int(n < 3)) for n in range(40)]
+    replies = Replies(answers_of(pairs), lambda: False, lambda message: None)
+    for _ in pairs:
+        response = ask(replies, "SRV", client="haproxy")
+        assert sum(each[0].weight > 0 for each in response.answer) == 3
+    assert len(ask(replies, "SRV", is_udp=False).answer) == 40
