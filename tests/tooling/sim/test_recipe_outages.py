@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from petcd.client import errors as e
+from petcd.client.aio.recipes.counter import Counter
 from sim.client_io import SimClient
 from sim.options import Options
 from sim.simulation import Simulation
@@ -54,6 +55,25 @@ def test_a_service_registers_again_after_a_long_outage() -> None:
                 assert mine.is_registered and len(await client.registry().discover("web")) == 1
 
     sim.run_actor(client, main)
+
+
+def test_many_clients_of_one_counter_rarely_lose_a_race(monkeypatch) -> None:
+    sim, totals, reads, read = FaultFree(3), [], [], Counter._read
+    clients = [SimClient(sim, f"adder-{number}") for number in range(30)]
+    monkeypatch.setattr(Counter, "_read", lambda *given: reads.append(1) or read(*given))
+
+    async def add(client: SimClient) -> None:
+        async with client.counter("sum", ttl=600) as counter:
+            totals.extend([await counter.add(timeout=60) for _ in range(15)])
+
+    async def main() -> None:
+        await clients[0].io.sleep(3)
+        tasks = [client.io.spawn(partial(add, client)) for client in clients]
+        while any(task.is_running() for task in tasks):
+            await clients[0].io.sleep(1)
+
+    sim.run_actor(clients[0], main)
+    assert sorted(totals) == list(range(1, 451)) and len(reads) < 1.7 * 450
 
 
 def test_a_lock_waiter_does_not_busy_loop_after_an_outage() -> None:
