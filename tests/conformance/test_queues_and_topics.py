@@ -211,3 +211,83 @@ def test_a_pull_that_times_out_in_an_outage_leaves_an_error(
             assert await queue.pull(0) is None and (queue.state, queue.error) == ("running", None)
 
     asyncio.run(main())
+
+
+def test_a_job_that_expires_in_its_delay_is_reported_and_leaves_no_claim(
+    client: petcd.Client, caplog
+) -> None:
+    with client.queue("q", ttl=LONG, max_age=LONG) as queue:
+        queue.push("job")
+        assert queue.pull(0).again(2 * LONG) and queue.counts() == JobCounts(0, 1, 0, 0)
+        expire(client, "q/jobs/")
+        assert not client.range(prefix="q/claims/") and "reaches max_age" in caplog.text
+
+
+def test_a_job_that_expires_during_a_pull_leaves_no_claim(
+    client: petcd.Client, endpoint: str
+) -> None:
+    async def lose_claim_response(call, send):
+        result = await send()
+        if client.range(prefix="q/claims/") and client.range(prefix="q/jobs/"):
+            expire(client, "q/jobs/")
+            raise errors.OutcomeUnknown("lost")
+        return result
+
+    async def main() -> None:
+        async with watched(endpoint) as ann, ann.queue("q", ttl=LONG) as queue:
+            await queue.push("job")
+            ann.calls.hook = lose_claim_response
+            assert await queue.pull(0) is None
+            async with asyncio.timeout(30):
+                while await ann.range(prefix="q/claims/"):
+                    await asyncio.sleep(0.05)
+
+    asyncio.run(main())
+
+
+def test_a_purge_fits_a_lower_transaction_limit() -> None:
+    with (
+        contextlib.closing(start("etcd", "--max-txn-ops=16")) as peer,
+        petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,
+        client.queue("q", ttl=LONG) as queue,
+    ):
+        for _ in range(20):
+            queue.push("job")
+        assert queue.purge() == 20
+
+
+def publish_uncounted(client: petcd.Client, count: int) -> int:
+    """Publish as 0.5.0 does with `max_messages=3`, and return the last position."""
+    for number in range(count):
+        kept = client.range(prefix="t/messages/")
+        position = client.put(f"t/messages/{kept.revision:016x}-a-{number}", "old").revision
+        if len(kept) == 3:
+            client.delete(kept[0].key)
+    return position
+
+
+@pytest.mark.parametrize("counted", [0, 2, 5])
+def test_readers_learn_of_missed_messages_that_were_not_counted(
+    client: petcd.Client, caplog, counted: int
+) -> None:
+    position = publish_uncounted(client, 1)
+    with client.topic("t", ttl=LONG, max_messages=3) as topic, topic.group("g") as group:
+        publish_uncounted(client, 12 - counted)
+        for _ in range(counted):
+            topic.publish("new")
+        assert next(topic.subscribe(after=position)).skipped == 9
+        assert len(drain(group)) == 3 and group.counts().skipped == 9
+        client.compact(publish_uncounted(client, 2))
+        assert len(drain(group)) == 2 and "may have skipped" not in caplog.text
+        client.compact(publish_uncounted(client, 5))
+        assert len(drain(group)) == 3 and "may have skipped uncounted" in caplog.text
+
+
+def test_a_reader_without_time_to_count_still_gets_its_messages(
+    client: petcd.Client, caplog, monkeypatch
+) -> None:
+    monkeypatch.setattr("petcd.client.blocking.recipes.message_log.HISTORY_TIME_SHARE", -1)
+    position = publish_uncounted(client, 1)
+    publish_uncounted(client, 5)
+    assert next(client.topic("t").subscribe(after=position)).value == "old"
+    assert "may have skipped uncounted" in caplog.text

@@ -10,10 +10,11 @@ import pytest
 from sortedcontainers import SortedDict
 
 from petcd.client.aio.recipes.backlog import Backlog
-from petcd.client.aio.recipes.candidates import SPREAD_MAX, Candidates
+from petcd.client.aio.recipes.candidates import SPREAD_MAX, Candidate, Candidates
 from petcd.client.aio.recipes.job_keys import QueueKeys
 from petcd.client.codecs import BYTES
 from petcd.client.results import KeyValue, Page
+from petcd.client.transactions import Key
 
 KEYS = QueueKeys("q")
 
@@ -28,10 +29,10 @@ class Store:
     def now(self) -> float:
         return self.time
 
-    def push(self, count: int, *, batch: int = 1, priority: int = 5, claim=None) -> list[str]:
+    def push(self, count: int, *, batch=1, priority=5, claim=None, gap=1) -> list[str]:
         places = []
         for number in range(count):
-            self.revision += number % batch == 0
+            self.revision += gap * (number % batch == 0)
             places.append(f"{priority:03}/{self.revision:016x}-a.{number % batch:02}")
             self.keys[KEYS.jobs + places[-1]] = 1
             if claim is not None:
@@ -69,11 +70,14 @@ class Search(Backlog):
         return [self._context.page(each) for each in reads]
 
     def first(self) -> str | None:
-        search = self.front(8, inf)
-        with pytest.raises(StopIteration) as end:
-            for _ in range(500):
-                search.send(None)
-        return next((pair.key for pair in end.value.value.free), None)
+        return next((pair.key for pair in complete(self.front(8, inf)).free), None)
+
+
+def complete(coroutine):
+    with pytest.raises(StopIteration) as end:
+        for _ in range(500):
+            coroutine.send(None)
+    return end.value.value
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -131,10 +135,10 @@ def test_a_search_beside_claimed_jobs_takes_one_request(priorities: list[int]) -
     assert store.cost["requests"] == searches and store.cost["keys"] < 30 * searches
 
 
-def drain(workers: int, jobs: int, batch: int) -> dict[str, float]:
+def drain(workers: int, jobs: int, batch: int, gap: int = 1) -> dict[str, float]:
     """Return the costs per job, and how many places too early and too late a job was claimed."""
     store, order = Store(), []
-    ranks = {KEYS.jobs + place: n for n, place in enumerate(store.push(jobs, batch=batch))}
+    ranks = {KEYS.jobs + place: n for n, place in enumerate(store.push(jobs, batch=batch, gap=gap))}
 
     async def work() -> None:
         search = Search(store)
@@ -142,7 +146,7 @@ def drain(workers: int, jobs: int, batch: int) -> dict[str, float]:
         while not isinstance(chosen := await candidates.choose(search.front, inf), int):
             await store.request()
             key = chosen.pair.key
-            must_be_first = any(each.aspect == "version" for each in chosen.when)
+            must_be_first = chosen.when == (Key(start=KEYS.jobs, end=key).version == 0,)
             if not store.is_free(key) or (
                 must_be_first and key != next(store.keys.irange(KEYS.jobs))
             ):
@@ -179,3 +183,29 @@ def test_one_worker_keeps_the_order_with_two_requests_per_job() -> None:
 def test_fifty_workers_rarely_want_the_same_job(batch: int) -> None:
     cost = drain(50, 5000, batch)
     assert cost["requests"] < 3.7 and max(cost["early"], cost["late"]) < 3 * SPREAD_MAX
+
+
+def test_a_worker_that_keeps_losing_still_chooses_the_oldest_job() -> None:
+    store = Store()
+    store.push(3, claim=1, gap=1000)
+    oldest = KEYS.jobs + store.push(1500, gap=1000)[0]
+    search, chosen = Search(store), []
+    candidates = Candidates(store, KEYS, search)
+    for _ in range(400):
+        chosen.append(complete(candidates.choose(search.front, inf)))
+        candidates.lost(chosen[-1])
+    assert [each.pair.key for each in chosen[10:]].count(oldest) > 10
+
+
+def test_a_competing_worker_notices_the_end_of_an_urgent_delay() -> None:
+    store = Store()
+    (urgent,) = store.push(1, priority=0, claim=1)
+    store.push(500)
+    search = Search(store)
+    candidates = Candidates(store, KEYS, search)
+    for _ in range(3):
+        candidates.lost(Candidate(None))
+    complete(candidates.choose(search.front, inf))
+    candidates.won()
+    del store.keys[KEYS.claims + urgent]
+    assert complete(candidates.choose(search.front, inf)).pair.key == KEYS.jobs + urgent

@@ -51,6 +51,7 @@ class Span:
         self.jobs, self.claims = jobs.count, claims.count
         pairs = {keys.place(each.key): each for each in jobs}
         leases = {each.key.removeprefix(keys.claims): each.lease for each in claims}
+        self.head = jobs[0].key if jobs else ""
         self.rest = min(
             max(pairs) + "\0" if jobs.more else end, max(leases) + "\0" if claims.more else end
         )
@@ -75,8 +76,8 @@ class Front(NamedTuple):
     """The first unclaimed jobs, without their values."""
     revision: int
     """The revision of the first read. Only a watch from there sees every job that was missed."""
-    passed: int = 0
-    """The number of claimed jobs before `free`."""
+    head: str = ""
+    """The key of the queue's first job, which may be claimed."""
     available: int = 0
     """The number of unclaimed jobs in the range that begins with `free`."""
     claims: int = 0
@@ -96,7 +97,7 @@ class Backlog:
 
     async def front(self, limit: int, until: float) -> Front:
         """Find the first unclaimed jobs. `limit` is the number that the caller would like."""
-        start, since, passed = "", 0, 0
+        start, head, since, passed = "", "", 0, 0
         while True:
             end = self._window_end
             cuts = sorted(cut for cut in self._cuts if start < cut < end)
@@ -107,10 +108,10 @@ class Backlog:
                     self._cuts.remove(span.end)
             while spans:
                 span = spans.pop(0)
-                passed += span.passed
+                head, passed = head or span.head, passed + span.passed
                 if span.free:
                     self._found(span, passed)
-                    return Front(span.free, since, passed, span.jobs - span.claims, span.claims)
+                    return Front(span.free, since, head, span.jobs - span.claims, span.claims)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
                 if span.jobs_left and (span.end == end or not span.is_balanced):

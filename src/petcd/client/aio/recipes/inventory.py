@@ -92,8 +92,12 @@ class Inventory(Generic[V]):
             [Key(job.key).revision == job.revision for job in jobs],
             [Delete(key) for x in jobs for key in (x.key, keys.claim(x.key), keys.error(x.key))],
         )
-        if await writer.delete(deleting, until):
-            return len(jobs)
+        try:
+            if await writer.delete(deleting, until):
+                return len(jobs)
+        except e.InvalidArgument:  # The server allows fewer operations than by default.
+            if len(jobs) == 1:
+                raise
         return sum([await self._delete(writer, [job]) for job in jobs]) if len(jobs) > 1 else 0
 
     async def _pages(self, prefix: str, options: Get) -> AsyncIterator[Page[bytes]]:

@@ -382,8 +382,7 @@ class Claims:
         try:
             ending: Delete | Put = Delete(claim)
             if delay > 0:
-                timer, _ = await self._context.send(leases.grant(delay), until)
-                ending = Put(claim, b"", lease=timer)
+                ending = Put(claim, b"", lease=await self._timer(pair, delay, until))
             # A job that has expired meanwhile needs neither an error nor a delay.
             if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
             return await self.writer.write(Txn([job.guard], [if_stored]), until) is not None
@@ -393,6 +392,18 @@ class Claims:
             omitted = "delay" if reason is None else "error text"
             LOGGER.warning("requeueing job %r without its %s: %s", pair.key, omitted, error)
             return await self._give_back(job, 0 if reason is None else delay, None, until)
+
+    async def _timer(self, pair: KeyValue[V], delay: float, until: float) -> int:
+        """Return a lease that expires after `delay`, or with the job if that is earlier. A claim
+        that outlasts its job can hide another job from a search (see `backlog`)."""
+        context = self._context
+        age = await context.send(leases.status(context.raw, pair.lease), until)
+        if age is not None and age.remaining_s + 1 <= delay:  # The server rounds down.
+            text = "job %r will not be delivered again: it reaches max_age during its delay of %g s"
+            LOGGER.error(text, pair.key, delay)
+            return pair.lease
+        timer, _ = await context.send(leases.grant(delay), until)
+        return timer
 
     def dead_lettering(self, job: Job[V]) -> list[Delete | Put]:
         """Return the operations that move a job to the dead-letter queue."""

@@ -2,14 +2,15 @@
 
 Each publish rewrites the key `NAME/published`, whose version therefore counts the messages. A
 reader knows how many of them it has passed. The others are either retained after its position, or
-were deleted unread. Releases before 0.6.0 publish without counting, which can only make the number
-of missed messages too low.
+were deleted unread. Releases before 0.6.0 publish without counting, and a reader's role may not
+cover the counter. The reader then looks for the missed messages in the store's history.
 
 `petcd.client.blocking.recipes.message_log` is generated from this file.
 """
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -22,6 +23,10 @@ from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Get, Txn
 
 ADVICE = "raise max_messages or max_age, or consume faster"
+HISTORY_STEPS, HISTORY_TIME_SHARE = 20, 0.25
+"""A count of missed messages reads at most this many revisions, in this share of the time left."""
+_COUNTED = re.compile(r"-[0-9a-f]{8,}\Z")
+"""Matches the key of a message that was counted. Earlier releases do not pad the last number."""
 
 
 class Start:
@@ -70,13 +75,15 @@ class MessageLog:
 
     async def after(self, position: int, limit: int, until: float | None) -> Page[bytes]:
         """Read up to `limit` messages after `position`."""
-        wanted = Get(
+        return await self._page(self._following(position, limit), until)
+
+    def _following(self, position: int, limit: int) -> Get:
+        return Get(
             prefix=self.prefix,
             min_create_revision=position + 1,
             sort="create_revision",
             limit=limit,
         )
-        return await self._page(wanted, until)
 
     async def read(self, position: int, passed: int, limit: int, until: float) -> Unread:
         """Read the messages after `position`, up to which `passed` messages were published."""
@@ -88,7 +95,43 @@ class MessageLog:
         # `count` includes earlier messages. They are deleted first, so it is exact when the reader
         # has fallen behind the retention. The last page reveals any other deletions.
         now_passed = max(published - page.count, passed) if page.more else published - len(page)
-        return Unread(page, now_passed, max(now_passed - passed, 0) if published else 0)
+        skipped = max(now_passed - passed, 0) if published else 0
+        if position and page:
+            is_counted = published and _COUNTED.search(page[0].key)
+            if not is_counted or passed <= 0:  # Messages may also precede the first counted one.
+                found, is_complete = await self._deleted_before(page, position, until)
+                skipped = max(skipped, found)
+                if not is_complete and not is_counted:
+                    text = "a reader of %r may have skipped uncounted messages after position %d"
+                    LOGGER.error(f"{text}; {ADVICE}", self.name, position)
+        return Unread(page, now_passed, skipped)
+
+    async def _deleted_before(
+        self, page: Page[bytes], position: int, until: float
+    ) -> tuple[int, bool]:
+        """Count the messages between `position` and `page` in the store's history. Also return
+        whether the count is complete.
+
+        Each step counts the messages that existed just before the oldest known one was published,
+        so no message is counted twice. Counting stops early on a slow link, where the read would
+        otherwise time out on every retry.
+        """
+        io = self._context.io
+        stop_at = io.now() + (until - io.now()) * HISTORY_TIME_SHARE
+        oldest = await self._page(Get(prefix=self.prefix, keys_only=True, limit=1), until)
+        if oldest and oldest[0].create_revision <= position:  # Older messages are deleted first.
+            return 0, True
+        deleted, first = 0, replace(self._following(position, 1), keys_only=True)
+        with suppress(e.Compacted):
+            for _ in range(HISTORY_STEPS):
+                if (revision := page[0].create_revision - 1) == position:
+                    return deleted, True
+                if io.now() > stop_at:
+                    break
+                if not (page := await self._page(replace(first, revision=revision), until)):
+                    return deleted, True
+                deleted += await self.count_after(position, revision, until)
+        return deleted, False
 
     async def published(self, revision: int, until: float | None) -> int:
         """Return the number of messages published up to `revision`. Raises Compacted."""

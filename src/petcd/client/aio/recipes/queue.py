@@ -395,6 +395,7 @@ class Queue(Stateful, Generic[V]):
             responses = (await self._context.send(call, until)).responses
         pair, *errors = responses
         if pair is None:  # The job reached `max_age` in the meantime.
+            self._held.undo(sent)  # The claim would otherwise last as long as this worker.
             return None
         text = next((to_text(each.raw_value) for each in errors if each), None)
         return Job(self, self._context.with_codec(pair), lease, written.revision, last_error=text)

@@ -8,8 +8,8 @@ jobs from one search, and claims each of them in a later pull with a single requ
 * The worker is alone. The claim requires that no job precedes it, so the order stays exact.
 * The worker loses claims to others. Workers that all want the first job get only one job per round
   trip, so this one takes a run at a random offset among the first jobs of the same priority. The
-  claim requires that no more urgent job was pushed. The offsets grow with each lost claim, and
-  shrink with each complete run.
+  claim requires that no more urgent job exists, because even a claimed one can become free at any
+  time. The offsets grow with each lost claim, and shrink with each complete run.
 
 A run reserves nothing: its jobs stay available to every worker.
 """
@@ -36,8 +36,6 @@ SPREAD_PER_CLAIM = 64
 """Limits the offsets by the claims that a worker sees, so few workers stay near the front."""
 PAUSE_CLAIMS = 8
 """A worker returns to the front if it has not pulled for this many times a claim's duration."""
-COMPARED_JOBS_MAX = 200
-"""The server reads every key in a condition's range, so runs are not used behind more jobs."""
 
 
 class Candidate(NamedTuple):
@@ -92,7 +90,7 @@ class Candidates:
 
     def _first(self, front: Front) -> list[Candidate]:
         first, *others = front.free
-        self._is_alone = not front.passed and (self._is_alone or first.key == self._expected)
+        self._is_alone = first.key == front.head and (self._is_alone or first.key == self._expected)
         self._expected = others[0].key if others else ""
         run = [
             Candidate(pair, (Key(start=self._keys.jobs, end=pair.key).version == 0,))
@@ -105,13 +103,14 @@ class Candidates:
         free = [pair for pair in front.free if pair.key.startswith(priority)]
         self._spread = min(self._spread, SPREAD_PER_CLAIM * (front.claims + 1))
         spread = max(min(self._spread, front.available), 1)
-        length = min(isqrt(spread), RUN_JOBS) if front.passed <= COMPARED_JOBS_MAX else 1
-        if spread > len(free):
+        length = min(isqrt(spread), RUN_JOBS) if front.head.startswith(priority) else 1
+        # A sample rarely starts at the oldest job, so the first jobs get their share without one.
+        if self._io.random() * spread > max(len(free), length):
             free = self._sample(free, spread, length, until) or free
         start = int(self._io.random() * min(len(free), spread))
         start -= start % length  # Otherwise, few runs would include the oldest job.
         first, *others = free[start : start + length]
-        is_next = Key(start=self._keys.jobs, end=priority + "\0").create_revision <= front.revision
+        is_next = Key(start=self._keys.jobs, end=priority + "\0").version == 0
         return [Candidate(first), *(Candidate(pair, (is_next,)) for pair in others)]
 
     def _sample(
