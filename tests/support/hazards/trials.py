@@ -40,6 +40,9 @@ PARTITION_TIMEOUT_S = 6.5
 BACKED_OFF_S, COUNTED_S, RATE_MAX = 9, 5, 5
 """After BACKED_OFF_S without a quorum, a recipe's holder and waiter together may send RATE_MAX
 requests per second."""
+COUNTS_MAX = 3
+"""A pause grows with each failed attempt, not with time. If a loaded machine delays the attempts,
+the short pauses come after BACKED_OFF_S. A loop without backoff exceeds RATE_MAX in every count."""
 FOREIGN_KEYS = (
     *("state", "waiters/1", "waiters/2", "claims/state", "writers/state", "web/state"),
     *("groups/group/waiters/1", "groups/group/waiters/2"),
@@ -328,7 +331,9 @@ class Trials:
         began = time.monotonic()
         if self.hazard == "request rate":
             await sleep(BACKED_OFF_S)
-            rate = await request_rate(client)
+            for _ in range(COUNTS_MAX):
+                if (rate := await request_rate(client)) <= RATE_MAX:
+                    break
             assert rate <= RATE_MAX, f"{rate:.1f} requests per second"
         elif self.hazard in ("frozen member", "partitioned member"):
             await scenario.verify(self.client)
