@@ -18,8 +18,8 @@ from operator import attrgetter
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.relisting import current_revision
-from petcd.client.blocking.watcher import Watcher
-from petcd.client.errors import TRANSIENT
+from petcd.client.blocking.watcher import Watcher, is_stop
+from petcd.client.errors import TRANSIENT, ClientError
 from petcd.tools import ToolError
 from petcd.wire.kv import (
     DeleteRangeRequest,
@@ -110,7 +110,9 @@ class Mirror:
         """Raise ToolError if the source has lost revisions: the watch would skip their reuse."""
         try:
             revision = current_revision(source, self._range[0], inf)
-        except TRANSIENT:
+        except ClientError as error:
+            if not (isinstance(error, TRANSIENT) or is_stop(error)):
+                raise
             source.io.sleep(RETRY_S)
             return
         if revision < self._highest:

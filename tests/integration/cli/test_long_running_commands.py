@@ -82,6 +82,13 @@ def test_a_backup_hook_leaves_no_process(tmp_path) -> None:
     wait_until(lambda: not any(map(is_running, pids)))
 
 
+def test_a_fractional_ttl_is_rounded_up(start, petcd_server, petcd_client) -> None:
+    process, err = start(petcd_server, "register", "web", "a:1", "--ttl=300.2s")
+    wait_until(lambda: process.poll() or petcd_client.range(prefix=""), err, timeout_s=60)
+    assert "Warning: --ttl is rounded up to 301s" in err()
+    assert petcd_client.leases.status(petcd_client.range(prefix="")[0].lease).ttl == 301
+
+
 def test_register_reports_an_outage_and_its_end(start) -> None:
     with petcd.Server() as server, server.client(timeout=60) as client:
         _, err = start(server, "register", "web", "a:1", "--command-timeout=60s")

@@ -83,7 +83,10 @@ def test_a_mirror_stops_at_a_restored_source_but_not_at_a_lagging_member(
 
     read = RangeResponse(header=ResponseHeader(revision=current)).encode()
     server = serve().stream(methods.WATCH, watch)
-    server.unary(methods.RANGE, lambda call, body: call.reply(read))
+    stops = [(1, "grpc: the client connection is closing"), (2, "context canceled")]
+    server.unary(
+        methods.RANGE, lambda call, body: call.finish(*stops.pop()) if stops else call.reply(read)
+    )
     channel = Channel(endpoints=[server.start().endpoint])
     mirror = Mirror(channel, 1, prefix=b"", new_prefix=b"")
     with pytest.raises(ToolError, match=end):

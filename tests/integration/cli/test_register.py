@@ -105,7 +105,6 @@ def test_each_health_change_is_reported_once() -> None:
         (["web", "a:80", "--metadata=" + "[" * 100_000], ""),  # Python's text varies by version.
         (["web", "a:80", '--metadata={"weight": NaN}'], "metadata cannot be stored as JSON"),
         (["web", "a:80", '--metadata={"a": 1, "a": 2}'], "metadata sets 'a' twice"),
-        (["web", "a:80", "--ttl=2500ms"], "--ttl must be a whole number of seconds"),
         (["--file=/no/such/file"], "/no/such/file: No such file or directory"),
     ],
 )

@@ -93,6 +93,20 @@ def test_an_async_callback_gets_whole_transactions_and_may_wait_for_its_cache(pe
     asyncio.run(main())
 
 
+def test_a_callback_reads_new_values_with_the_keys_of_its_previous_call(petcd_client) -> None:
+    keys, calls = [], Queue()
+
+    def changed(events) -> None:
+        values = [cache[key] for key in keys]
+        keys[:] = cache
+        calls.put(values)
+
+    with petcd_client.cache(prefix="", on_change=changed) as cache:
+        for value, expected in (("1", []), ("2", ["2"])):
+            petcd_client["rate"] = value
+            assert calls.get(timeout=WAIT_S) == expected
+
+
 def test_a_failed_callback_is_reported_until_one_succeeds(petcd_client) -> None:
     with petcd_client.cache(prefix="", on_change=lambda events: int(events[0].value)) as cache:
         petcd_client["a"] = "x"

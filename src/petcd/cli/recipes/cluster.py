@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from math import ceil
 
 import petcd.client.errors as e
 from petcd.base.saved_text import UnreadableText, lines
@@ -53,14 +54,13 @@ def name_of(session: Session, what: str) -> str:
 
 
 def seconds(session: Session, name: str) -> int:
-    """Return a duration flag. Raises CommandError unless it is 1 or more whole seconds."""
+    """Return a duration flag, rounded up as in the client. Raises CommandError below 1s."""
     exact = session.flags.seconds(name)
-    value = int(exact)
-    if value < 1:
+    value = ceil(exact)
+    if exact < 1:
         raise CommandError(BAD_ARGUMENTS, f"--{name} must be at least 1s")
     if value != exact:
-        text = f"--{name} must be a whole number of seconds, such as {value}s or {value + 1}s"
-        raise CommandError(BAD_ARGUMENTS, text)
+        session.console.error_line(f"Warning: --{name} is rounded up to {value}s")
     return value
 
 

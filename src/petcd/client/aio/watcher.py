@@ -187,7 +187,7 @@ class Watcher:
             # The password function may work again, for example once its file has been replaced.
             is_local = isinstance(error, e.Unauthenticated) and error.__cause__ is not None
             may_pass = (
-                _is_stop(error) or e.is_transient(error) or (is_local and self._has_connected)
+                is_stop(error) or e.is_transient(error) or (is_local and self._has_connected)
             )
             if not (self._persistent and may_pass):
                 raise
@@ -274,7 +274,7 @@ class Watcher:
     def _is_recoverable(self, error: e.ClientError) -> bool:
         if error.message in e.STALE_TOKEN:
             return self._persistent and self._logins > 0
-        if error.message == e.NO_LEADER or _is_stop(error) or isinstance(error, e.Overloaded):
+        if error.message == e.NO_LEADER or is_stop(error) or isinstance(error, e.Overloaded):
             return self._persistent
         if error.message == e.NOT_SUPPORTED_FOR_LEARNER and len(self.channel.endpoints) > 1:
             return self._persistent or isinstance(error, e.Unavailable)
@@ -306,6 +306,6 @@ class Watcher:
             self._heard_at, self._asked_at = now, None
 
 
-def _is_stop(error: e.ClientError) -> bool:
+def is_stop(error: e.ClientError) -> bool:
     """Return whether `error` is how a stopping member or proxy ends a call."""
     return isinstance(error, e.Cancelled) or error.message == "context canceled"

@@ -1,9 +1,9 @@
 """Decides which files must be replaced together or not at all, such as a certificate and its key.
 
-Two resources depend on each other if one revision has changed the keys of both, and
-
-* they have the same `reload_cmd`, or
-* at most one has a `reload_cmd`, and the revision was a transaction that wrote several keys.
+Two resources depend on each other if a transaction with several keys has changed the keys of both,
+unless they have two different reload commands. A deleted key has no revision. With the same
+`reload_cmd`, a deletion that makes a resource fail therefore counts as part of each write that is
+noticed in the same update.
 
 The dependency lasts until one of the files is up to date. Other resources stay independent, so
 that one broken virtual host does not stop the updates of a web server's other files.
@@ -25,24 +25,29 @@ class Dependencies:
         self._now: Mapping[str, int] | None = None
         self._changes: dict[Resource, set[int]] = {}
         self._transactions: set[int] = set()
+        self._outdated: set[Resource] = set()
+        self._deleted: set[str] = set()
         self._pairs: set[frozenset[Resource]] = set()
 
     def begin(self, revisions: Mapping[str, int], outdated: Set[Resource]) -> None:
         """Start an update with each key's modification revision. `outdated` has the resources
         whose files the previous update did not replace."""
         self._before, self._now, self._changes = self._now, revisions, {}
+        self._outdated, self._deleted = set(outdated), set(self._before or ()) - revisions.keys()
         counts = Counter(revisions.values())
         self._transactions = {revision for revision, count in counts.items() if count > 1}
         self._pairs = {pair for pair in self._pairs if pair <= outdated}
 
-    def link(self, first: Resource, second: Resource) -> bool:
+    def link(self, failed: Resource, other: Resource) -> bool:
         """Return whether two resources depend on each other, and remember it if so."""
-        pair = frozenset((first, second))
-        common = self._changes_of(first) & self._changes_of(second)
-        if not (first.reload_cmd and second.reload_cmd):
-            common &= self._transactions
-        elif first.reload_cmd != second.reload_cmd:
+        both_reload = failed.reload_cmd and other.reload_cmd
+        if both_reload and failed.reload_cmd != other.reload_cmd:
             return False
+        pair = frozenset((failed, other))
+        common = self._changes_of(failed) & self._changes_of(other)
+        has_lost_key = failed not in self._outdated and any(map(failed.reads, self._deleted))
+        if not (both_reload and has_lost_key):
+            common &= self._transactions
         if common:
             self._pairs.add(pair)
         return pair in self._pairs

@@ -21,15 +21,9 @@ from typing import Final, Protocol
 
 from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
-from petcd.client.blocking.watcher import Watcher
+from petcd.client.blocking.watcher import Watcher, is_stop
 from petcd.client.codecs import BYTES
-from petcd.client.errors import (
-    COMPACTED,
-    Compacted,
-    DeadlineExceeded,
-    PermissionDenied,
-    Unavailable,
-)
+from petcd.client.errors import COMPACTED, TRANSIENT, ClientError, Compacted, PermissionDenied
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.results import KeyValue
@@ -198,8 +192,10 @@ class V3Reader:
                 return self._read()
             except Compacted:  # the read's revision was compacted between two requests; start over
                 continue
-            except (DeadlineExceeded, Unavailable) as error:
-                raise Unreachable(str(error)) from None
+            except ClientError as error:
+                if isinstance(error, TRANSIENT) or is_stop(error):
+                    raise Unreachable(str(error)) from None
+                raise
 
     def _read(self) -> dict[str, str]:
         snapshot = _Snapshot(self._calls, self._page_timeout_s)

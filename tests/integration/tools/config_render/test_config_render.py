@@ -19,6 +19,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_commands import ROOT
 from petcd.client.blocking.watcher import Watcher
+from petcd.client.errors import error_of
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.transactions import Get
@@ -241,6 +242,20 @@ def test_keys_are_read_again_when_their_revision_is_compacted_meanwhile(
     with v3_reader(petcd_server, ["/web/workers"]) as reader:
         assert reader.read() == {"/web/workers": "3"}
     assert len(revisions) == 2
+
+
+@pytest.mark.parametrize(
+    ("code", "text"), [(1, "closing"), (2, "context canceled"), (8, "petcd: busy; retry later")]
+)
+def test_a_stopping_or_overloaded_member_is_an_outage(
+    petcd_server, monkeypatch, code, text
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise error_of(code, text)
+
+    with v3_reader(petcd_server, ["/web"]) as reader, pytest.raises(Unreachable):
+        monkeypatch.setattr(reader._channel, "unary", fail)
+        reader.read()
 
 
 def test_the_v2_reader_retries_during_an_election() -> None:

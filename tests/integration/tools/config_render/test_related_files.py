@@ -85,6 +85,24 @@ def test_a_failure_holds_back_only_the_files_that_depend_on_it(client, bad) -> N
     assert lines("reloads") == ["1 1", "1 1", "2 2"]
 
 
+@pytest.mark.parametrize("template", ['{{getv "/missing"}}', "{{end}}", "bad"])
+def test_a_broken_template_does_not_block_a_file_with_the_same_keys(site, client, template) -> None:
+    for name in ("broken", "host"):
+        add(name, "true")
+        resource = Path(f"conf.d/{name}.toml")
+        resource.write_text(resource.read_text().replace(f'["/{name}"]', '["/"]'))
+    Path("broken").write_text("old")
+    change = following(client)
+    Path("templates/broken").write_text(template)
+    put(client, expiring="1")
+    assert (change(host="1"), lines("host")) == (1, ["1"])
+    assert (change(host="2"), lines("host")) == (1, ["2"])
+    put(client, expiring=None)
+    assert (change(host="3"), lines("host")) == (1, ["3"])
+    put(client, host="4")
+    assert (site.render("--onetime")[0], lines("host", "broken")) == (1, ["4", "old"])
+
+
 @pytest.mark.parametrize(("checked", "other"), [("cert", "key"), ("key", "cert")])
 def test_a_check_can_read_another_new_file(client, checked: str, other: str) -> None:
     add(checked, check="cmp {{.src}} " + other), add(other)

@@ -305,7 +305,9 @@ class _Copy(Background, Generic[V]):
         self.changes = changes
         self.changed = context.io.event()
         self.bad_values: dict[str, e.BadValue] = {}
-        self.notifier = None if on_change is None else Notifier(context, self.what, on_change)
+        self.notifier = (
+            None if on_change is None else Notifier(context, self.what, self.contents, on_change)
+        )
         self._prefix = prefix
         self._keep_last_good = keep_last_good
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from petcd.client import errors as e
 from petcd.client.blocking.items import call_back
 from petcd.client.blocking.recipes.background import Background
+from petcd.client.blocking.recipes.cache_contents import Contents
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.logger import LOGGER
 from petcd.client.results import Event
@@ -37,10 +38,15 @@ class Notifier(Background, Generic[V]):
     is_reader = True
 
     def __init__(
-        self, context: RecipeContext[V], what: str, on_change: Callable[[list[Event[V]]], object]
+        self,
+        context: RecipeContext[V],
+        what: str,
+        contents: Contents[V],
+        on_change: Callable[[list[Event[V]]], object],
     ) -> None:
         super().__init__(context, f"on_change of {what}")
         self.skipped = 0
+        self._contents = contents
         self._on_change = on_change
         self._batches: deque[dict[str, Event[V]]] = deque()
         self._added = context.io.event()
@@ -84,6 +90,7 @@ class Notifier(Background, Generic[V]):
             return
         try:
             if batch:
+                self._contents.unpin()  # The previous call may have iterated over the cache.
                 call_back(self._on_change, list(batch.values()))
                 self.running()
         except Exception as error:
