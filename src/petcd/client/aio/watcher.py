@@ -186,9 +186,7 @@ class Watcher:
         except e.ClientError as error:
             # The password function may work again, for example once its file has been replaced.
             is_local = isinstance(error, e.Unauthenticated) and error.__cause__ is not None
-            may_pass = (
-                is_stop(error) or e.is_transient(error) or (is_local and self._has_connected)
-            )
+            may_pass = is_stop(error) or e.is_transient(error) or (is_local and self._has_connected)
             if not (self._persistent and may_pass):
                 raise
             self._back_off()
