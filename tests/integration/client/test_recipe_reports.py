@@ -21,6 +21,7 @@ for _ in range(2): client.lock("a")
 client.semaphore("a", 2)
 client.election("a")
 client.barrier("a")
+client.topic("a").group("a")
 client.double_barrier("a", 2)
 client.singleton("a", print)
 client.cache(prefix="a", on_change=print)
@@ -36,7 +37,7 @@ del needed_only_sometimes
 def test_each_line_that_has_no_effect_is_printed_once() -> None:
     done = subprocess.run([sys.executable, "-Werror", "-c", UNUSED], capture_output=True, text=True)
     places = [line.partition(": ")[0] for line in done.stderr.splitlines()]
-    assert places == [f"<string>:{line}" for line in range(3, 13)], done.stderr
+    assert places == [f"<string>:{line}" for line in range(3, 14)], done.stderr
 
 
 def test_a_used_recipe_is_not_reported(petcd_client, caplog) -> None:
@@ -44,6 +45,8 @@ def test_a_used_recipe_is_not_reported(petcd_client, caplog) -> None:
     petcd_client.lock("a").holders()
     petcd_client.election("a").leader()
     petcd_client.barrier("a").wait()
+    petcd_client.topic("t").group("g").dead()
+    petcd_client.topic("t").group("g").counts()
     len(petcd_client.cache(prefix="a"))
     with petcd_client.lock("a"), petcd_client.registry().register("a", "a:1"):
         pass
@@ -77,8 +80,8 @@ def test_an_argument_that_cannot_be_stored_exactly_is_rejected(petcd_client, cal
     assert not petcd_client.range(prefix="")
 
 
-def test_whole_floats_and_names_in_bytes_are_stored_exactly(petcd_client) -> None:
-    with petcd_client.counter(b"a") as counter, petcd_client.double_barrier(b"a", 1.0):
+def test_whole_floats_are_stored_exactly(petcd_client) -> None:
+    with petcd_client.counter("a") as counter, petcd_client.double_barrier("a", 1.0):
         counter.add(2**60)
         assert counter.add(1.0) == counter.value() == 2**60 + 1
         assert {pair.key[0] for pair in petcd_client.range(prefix="")} == {"a"}

@@ -18,6 +18,7 @@ import re
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
+from logging import DEBUG
 from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
 from petcd.client import errors as e
@@ -29,8 +30,9 @@ from petcd.client.aio.recipes.message_log import MessageLog, Start, report_skipp
 from petcd.client.aio.recipes.queue import Queue
 from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.requests import txn
-from petcd.client.results import Event
+from petcd.client.results import Event, Page
 from petcd.client.transactions import Get, Key, Put, Txn
+from petcd.client.unused import Unused
 
 V = TypeVar("V")
 _PROGRESS = re.compile(rb"(\d+) (-?\d+) (\d+)")
@@ -56,12 +58,19 @@ class Group(Queue[V]):
 
     _log: MessageLog
     _start: Start
+    _unused: Unused
 
     def feed_from(self, topic: _Topic, after: int | None) -> Self:
         """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
         self._log, self._start = topic._log, Start(self._context, f"{self._name}/position", after)
         self._watched = (self._watched[0], self._log.prefix[:-1] + "0")
+        advice = "use it in a `with` statement, or pull from it"
+        self._unused = Unused(self._reader, advice, level=DEBUG)
         return self
+
+    async def _page(self, wanted: Get, until: float | None = None) -> Page[bytes]:
+        self._unused.dismiss()
+        return await super()._page(wanted, until)
 
     async def __aenter__(self) -> Self:
         # Create the group now, so that it keeps its position even if this consumer never pulls.
@@ -74,6 +83,7 @@ class Group(Queue[V]):
         return f"the consumer group {self._name!r}"
 
     async def _front(self, limit: int, until: float) -> Front:
+        self._unused.dismiss()
         while True:
             front = await super()._front(limit, until)
             if front.free or not await self._feed(front.revision, until):
@@ -129,6 +139,7 @@ class Group(Queue[V]):
         return progress
 
     async def _progress(self, revision: int, until: float) -> _Progress:
+        self._unused.dismiss()
         reads = [Get(f"{self._name}/{key}", revision=revision) for key in ("position", "progress")]
         result = await self._context.send(txn.transaction(self._context.raw, Txn([], reads)), until)
         stored, counted = result.responses
@@ -173,6 +184,7 @@ class Group(Queue[V]):
             position = page[-1].create_revision
 
     async def _purge(self, states: list[str]) -> int:
+        self._unused.dismiss()
         """Also move the position past the unread messages, which other groups still get."""
         retained = 0
         while "waiting" in states:

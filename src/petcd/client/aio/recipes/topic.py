@@ -26,7 +26,6 @@ from petcd.client.aio.recipes.group import Group as Group
 from petcd.client.aio.recipes.message_log import MessageLog, Start, report_skipped
 from petcd.client.aio.recipes.publisher import Publisher
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
-from petcd.client.codecs import to_text
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.results import KeyValue, Page
 
@@ -203,7 +202,7 @@ class Topic(Stateful, Generic[V]):
                         print(message.value)
             ```
         """
-        queue = f"{self._name}/groups/{to_text(name) if isinstance(name, bytes) else name}"
+        queue = f"{self._name}/groups/{name}"
         return Group(
             self._context,
             queue,

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
-from petcd.client.codecs import Codec, to_bytes, to_text
+from petcd.client.codecs import Codec, to_bytes
 from petcd.client.durations import Duration, to_seconds
 
 if TYPE_CHECKING:
@@ -221,7 +221,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.barrier import Barrier
 
-        return Barrier(self._recipe_context(), _text(name))
+        return Barrier(self._recipe_context(), name)
 
     def double_barrier(self, name: str, count: int, *, ttl: Duration = 10) -> DoubleBarrier:
         """Create a double barrier, which makes `count` clients start and finish a step together.
@@ -250,7 +250,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
 
-        return DoubleBarrier(self._recipe_context(), _text(name), count=count, ttl=to_seconds(ttl))
+        return DoubleBarrier(self._recipe_context(), name, count=count, ttl=to_seconds(ttl))
 
     def counter(self, name: str, *, ttl: Duration = 10) -> Counter:
         """Create an atomic distributed counter.
@@ -272,7 +272,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.counter import Counter
 
-        return Counter(self._recipe_context(), _text(name), to_seconds(ttl))
+        return Counter(self._recipe_context(), name, to_seconds(ttl))
 
     @overload
     def election(
@@ -523,7 +523,7 @@ class Recipes(Generic[V]):
 
         return Queue(
             self._recipe_context().using(codec),
-            _text(name),
+            name,
             ttl=to_seconds(ttl),
             attempts=attempts,
             max_jobs=max_jobs,
@@ -596,16 +596,11 @@ class Recipes(Generic[V]):
 
         return Topic(
             self._recipe_context().using(codec),
-            _text(name),
+            name,
             ttl=to_seconds(ttl),
             max_messages=max_messages,
             max_age=to_seconds(max_age),
         )
-
-
-def _text(name: Text) -> str:
-    """Decode a name in bytes, which would otherwise be formatted into keys as `b'name'`."""
-    return to_text(name) if isinstance(name, bytes) else name
 
 
 def _lock_queue(name: Text, suffix: str = "", *, before: str = "", seats: int = 1) -> LockQueue:
