@@ -184,8 +184,8 @@ class Group(Queue[V]):
             position = page[-1].create_revision
 
     async def _purge(self, states: list[str]) -> int:
-        self._unused.dismiss()
         """Also move the position past the unread messages, which other groups still get."""
+        self._unused.dismiss()
         retained = 0
         while "waiting" in states:
             with suppress(e.Compacted):
