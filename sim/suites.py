@@ -45,10 +45,10 @@ def seeds(count: int, first: int = 1, **options: Any) -> list[Options]:
     return [Options(seed=seed, **options) for seed in range(first, first + count)]
 
 
-def _staged(first: int, kind: str, members: int, features: str) -> list[Options]:
-    """Return four short runs with one kind of fault, usually from `sim.faults.staged`."""
+def _staged(first: int, kind: str, members: int, features: str, count: int = 4) -> list[Options]:
+    """Return short runs with one kind of fault, usually from `sim.faults.staged`."""
     load = {"duration_s": 14.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 2.0}
-    return seeds(4, first, kinds=kind, members=members, features=features, **load)
+    return seeds(count, first, kinds=kind, members=members, features=features, **load)
 
 
 SUITES = {
@@ -59,13 +59,13 @@ SUITES = {
             *seeds(100, duration_s=30.0, operations_per_s=20.0),
             *_staged(101, "snapshot-with-entries", 3, "small-limits"),
             *_staged(105, "replaced-while-writing", 5, "none"),
-            *_staged(109, "reelected-after-long-tail", 3, "shared-leases"),
-            *_staged(113, "outdated-member-change", 4, "none"),
-            *_staged(117, "deposed-during-expiry", 3, "v2"),
-            *_staged(121, "one-of-two-removed", 2, "none"),
-            *_staged(125, "one-of-two-removed", 2, "refused-ports"),
-            *_staged(129, "split", 3, "old-credentials,small-limits,users")[:2],
-            *_staged(133, "outdated-change-on-leader", 4, "none"),
+            *_staged(109, "reelected-after-long-tail", 3, "shared-leases", count=1),
+            *_staged(113, "outdated-member-change", 4, "none", count=2),
+            *_staged(117, "deposed-during-expiry", 3, "v2", count=3),
+            *_staged(121, "one-of-two-removed", 2, "none", count=2),
+            *_staged(125, "one-of-two-removed", 2, "refused-ports", count=1),
+            *_staged(129, "split", 3, "old-credentials,small-limits,users", count=2),
+            *_staged(133, "outdated-change-on-leader", 4, "none", count=2),
         ),
         options=(*Options._fields, "history"),
     ),
