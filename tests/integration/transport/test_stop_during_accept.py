@@ -34,7 +34,7 @@ async def gateway(upstream):
 
 
 async def dns(upstream):
-    server = Listeners("127.0.0.1", free_port(), lambda question, *, is_udp: None)
+    server = Listeners("127.0.0.1", free_port(), lambda question, *, is_udp: None, print, 10)
     await server.start()
     return server.address, server.stop
 

@@ -98,7 +98,7 @@ def test_a_small_database_leaves_the_backup_half_of_a_small_disk() -> None:
     claim = disk_space.member_claim(
         disk_space.Disk(1000 * MIB, 899 * MIB), usage, 0, has_holes=True
     )
-    assert claim == (100 * MIB, 101 * MIB, 500 * MIB, 0)
+    assert claim == disk_space.Claim(100 * MIB, 101 * MIB, 500 * MIB)
 
 
 @pytest.mark.parametrize(("free", "size"), [(900, 1000), (850, 950), (200, 950)])
