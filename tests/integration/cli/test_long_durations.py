@@ -29,12 +29,12 @@ ARGUMENTS = {
     "top": "",
     "backup run": "agent",
     "backup snapshot": "backup",
-    "queue push": "pushed job",
+    "queue push": "--delay=870000h pushed job",  # just below the longest --max-age
     "queue pull": "empty",
     "topic publish": "published message",
     "topic pull": "silent group",
     "register": "web 127.0.0.1:1",
-    "dns": "--listen-addr=127.0.0.1:{port}",
+    "dns": "--listen-addr=127.0.0.1:{port} --ttl=2147483647s",  # the longest TTL of DNS
     "config render": "--confdir=confd",
 }
 
@@ -106,7 +106,7 @@ def test_the_longest_durations_overflow_nothing(tmp_path: Path) -> None:
         start("v2", "etcdctl", *longest(etcdctl2.ROOT.flags), "get", "/a", api="2")
         for name, flags in commands_with_durations(petcd_commands.ROOT):
             arguments = ARGUMENTS[name].format(port=free_port()).split()
-            start(name, "petcd", *name.split(), *arguments, *flags)
+            start(name, "petcd", *name.split(), *flags, *arguments)
         for address in (proxy, gateway):
             with petcd.Client(address, timeout=60) as through:
                 assert through["/a"] == "first"
