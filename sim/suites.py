@@ -84,7 +84,7 @@ SUITES = {
     "operations": Suite(
         "sim.startup.operations",
         "whole servers reject an operator's mistakes and unsafe repairs",
-        ci=seeds(30),
+        ci=(*seeds(30), *seeds(1, 1798838184)),  # The last run truncates a removed member's log.
         options=("history",),
     ),
     "recovery": Suite(

@@ -43,9 +43,16 @@ def provisional_removals(member: Member) -> frozenset[int]:
 
 def has_writes(member: Member) -> bool:
     """Whether the member may hold a client's write. Only a complete log can rule that out."""
-    if member.store.revision > 1 or member.node.raft.log.first_index() > 1:
+    return member.node.raft.log.first_index() > 1 or shows_writes(member)
+
+
+def shows_writes(member: Member) -> bool:
+    """Whether the member's keys or its remaining log entries include a client's write."""
+    if member.store.revision > 1:
         return True
-    return last_write(member)[0] > 1  # Only a bootstrap writes entries in term 1.
+    term, index = last_write(member)
+    # Only a bootstrap writes entries in term 1.
+    return term > 1 and index >= member.node.raft.log.first_index()
 
 
 def last_write(member: Member) -> tuple[int, int]:

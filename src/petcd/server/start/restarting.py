@@ -15,7 +15,7 @@ from petcd.api.doctor.data_faults import Fault
 from petcd.base.frozen import Frozen
 from petcd.base.reasons import CORRUPT_DATABASE, IS_CORRUPT
 from petcd.core.cluster import format_id
-from petcd.core.member.forced_recovery import has_writes
+from petcd.core.member.forced_recovery import shows_writes
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
@@ -91,7 +91,8 @@ class Restart(Frozen):
         if config.force_new_cluster:
             record_use(self.data_dir)
         else:
-            if not has_writes(opened.member):
+            # The member had no write when it recorded its removal, but may truncate its log later.
+            if not shows_writes(opened.member):
                 await check_not_removed(opened.member.id, self.data_dir, peers)
             await check_restored(opened, peers)
             if why := await check_identity(config, opened.member, peers, state, log):
