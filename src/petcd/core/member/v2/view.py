@@ -538,6 +538,8 @@ class V2View:
         # Try another ID if a client has already granted a lease with this one.
         while self._lessor.exists(lease):
             lease += 1 << 40
+            if lease >> 63:
+                lease = LEASE_BASE | (lease & 0xFFFFFFFFFF)
         self._lessor.grant(lease, lease_ttl_s(expiration_ns, requested_ns), self._now_s)
         self.expiries.add(lease, expiration_ns, note.key)
         return lease
