@@ -1,5 +1,6 @@
 """What the v2 view keeps beside the store: leases, notes, counters and the positions of watches."""
 
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -41,6 +42,12 @@ def test_the_lease_of_a_node_starts_now_and_avoids_the_id_of_a_clients_lease(rig
     lease = view.expiries.first_due(EXPIRATION_NS_MIN)
     assert rig.member.lessor.time_to_live(lease, rig.now_s).remaining_s == 5 + LEASE_GRACE_S
     assert lease_ttl_s(EXPIRATION_NS_MIN, 0) == LEASE_TTL_S_MAX
+
+
+def test_the_lease_id_stays_in_range_if_a_client_holds_the_largest_id(rig, view):
+    rig.member.lessor.grant(2**63 - 1, 5, 0)
+    note = SimpleNamespace(key=b"/a", expiration_ns=EXPIRATION_NS_MIN)
+    assert LEASE_BASE <= view._grant(note, 2**62 - 1, 0) < 2**63 - 1
 
 
 def test_a_refresh_keeps_the_value(rig):
