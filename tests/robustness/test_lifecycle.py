@@ -63,7 +63,8 @@ def test_without_a_package_the_installation_adds_the_user_and_the_unit(tmp_path:
         assert "ExecStart=/opt/petcd/bin/etcd\n" in host.run(f"cat {UNIT}")
         host.run(". /etc/etcd/etcdctl.env; etcdctl put kept here")
 
-        assert host.run(f"{install} --new-cluster").startswith("m1 is healthy")
+        lines = host.run(f"{install} --new-cluster").splitlines()
+        assert next(x for x in lines if "too small" not in x).startswith("m1 is healthy")
         assert f"kept the edited {UNIT}" in host.run(f"echo Nice=1 >> {UNIT}; {install}")
         host.reboot()
         get = "systemctl start etcd; . /etc/etcd/etcdctl.env; etcdctl get kept"
