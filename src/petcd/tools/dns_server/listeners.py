@@ -42,7 +42,7 @@ class Reply(Protocol):
 
 
 class Listeners:
-    """The UDP and TCP sockets of the server. `report` is told about each client that they fail."""
+    """The UDP and TCP sockets of the server. `report` is called if a client is not served."""
 
     def __init__(
         self, host: str, port: int, reply: Reply, report: Report, sockets_max: int
