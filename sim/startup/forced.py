@@ -67,6 +67,10 @@ class ForcedRecoveries(OtherClusters):
             self._serve(rebuilt)
             self._force(survivor)
             self._stay_removed(survivor, rebuilt)
+            self._force(host := rebuilt[0])  # An operator can still recover from a removed host.
+            host.stop()
+            host.config = replace(host.config, force_new_cluster=False)
+            self._serve([host])
 
     def rebuilt_hosts_have_a_write(self, survivor: Host) -> None:
         """Neither the flag nor an earlier recovery may stop a recreated cluster that is in use."""

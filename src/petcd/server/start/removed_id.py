@@ -12,6 +12,7 @@ or it would accept writes during the recovered cluster's next restart, and then 
     member/removed   the removed ID, and then the peer URLs of the members that have removed it
 
 The record ends when one of those members lists the ID, as it does once it has been erased too.
+It also ends with --force-new-cluster, which makes the member a cluster of its own.
 """
 
 import os
@@ -58,8 +59,14 @@ async def check_not_removed(member_id: int, data_dir: DataDir, peers: HttpClient
         recorded_id, *urls = file.read().splitlines() or [""]
     if recorded_id == format_id(member_id) and not await _is_listed(member_id, urls, peers):
         raise IdRemoved(member_id, urls)
-    os.unlink(path)
-    sync_directory(data_dir.member_path)
+    forget_removal(data_dir)
+
+
+def forget_removal(data_dir: DataDir) -> None:
+    """Delete the record, if there is one. Raises OSError."""
+    with suppress(FileNotFoundError):
+        os.unlink(os.path.join(data_dir.member_path, _NAME))
+        sync_directory(data_dir.member_path)
 
 
 async def _is_listed(member_id: int, urls: Iterable[str], peers: HttpClient) -> bool:

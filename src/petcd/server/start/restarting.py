@@ -28,7 +28,7 @@ from petcd.server.start.identity import MustRejoin, check_identity
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.lost_wal import may_rejoin
 from petcd.server.start.opening import Opened
-from petcd.server.start.removed_id import check_not_removed
+from petcd.server.start.removed_id import check_not_removed, forget_removal
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair
 from petcd.server.start.repair_copy import RepairFailed
 from petcd.server.start.salvage import with_losses
@@ -90,6 +90,7 @@ class Restart(Frozen):
             )
         if config.force_new_cluster:
             record_use(self.data_dir)
+            forget_removal(self.data_dir)
         else:
             # The member had no write when it recorded its removal, but may truncate its log later.
             if not shows_writes(opened.member):
