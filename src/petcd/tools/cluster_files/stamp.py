@@ -52,6 +52,6 @@ class Stamp:
             return "foreign"
         if self.history == installed.history:
             return "same"
-        if self.history[: len(installed.history)] == installed.history:
+        if installed.history[-1] in self.history:  # A rebuilt directory joins diverged histories.
             return "newer"
-        return "stale" if installed.history[: len(self.history)] == self.history else "diverged"
+        return "stale" if self.history[-1] in installed.history else "diverged"
