@@ -4,14 +4,19 @@ This module validates the flags. The module `init_actions` does the work that th
 is imported only when needed.
 """
 
+import contextlib
 import datetime
+from collections.abc import Iterator
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, INT, STRING, STRING_ARRAY, STRINGS, Flag, FlagSet
+from petcd.tools import ToolError
 
 DAYS_MAX = 3650
+SSH = Flag("ssh", STRING, "", "user to log in as (default: from ssh's configuration)", guard=None)
+REBUILD = Flag("rebuild", STRING, "", "restore the directory from this member's host", guard=None)
 
 FLAGS = (
     Flag(
@@ -43,7 +48,7 @@ FLAGS = (
         guard=None,
     ),
     Flag("retire", STRING, "", "name of a member to take out of the cluster", guard=None),
-    Flag("days", INT, 365, "validity period of new certificates, in days", guard=None),
+    Flag("days", INT, 365, "certificate lifetime in days; renewals keep it", guard=None),
     Flag(
         "config-dir",
         STRING,
@@ -88,8 +93,10 @@ ACTIONS = (
         "CA rotation step 1: sign with new CAs, and trust old and new CAs",
         guard=None,
     ),
-    Flag("commands", BOOL, False, "print the commands that install each member", guard=None),
     Flag("end-old-ca", BOOL, False, "CA rotation step 2: stop trusting the old CAs", guard=None),
+    Flag("new-backup-key", BOOL, False, "encrypt new backup files with a new key", guard=None),
+    Flag("history", BOOL, False, "list the versions of the description", guard=None),
+    Flag("commands", BOOL, False, "print commands that install each member by hand", guard=None),
 )
 
 
@@ -98,16 +105,29 @@ def run(session: Session) -> None:
     action = selected_action(session.flags)
     from petcd.cli.init_actions import act  # slow to import
 
-    try:
+    with reported_errors("no file is partially written, so you can run the command again"):
         session.console.line(act(action, session.flags, now()).removesuffix("\n"))
-    except ValueError as error:
+
+
+@contextlib.contextmanager
+def reported_errors(after_interrupt: str) -> Iterator[None]:
+    """Turn the failures of `petcd init` and `petcd apply` into a message and an exit code."""
+    try:
+        yield
+    except (ValueError, ToolError) as error:
         raise CommandError(ERROR, str(error)) from None
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
         raise CommandError(ERROR, f"{where}{(error.strerror or str(error)).lower()}") from None
     except KeyboardInterrupt:
-        text = "interrupted; no file is partially written, so you can run the command again"
-        raise CommandError(130, text) from None
+        raise CommandError(130, f"interrupted; {after_interrupt}") from None
+
+
+def reject_empty(flags: FlagSet, *names: str) -> None:
+    """Raise UsageError for an empty value, which usually comes from an unset shell variable."""
+    for name in names:
+        if name in flags.given and not flags.string(name):
+            raise UsageError(f"--{name} is empty")
 
 
 def now() -> datetime.datetime:
@@ -122,6 +142,10 @@ def selected_action(flags: FlagSet) -> str:
     clients to an existing directory.
     """
     selected = [flag.name for flag in ACTIONS if flag.name != "all" and flags.boolean(flag.name)]
+    if "rebuild" in flags.given:
+        selected.append("rebuild")
+    elif "ssh" in flags.given:
+        raise UsageError("--ssh requires --rebuild; otherwise, pass it to petcd apply")
     if len(selected) > 1:
         raise UsageError(f"--{selected[0]} cannot be combined with --{selected[1]}")
     if len(flags.args) > 1:
@@ -134,10 +158,8 @@ def selected_action(flags: FlagSet) -> str:
     conflicting = sorted(flags.given & ({flag.name for flag in FLAGS} - {"days"}))
     if action and conflicting:
         raise UsageError(f"--{conflicting[0]} cannot be combined with --{action}")
-    for name in sorted(flags.given & {"backup-dir", "retire"}):
-        if not flags.string(name):
-            raise UsageError(f"--{name} is empty")
-    if "retire" in flags.given and (others := sorted(flags.given - {"retire"})):
+    reject_empty(flags, "backup-dir", "retire", "rebuild", "ssh")
+    if "retire" in flags.given and (others := sorted(flags.given - {"retire", "member"})):
         raise UsageError(f"--{others[0]} cannot be combined with --retire")
     return action
 
@@ -148,10 +170,10 @@ INIT = Command(
     """
 Describes a cluster in the directory (default: ./petcd-tls): one CA for client connections, one CA
 for peer connections, certificates, and a configuration file for each member. Each run prints the
-commands that apply its changes to the hosts.
+next command.
 
 With --backup-dir, the cluster gets the production setup: authentication, an encrypted continuous
-backup, and members that replace themselves after a disk loss. `petcd install` installs those
+backup, and members that replace themselves after a disk loss. `petcd apply` installs those
 members. Without --backup-dir, the cluster has only TLS; you can pass the flag later.
 
 A member advertises the first host in its --member value. Its certificates cover all listed hosts.
@@ -164,9 +186,11 @@ Your own edits of a member's etcd.yaml are kept.""",
         ),
         ("% init --client alice", "add a client certificate to an existing directory"),
         ("% init --member m4=10.0.0.4", "add a member that will join the running cluster"),
+        ("% init --retire m3 --member m4=10.0.0.4", "replace a host"),
+        ("% init --rebuild 10.0.0.1", "restore a lost or outdated directory from the hosts"),
         ("% init --set backup-retention=7d", "change a setting of all members"),
         ("% init --renew", "renew certificates; running members reload them without a restart"),
     ),
-    (*FLAGS, *ACTIONS),
+    (*FLAGS, *ACTIONS, REBUILD, SSH),
     flag_error_code=UsageError.EXIT_CODE,
 )

@@ -4,10 +4,13 @@ and configuration files, and builds the text that the command prints."""
 import datetime
 import os
 import shlex
+import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 from petcd.cli.framework.flags import FlagSet
 from petcd.cli.init_output import (
+    apply_lines,
     bootstrap_line,
     console_lines,
     copy_lines,
@@ -17,14 +20,16 @@ from petcd.cli.init_output import (
     remove_line,
     root_line,
     start_lines,
-    stop_line,
     table,
 )
+from petcd.tools.apply import rebuild
+from petcd.tools.apply.ssh import Login
+from petcd.tools.cluster_files import description as descriptions
 from petcd.tools.cluster_files import production
-from petcd.tools.cluster_files.folder import BACKUP_KEY, Folder, FolderError, Hosts
+from petcd.tools.cluster_files.description import REBUILD, Description
+from petcd.tools.cluster_files.folder import BACKUP_KEY, FOLDER, Folder, FolderError, Hosts
 from petcd.tools.cluster_files.members import PlannedMember, checked_name, member_of, members_from
 
-FOLDER = "petcd-tls"
 MEMBER = "m1=127.0.0.1"
 CLIENT = "root"
 _AUTH_ADVICE = "A running cluster keeps its users, and gets authentication only if you enable it.\n"
@@ -37,37 +42,93 @@ def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
     created or, if it exists, members and clients are added to it.
     """
     path = os.path.abspath((flags.args or [FOLDER])[0])
-    folder = Folder(path, now, datetime.timedelta(days=flags.integer("days")))
-    if "retire" in flags.given:
-        action = "retire"
-    if not action and not folder.exists:
-        return _create(folder, flags)
+    folder = Folder(path, now, flags.integer("days"))
+    if action == "rebuild":
+        return _rebuild(folder, flags)
     if not folder.exists:
-        raise FolderError(f"{path} is not a petcd init directory; omit --{action} to create it")
+        _check_creation(folder, action, flags)
+        return _create(folder, flags)
     if action == "list":
         return table(folder.entries(), folder)
     with folder.locked():
+        description = descriptions.load(folder)
+        if not folder.is_production and "backup-dir" not in flags.given:
+            _reject_production_flags(flags)
+        if action == "history":
+            return "".join(f"{n} {each}\n" for n, each in enumerate(description.history, 1))
         if folder.is_production:
             production.complete(folder)
-        elif "backup-dir" not in flags.given:
-            _reject_production_flags(flags)
-        if action == "commands":
-            return f"install or update each member:\n{install_lines(folder)}"
-        if action == "retire":
-            return _retire(folder, flags.string("retire"))
-        if action == "renew":
-            return _renew(folder, everything=flags.boolean("all"))
-        if action == "new-ca":
-            return _change_authorities(folder)
-        if action == "end-old-ca":
-            return _end_former_authorities(folder)
-        if folder.is_production or "backup-dir" in flags.given:
-            return _change(folder, flags)
-        return _add(folder, flags)
+        if "days" in flags.given and action in ("renew", "new-ca"):
+            description.days = folder.days = flags.integer("days")
+            folder.own_days.clear()
+        text = _edit(action, folder, description, flags)
+        descriptions.revise(folder, description)
+        descriptions.save(folder, description)
+        return text
+
+
+def _edit(action: str, folder: Folder, description: Description, flags: FlagSet) -> str:
+    if action == "commands":
+        # From here on, the directory does not learn what the hosts have.
+        description.new_link, description.applied, description.awaits_apply = "", [], False
+        return f"install or update each member:\n{install_lines(folder)}"
+    if action == "new-backup-key":
+        production.add_backup_key(folder)
+        production.update_copies(folder)
+        return _key_advice(folder) + _update_lines(folder)
+    if action == "renew":
+        if folder.has_unused_authority():
+            raise FolderError("the directory was rebuilt with new CAs; renew with --new-ca")
+        return _renew(folder, everything=flags.boolean("all"))
+    if action in ("new-ca", "end-old-ca"):
+        return _rotate(action, folder, description)
+    if folder.is_production or "backup-dir" in flags.given:
+        return _change(folder, description, flags)
+    return _add(folder, flags)
+
+
+def _rotate(action: str, folder: Folder, description: Description) -> str:
+    if description.awaits_apply and (action == "end-old-ca" or folder.has_unused_authority()):
+        raise FolderError(
+            "some hosts may lack the previous step of the CA rotation; run `petcd apply` first"
+        )
+    if action == "new-ca":
+        description.awaits_apply = bool(description.applied)
+        return _change_authorities(folder)
+    return _end_former_authorities(folder)
+
+
+def _rebuild(folder: Folder, flags: FlagSet) -> str:
+    lines: list[str] = []
+    login = Login(flags.string("rebuild"), flags.string("ssh"), may_prompt=sys.stderr.isatty())
+    has_new_authority = rebuild.rebuild(folder, rebuild.collect(login, lines.append), lines.append)
+    lines.append(f"rebuilt {folder.path} with the members {', '.join(folder.configurations())}")
+    if has_new_authority:
+        lines.append(
+            "No host has the CAs' keys, so the directory has new CAs. After `petcd apply`, give\n"
+            "each application the new ca.pem, and a certificate from `petcd init --client NAME`.\n"
+            "Then rotate the CAs with --new-ca and --end-old-ca, and reset the root password."
+        )
+    return "\n".join(lines) + "\n" + _update_lines(folder)
+
+
+def _check_creation(folder: Folder, action: str, flags: FlagSet) -> None:
+    """Refuse to create new CAs for a command that was meant for an existing directory."""
+    problem = f"{folder.path} is not a petcd init directory; pass the cluster's directory"
+    if action := action or "retire" * ("retire" in flags.given):
+        raise FolderError(
+            f"{problem}, restore a lost one with {REBUILD}, or omit --{action} to create it"
+        )
+    is_addition = "set" in flags.given or CLIENT not in (flags.strings("client") or [CLIENT])
+    if is_addition and not flags.given & {"member", "backup-dir"}:
+        raise FolderError(f"{problem}, or describe a new cluster with --member {MEMBER}")
+    for above in () if flags.args else Path(folder.path).parents:
+        if (above / "peer-ca.key").exists() and (above / "members").is_dir():
+            raise FolderError(f"{problem}, as in `petcd init {shlex.quote(str(above))} ...`")
 
 
 def _reject_production_flags(flags: FlagSet) -> None:
-    for name in sorted(flags.given & {"set", "retire", "commands"}):
+    for name in sorted(flags.given & {"set", "retire", "commands", "history", "new-backup-key"}):
         raise FolderError(f"--{name} needs the production setup; add that with --backup-dir first")
 
 
@@ -77,7 +138,8 @@ def _create(folder: Folder, flags: FlagSet) -> str:
     if "backup-dir" in flags.given:
         return _create_for_production(folder, members, clients, flags)
     _reject_production_flags(flags)
-    folder.create(members, clients, _hosts(flags))
+    description = Description(days=folder.days)
+    folder.create(members, clients, _hosts(flags), lambda part: descriptions.save(part, description))
     return (
         f"created {folder.path}\n{start_lines(folder, [member.name for member in members])}\n"
         f"then, as client {clients[0]}:\n{etcdctl_line(folder, clients[0], 'endpoint health')}"
@@ -90,25 +152,28 @@ def _create_for_production(
     folder: Folder, members: Sequence[PlannedMember], clients: Sequence[str], flags: FlagSet
 ) -> str:
     changes, backup_dir = _changes(flags), _backup_dir(flags, members)
+    description = Description(days=folder.days)
 
     def add_production(part: Folder) -> None:
         production.enable(part, backup_dir)
         production.change_settings(part, changes)
+        production.complete(part)
+        os.remove(part.at(production.SHELL_FILE))  # It has the paths of the unfinished directory.
+        descriptions.adopt_members(part, description)
+        descriptions.revise(part, description, "created")
+        descriptions.save(part, description)
 
     folder.create(members, clients, _hosts(flags), add_production)
-    production.complete(folder)
+    production.update_copies(folder)
+    text = f"created {folder.path}\n{_key_advice(folder)}\ncreate the cluster"
     if members[0].is_local:
-        names = [member.name for member in members]
-        steps = f"create the cluster:\n{bootstrap_line(folder)}{start_lines(folder, names)}"
-    else:
-        steps = (
-            "install the members in this order; the last command creates the cluster:\n"
-            + install_lines(folder, is_new=True)
+        return (
+            f"{text}:\n{bootstrap_line(folder)}{start_lines(folder, description.members)}\n"
+            f"check the cluster:\n{root_line(folder, 'petcd', 'doctor')}"
         )
-    return (
-        f"created {folder.path}\n{_key_advice(folder)}\n{steps}\n"
-        f"check the cluster:\n{root_line(folder, 'petcd', 'doctor')}"
-    )
+    descriptions.mark_as_new(folder, description)
+    descriptions.save(folder, description)
+    return f"{text}; for hosts without petcd, add --package FILE:\n{apply_lines(folder)}"
 
 
 def _key_advice(folder: Folder) -> str:
@@ -116,30 +181,34 @@ def _key_advice(folder: Folder) -> str:
     return f"Keep a copy of this directory: a backup cannot be restored without {key}.\n"
 
 
-def _change(folder: Folder, flags: FlagSet) -> str:
-    """Add the production setup, settings, members and clients."""
+def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
+    """Retire a member, and add the production setup, settings, members and clients."""
     members, clients = _additions(folder, flags)
     changes, text = _changes(flags), ""
     known = [member_of(values) for values in folder.configurations().values()]
     folder.check_additions(members, clients)
+    if members:
+        folder.entries()  # fails before any change if a CA's key is missing
+    if "retire" in flags.given:
+        text = _retire(folder, description, flags.string("retire"))
     if "backup-dir" in flags.given:
         text = "" if folder.is_production else _key_advice(folder) + _AUTH_ADVICE
         production.enable(folder, _backup_dir(flags, [*known, *members]))
+        descriptions.adopt_members(folder, description)
     production.change_settings(folder, changes)
     folder.add(members, clients, _hosts(flags))
+    description.members += [member.name for member in members]
     production.change_join(folder, add=members)
     production.complete(folder)
     text = "".join(f"wrote {folder.at(name)}\n" for name in dict.fromkeys(folder.written)) + text
-    retired = {member_of(each).place.peer_url for each in folder.configurations("retired").values()}
-    for member in members:
+    for member in (member for member in members if member.is_local):
         text += f"\nadd {member.name} to the cluster:\n"
-        if member.place.peer_url in retired:
+        if any(url == member.place.peer_url for _, url in description.retired):
             words = f"member add {member.name} --peer-urls {shlex.quote(member.place.peer_url)}"
             text += root_line(folder, "etcdctl", words)
-        is_local = member.is_local
-        text += (start_lines if is_local else install_lines)(folder, [member.name])
-    if members or flags.given & {"set", "backup-dir"}:
-        text += _update_lines(folder, [member.name for member in known])
+        text += start_lines(folder, [member.name])
+    if members or flags.given & {"set", "backup-dir", "retire"}:
+        text += _update_lines(folder)
     for name in clients:
         text += (
             f"\nThe certificate {folder.at(f'clients/{name}.pem')} logs in as the user {name}.\n"
@@ -147,20 +216,28 @@ def _change(folder: Folder, flags: FlagSet) -> str:
     return text
 
 
-def _update_lines(folder: Folder, names: Sequence[str] = ()) -> str:
-    if lines := install_lines(folder, names):
-        return f"\nupdate the members, one at a time:\n{lines}"
+def _update_lines(folder: Folder) -> str:
+    if lines := apply_lines(folder):
+        return f"\nupdate the members:\n{lines}"
     return "\nThe members read their new settings at their next start.\n"
 
 
-def _retire(folder: Folder, name: str) -> str:
-    values = production.retire(folder, name)
-    production.complete(folder)
-    text = f"retired {name}\n\nremove {name} from the cluster:\n{remove_line(folder, values)}"
-    text += _update_lines(folder)
-    if not member_of(values).is_local:
-        text += f"\nif the host of {name} still runs, disable its member:\n{stop_line(values)}"
-    return text
+def _retire(folder: Folder, description: Description, name: str) -> str:
+    values = production.retiring(folder, name)
+    member = member_of(values)
+    if set(description.applied) & set(description.members) == {name}:
+        raise FolderError(f"only {name} has the data; add the other members with `petcd apply` first")
+    if name in description.members:
+        production.change_join(folder, drop=[member])
+        description.members.remove(name)
+        description.retired.append([name, member.place.peer_url])
+        description.to_clean.append([name, member.place.peer_url])
+        descriptions.revise(folder, description, f"retired {name}")
+        descriptions.save(folder, description)
+        production.move_to_retired(folder, name)
+    if member.is_local:
+        return f"retired {name}\n\nremove {name} from the cluster:\n{remove_line(folder, values)}"
+    return f"retired {name}\n"
 
 
 def _changes(flags: FlagSet) -> dict[str, str]:
@@ -194,15 +271,23 @@ def _check_hosts(members: Sequence[PlannedMember]) -> None:
 
 def _additions(folder: Folder, flags: FlagSet) -> tuple[list[PlannedMember], list[str]]:
     known = [member_of(values) for values in folder.configurations().values()]
+    known = [member for member in known if member.name != flags.string("retire")]
     members = members_from(flags.strings("member"), known)
     clients = [checked_name(name) for name in flags.strings("client")]
     if folder.is_production and members:
         _check_hosts([*known, *members])
-    if not (members or clients or flags.given & {"set", "backup-dir"}):
+    if not (members or clients or flags.given & {"set", "backup-dir", "retire"}):
         raise FolderError(
             f"{folder.path} already exists: use --list to show its certificates, --client or "
             "--member to add to it, or --renew to renew certificates"
         )
+    paths = [f"clients/{name}.pem" for name in clients]
+    for member in members:
+        paths += [f"members/{member.name}/{name}.pem" for name in ("server", "peer", "root")]
+    for path in paths:
+        folder.own_days.pop(path, None)
+        if "days" in flags.given:
+            folder.own_days[path] = flags.integer("days")
     return members, clients
 
 
@@ -225,7 +310,7 @@ def _renew(folder: Folder, *, everything: bool) -> str:
         _renewal_summary(folder) or "no certificate expires soon; add --all to renew them anyway\n"
     )
     expires = min(entry.expires for entry in folder.entries() if entry.is_authority)
-    if expires < folder.now + folder.lifetime:
+    if expires < folder.now + folder.lifetime():
         text += f"a CA expires on {expires:%Y-%m-%d}: rotate it before then with --new-ca\n"
     return text
 

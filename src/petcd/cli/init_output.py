@@ -17,24 +17,30 @@ STAGING_DIR = "/run/petcd"
 """Receives a member's directory on its host. Only root can write to /run, and a boot empties it."""
 
 
-def install_lines(folder: Folder, names: Iterable[str] = (), *, is_new: bool = False) -> str:
-    """Return the commands that install the named members, or all members, on their hosts.
+def apply_lines(folder: Folder) -> str:
+    """Return the commands that bring the directory's changes to the members."""
+    if any(member_of(values).is_local for values in folder.configurations().values()):
+        return install_lines(folder)
+    # A script that captures the printed commands, and runs them, cannot answer a question.
+    flag = "" if sys.stdout.isatty() else " --yes"
+    return f"  {program_called('petcd')} apply {shlex.quote(folder.path)}{flag}\n"
 
-    With `is_new`, the last command creates the cluster. A member that reads its files directly
-    from the `petcd init` directory has no command.
+
+def install_lines(folder: Folder) -> str:
+    """Return the commands that install the members without `petcd apply`.
+
+    A member that reads its files directly from the `petcd init` directory has no command.
     """
-    known, lines = folder.configurations(), []
-    for name in names or known:
-        values = known[name]
+    lines = []
+    for name, values in folder.configurations().items():
         if member_of(values).is_local:
             lines.append(_copy_line(folder, name, values))
             continue
         source = shlex.quote(folder.at(f"members/{name}"))
-        flag = " --new-cluster" * (is_new and name == list(known)[-1])
         lines.append(
             f"  {_ssh(values)} mkdir -p {STAGING_DIR} && scp -rq {source} "
             f"{_scp_target(values, STAGING_DIR)} && "
-            f"{_ssh(values)} petcd install {STAGING_DIR}/{name}{flag}\n"
+            f"{_ssh(values)} petcd install {STAGING_DIR}/{name}\n"
         )
     return "".join(lines)
 
@@ -61,14 +67,6 @@ def remove_line(folder: Folder, values: Settings) -> str:
     return root_line(folder, "etcdctl", f"member remove $({find})")
 
 
-def stop_line(values: Settings) -> str:
-    """Return the command that keeps a retired member's host from running the member again.
-
-    If the removal has failed, the member is still running, and the command changes nothing.
-    """
-    return f"  {_ssh(values)} 'petcd utl set-aside && systemctl disable --now etcd'\n"
-
-
 def start_lines(folder: Folder, names: Iterable[str]) -> str:
     """Return the commands that copy the named members' files, if necessary, and start them."""
     lines = []
@@ -87,7 +85,7 @@ def copy_lines(folder: Folder) -> str:
     the member's configuration directory. There is no command for a member that reads its files
     directly from the `petcd init` directory. The host's configuration file is left alone."""
     if folder.is_production:
-        return install_lines(folder)
+        return apply_lines(folder)
     lines = []
     for name, values in folder.configurations().items():
         source, place = folder.at(f"members/{name}"), directory_of(values)

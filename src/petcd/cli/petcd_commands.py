@@ -47,6 +47,7 @@ ROOT = Group(
             _local(
                 "init", "Generate TLS certificates and member configuration", "petcd.cli.init:INIT"
             ),
+            _local("apply", "Make the hosts match the description", "petcd.cli.apply:APPLY"),
             _local(
                 "install", "Install or update a member on this host", "petcd.cli.install:INSTALL"
             ),

@@ -4,6 +4,8 @@
 addresses      a member's host, ports and URLs
 members        parses NAME=HOST lists and builds each member's YAML configuration
 folder         the `petcd init` directory: create, add to it, renew certificates, rotate the CAs
+description    `cluster.json`: the members, the lifetimes and the history
+versions       one version of the description, and the differences between two
 production     adds backup, authentication and self-replacement; changes settings; retires members
 settings_file  edits and merges `etcd.yaml` without losing the operator's changes
 installed      finds the member that is installed on this host

@@ -89,11 +89,7 @@ class Identity(NamedTuple):
     @property
     def hosts(self) -> list[str]:
         """The IP addresses and DNS names in the Subject Alternative Name extension."""
-        try:
-            found = self.certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
-        except x509.ExtensionNotFound:
-            return []
-        return [str(name.value) for name in found.value]
+        return _hosts(self.certificate)
 
     @property
     def lifetime(self) -> datetime.timedelta:
@@ -206,6 +202,22 @@ def common_name(name: x509.Name) -> str:
 def certificates_in(pem: bytes) -> list[bytes]:
     """Return each certificate of a PEM file as a PEM block."""
     return [found + b"\n" for found in _CERTIFICATE.findall(pem)]
+
+
+def hosts_in(pem: bytes) -> list[str]:
+    """Return the hosts that the first certificate of a PEM file covers, if it has a valid one."""
+    try:
+        return _hosts(x509.load_pem_x509_certificate(pem))
+    except ValueError:
+        return []
+
+
+def _hosts(certificate: x509.Certificate) -> list[str]:
+    try:
+        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    except x509.ExtensionNotFound:
+        return []
+    return [str(name.value) for name in found.value]
 
 
 def is_foreign(certificate: bytes) -> bool:

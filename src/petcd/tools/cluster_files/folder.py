@@ -1,5 +1,6 @@
 """Creates and maintains the directory of `petcd init`.
 
+    cluster.json              what the cluster is; see `description`
     ca.key  peer-ca.key       the client CA and the peer CA; never copied to members
     ca.pem                    the CA certificates that clients trust
     clients/NAME.pem          a client's key and certificate
@@ -29,8 +30,6 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-import yaml
-
 from petcd.storage.files import OsFiles, make_directory, replace_file, sync_directory
 from petcd.tools.cluster_files.authority import (
     CLIENT,
@@ -52,7 +51,11 @@ from petcd.tools.cluster_files.members import (
     member_of,
     settings,
 )
+from petcd.tools.cluster_files.settings_file import SettingsFile
 
+FOLDER = "petcd-tls"
+DAYS = 365
+DESCRIPTION = "cluster.json"
 CONFIGURATION = "etcd.yaml"
 BACKUP_KEY = "backup.key"
 ROOT_CERTIFICATE = "root.pem"
@@ -60,7 +63,7 @@ JOIN_FILES = ("join-cert-file", "join-key-file")
 UNFINISHED = ".part"
 """The subdirectory in which `create` builds all files before it moves them into place. While this
 subdirectory exists, the files next to it may be incomplete."""
-CREATED = ("members", "clients", "ca.pem", BACKUP_KEY, "peer-ca.key", "ca.key")
+CREATED = ("members", "clients", "ca.pem", BACKUP_KEY, "root-password", DESCRIPTION, "peer-ca.key", "ca.key")
 """The top-level names that `create` produces, in the order in which it moves them into place.
 `ca.key` is last, so its presence shows that all other files are in place."""
 
@@ -128,25 +131,26 @@ class Folder:
 
     `path` is the directory's absolute path. `written` lists the files that the current command has
     created or replaced, relative to `path`. Methods raise FolderError or OSError if they fail.
+    `description.load` sets `days`, `own_days` and `is_production`.
     """
 
     path: str
     now: datetime.datetime
-    lifetime: datetime.timedelta
+    days: int = DAYS
+    own_days: dict[str, int] = field(default_factory=dict)
+    is_production: bool = False
     written: list[str] = field(default_factory=list)
 
     @property
     def exists(self) -> bool:
-        return os.path.exists(self.at(ROLES[0].key))
+        """Whether the directory was created completely. The CAs' keys may be kept elsewhere."""
+        if os.path.exists(self.at(ROLES[0].key)):
+            return True
+        return os.path.exists(self.at(DESCRIPTION)) and not os.path.exists(self.at(UNFINISHED))
 
-    @property
-    def is_production(self) -> bool:
-        """Whether the members have the production setup, and not only TLS."""
-        # The key alone proves nothing, because an operator may keep a key of that name here.
-        return os.path.exists(self.at(BACKUP_KEY)) and any(
-            values.get("join") and values.get("backup-key-file")
-            for values in self.configurations().values()
-        )
+    def lifetime(self, path: str = "") -> datetime.timedelta:
+        """Return the validity period of a new certificate in the file `path`."""
+        return datetime.timedelta(days=self.own_days.get(path, self.days))
 
     # -- making and adding -------------------------------------------------------------------------
 
@@ -169,7 +173,7 @@ class Folder:
             if names and UNFINISHED not in names:
                 raise FolderError(f"{self.path} is not empty: choose another directory")
             self._clear()
-            part = Folder(self.at(UNFINISHED), self.now, self.lifetime)
+            part = Folder(self.at(UNFINISHED), self.now, self.days)
             make_directory(part.path)
             try:
                 part._fill(members, clients, hosts, self.path)
@@ -203,7 +207,7 @@ class Folder:
         token = f"petcd-{secrets.token_hex(4)}"
         for member in members:
             values = _placed(member, members, hosts, final_path, token=token, state="new")
-            self._add_member(member, values)
+            self.add_member(member, values)
         for name in clients:
             self.add_client(name, f"clients/{name}.pem")
 
@@ -223,7 +227,7 @@ class Folder:
             values = _placed(member, cluster, hosts, self.path, token=token, state="existing")
             if self.is_production:
                 values = _like(list(known.values()), values)
-            self._add_member(member, values)
+            self.add_member(member, values)
         for name in clients:
             self.add_client(name, f"clients/{name}.pem")
 
@@ -234,7 +238,7 @@ class Folder:
             if os.path.lexists(self.at(name)):
                 raise FolderError(f"{self.at(name)} already exists: use --renew to reissue it")
 
-    def _add_member(self, member: PlannedMember, values: dict[str, Any]) -> None:
+    def add_member(self, member: PlannedMember, values: dict[str, Any]) -> None:
         """Write a member's files to a temporary directory, then rename it into place."""
         part, final = f"members/.{member.name}.part", f"members/{member.name}"
         shutil.rmtree(self.at(part), ignore_errors=True)
@@ -244,12 +248,12 @@ class Folder:
         # peer's certificate. If the members share one machine, the source address can be any of the
         # loopback addresses in LOCAL, so the peer certificate must list them all.
         hosts = everywhere if member.is_local else member.hosts
-        server = self._sign(clients, member.name, everywhere, SERVER)
+        server = self._sign(clients, member.name, everywhere, SERVER, f"{final}/server.pem")
         texts = {
             "ca.pem": clients.trusted(),
             "server.pem": server.pem(),
             "peer-ca.pem": peers.trusted(),
-            "peer.pem": self._sign(peers, member.name, hosts, PEER).pem(),
+            "peer.pem": self._sign(peers, member.name, hosts, PEER, f"{final}/peer.pem").pem(),
             CONFIGURATION: configuration(values),
         }
         make_directory(self.at(part))
@@ -262,13 +266,14 @@ class Folder:
     def add_client(self, name: str, path: str) -> None:
         """Issue a client certificate for the user `name` into the file `path`."""
         make_directory(os.path.dirname(self.at(path)))
-        identity = self._sign(self._authority(ROLES[0]), name, [], CLIENT)
+        identity = self._sign(self._authority(ROLES[0]), name, [], CLIENT, path)
         self.write(path, identity.pem())
 
     def _sign(
-        self, authority: Authority, name: str, hosts: Sequence[str], uses: Sequence[Any]
+        self, authority: Authority, name: str, hosts: Sequence[str], uses: Sequence[Any], path: str
     ) -> Identity:
-        return authority.sign(name, hosts=hosts, uses=uses, lifetime=self.lifetime, now=self.now)
+        lifetime = self.lifetime(path)
+        return authority.sign(name, hosts=hosts, uses=uses, lifetime=lifetime, now=self.now)
 
     # -- renewing ----------------------------------------------------------------------------------
 
@@ -321,16 +326,31 @@ class Folder:
         A certificate is reissued if `authority` did not sign it, or if `is_due` returns True for
         it.
         """
-        for path in self._files(role.trusted):
-            foreign = filter(is_foreign, certificates_in(read(self.at(path))))
-            self.write(path, authority.trusted() + b"".join(foreign))
+        self.update_bundles(role, authority)
         for path in self._issued(role.identities):
             old = self._identity(path)
             if is_due(old) or not authority.has_signed(old):
-                new = authority.renew(old, self.lifetime, self.now)
+                new = authority.renew(old, self.lifetime(path), self.now)
             else:
                 new = old._replace(others=authority.cross_certificates)
             self.write(path, new.pem())
+
+    def update_bundles(self, role: Role, authority: Authority | None = None) -> None:
+        """Make the trust bundles list `authority`, or else the CAs of the role's key file."""
+        trusted = (authority or self._authority(role)).trusted()
+        for path in self._files(role.trusted):
+            foreign = filter(is_foreign, certificates_in(read(self.at(path))))
+            self.write(path, trusted + b"".join(foreign))
+
+    def has_unused_authority(self) -> bool:
+        """Whether a rebuild has made a CA that has not issued the members' certificates yet."""
+        found = {role: self._authority(role) for role in ROLES}
+        return any(
+            not authority.has_signed(self._identity(path))
+            for role, authority in found.items()
+            if authority.former and not authority.cross_certificates
+            for path in self._issued(role.identities)
+        )
 
     # -- looking -----------------------------------------------------------------------------------
 
@@ -348,25 +368,34 @@ class Folder:
         )
         return Entry(path, found.name, found.hosts, issuer, expires, found.expires_soon(self.now))
 
+    def member_lifetimes(self) -> list[datetime.timedelta]:
+        """Return the validity period of each certificate that was issued for a member."""
+        paths = self._issued([f"members/*/{name}.pem" for name in ("server", "peer", "root")])
+        return [self._identity(path).lifetime for path in paths]
+
     def a_client(self) -> str:
-        """Return the name of an existing client, for use in example commands."""
+        """Return the name of a client for printed commands: root, which may run all, if it exists."""
         names = [os.path.basename(path) for path in self._files(["clients/*.pem"])]
-        return names[0].removesuffix(".pem") if names else "root"
+        return names[0].removesuffix(".pem") if names and "root.pem" not in names else "root"
 
     def configurations(self, group: str = "members") -> dict[str, dict[str, Any]]:
         """Read each member's configuration file. The result is keyed by member name."""
         found = {}
         for path in self._files([f"{group}/*/{CONFIGURATION}"]):
             try:
-                with open(self.at(path), "rb") as file:
-                    values = yaml.safe_load(file)
+                values = SettingsFile(self.at(path), read(self.at(path))).values
                 member_of(values)
                 directory_of(values)
-            except (yaml.YAMLError, KeyError, TypeError, ValueError) as error:
+            except (KeyError, TypeError, ValueError) as error:
                 reason = " ".join(str(error).split())
                 raise FolderError(
                     f"{self.at(path)} is not a valid member configuration: {reason}"
                 ) from None
+            if self.is_production and path.split("/")[1] != str(values["name"]):
+                raise FolderError(
+                    f"{self.at(path)} has the name {values['name']}; correct the name, or move "
+                    "that directory away if it is a copy"
+                )
             found[str(values["name"])] = values
         return found
 
@@ -401,13 +430,13 @@ class Folder:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Lock the directory against concurrent runs of `petcd init`."""
+        """Lock the directory against concurrent runs of `petcd init` and `petcd apply`."""
         fd = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
         except BlockingIOError:
-            raise FolderError(f"{self.path} is locked by another petcd init: retry later") from None
+            raise FolderError(f"{self.path} is locked by another petcd apply or petcd init: retry later") from None
         finally:
             os.close(fd)
 

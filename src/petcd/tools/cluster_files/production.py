@@ -24,6 +24,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from petcd.base.saved_text import decode
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.storage.backup.encryption import create_key_file, load_keys
@@ -73,6 +74,28 @@ def enable(folder: Folder, backup_dir: str) -> None:
     if not os.path.exists(folder.at(BACKUP_KEY)):
         create_key_file(folder.at(BACKUP_KEY))
         folder.written.append(BACKUP_KEY)
+    if not folder.is_production and not os.path.exists(folder.at(ROOT_PASSWORD)):
+        folder.write(ROOT_PASSWORD, secrets.token_hex(24).encode() + b"\n")
+
+
+def add_backup_key(folder: Folder) -> None:
+    """Encrypt new backup files with a new key, and keep the old keys for the existing files."""
+    with tempfile.TemporaryDirectory(dir=folder.path) as work:
+        create_key_file(path := os.path.join(work, BACKUP_KEY))
+        folder.write(BACKUP_KEY, read(path) + decode(read(folder.at(BACKUP_KEY))).encode())
+
+
+def check(folder: Folder) -> None:
+    """Reject edits by hand that no host should get. Raises FolderError."""
+    folder.member_lifetimes()  # parses each key and certificate
+    for path, file in _settings_files(folder).items():
+        checked_config(file, {})
+        check_keeps_keys(folder.at(BACKUP_KEY), folder.at(f"{os.path.dirname(path)}/{BACKUP_KEY}"))
+        for name in ("bootstrap-expect", "bootstrap-only", "force-new-cluster"):
+            if file.values.get(name):
+                raise FolderError(f"remove {name} from {file.path}: it can create a second cluster")
+        if not file.values.get("join"):
+            raise FolderError(f"{file.path} needs join, or a lost disk starts an empty cluster")
 
 
 def change_settings(folder: Folder, changes: Mapping[str, str]) -> None:
@@ -124,8 +147,8 @@ def change_join(
     _save(folder, files)
 
 
-def retire(folder: Folder, name: str) -> dict[str, Any]:
-    """Move a member's files to `retired`, and return its settings."""
+def retiring(folder: Folder, name: str) -> dict[str, Any]:
+    """Return the settings of a member that may retire, or has retired. Raises FolderError."""
     known = folder.configurations()
     if name not in known:
         if name in (gone := folder.configurations("retired")):
@@ -136,27 +159,35 @@ def retire(folder: Folder, name: str) -> dict[str, Any]:
             return gone[name]
         raise FolderError(f"{folder.path} has no member {name}; its members are {', '.join(known)}")
     if len(known) == 1:
-        raise FolderError(f"cannot retire {name}, the last member; add another member first")
-    change_join(folder, drop=[member_of(known[name])])
+        raise FolderError(f"cannot retire {name}, the last member; add another member, and apply that first")
+    return known[name]
+
+
+def move_to_retired(folder: Folder, name: str) -> None:
+    """Move a member's files to `retired`."""
     make_directory(folder.at("retired"))
     OsFiles().remove(folder.at(f"retired/{name}"))
     os.rename(folder.at(f"members/{name}"), folder.at(f"retired/{name}"))
     sync_directory(folder.at("members"))
-    return known[name]
 
 
 def complete(folder: Folder) -> None:
-    """Create the missing files of the production setup, and update the derived files."""
+    """Issue the missing certificates of root, and update the derived files."""
     known = folder.configurations()
-    if not os.path.exists(folder.at(ROOT_PASSWORD)):
-        folder.write(ROOT_PASSWORD, secrets.token_hex(24).encode() + b"\n")
     for path in ["clients/root.pem", *(f"members/{name}/{ROOT_CERTIFICATE}" for name in known)]:
         if not os.path.exists(folder.at(path)):
             folder.add_client("root", path)
+    update_copies(folder)
+
+
+def update_copies(folder: Folder) -> None:
+    """Update the members' copies of the secrets, and the shell file."""
+    known = folder.configurations()
     for name in known:
         check_keeps_keys(folder.at(BACKUP_KEY), folder.at(f"members/{name}/{BACKUP_KEY}"))
         for secret in BACKUP_KEY, ROOT_PASSWORD:
-            folder.write(f"members/{name}/{secret}", read(folder.at(secret)))
+            if os.path.exists(folder.at(secret)):  # Only a new cluster needs the password.
+                folder.write(f"members/{name}/{secret}", read(folder.at(secret)))
     urls = [url for values in known.values() for url in listed(values["advertise-client-urls"])]
     text = shell_file(urls, folder.at("ca.pem"), folder.at("clients/root.pem"))
     replace(folder, written=[]).write(SHELL_FILE, text)

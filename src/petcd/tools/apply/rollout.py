@@ -1,0 +1,267 @@
+"""Shows the steps of `ordering`, asks, and runs them until the first failure.
+
+No progress is stored, because the hosts' state says what remains. `petcd install` checks the quorum
+and the writes for its own steps. A package or a restart has no such check, so it runs only straight
+after a survey, and is followed by a write.
+"""
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+
+from petcd.tools import ToolError
+from petcd.tools.apply import remote
+from petcd.tools.apply.ordering import Action, Program, Step, Target, plan
+from petcd.tools.apply.packages import Package
+from petcd.tools.apply.ssh import Login
+from petcd.tools.apply.survey import Site, Survey
+from petcd.tools.cluster_files import description as descriptions
+from petcd.tools.cluster_files import production
+from petcd.tools.cluster_files.description import REBUILD, Description
+from petcd.tools.cluster_files.folder import Folder, read
+from petcd.tools.cluster_files.members import member_of
+from petcd.tools.cluster_files.production import ROOT_PASSWORD
+
+_SETTLE_S = 30.0
+_UNCHECKED = (Action.PACKAGE, Action.RESTART)
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The flags of `petcd apply`. `confirm` raises to refuse the steps, and is None for --yes."""
+
+    login: Login
+    report: Callable[[str], None]
+    confirm: Callable[[], None] | None = None
+    package: Package | None = None
+    is_dry_run: bool = False
+    restarts: bool = False
+    is_new_cluster: bool = False
+
+
+def apply(folder: Folder, options: Options) -> None:
+    """Make the hosts match the directory. Raises ToolError, ValueError and OSError."""
+    if not folder.exists:
+        raise ToolError(
+            f"{folder.path} is not a petcd init directory; pass the cluster's directory, or "
+            f"restore a lost one with {REBUILD}"
+        )
+    with folder.locked():
+        description = descriptions.load(folder)
+        if not description.is_production:
+            raise ToolError(
+                f"{folder.path} has only the TLS setup; if it is the right directory, add the "
+                "production setup with `petcd init --backup-dir DIRECTORY`"
+            )
+        if any(member_of(each).is_local for each in folder.configurations().values()):
+            raise ToolError("members on a loopback address have no host to apply files to")
+        production.check(folder)
+        descriptions.revise(folder, description)
+        rollout = _Rollout(folder, description, options)
+        with rollout.site.locked():
+            rollout.run()
+
+
+class _Rollout:
+    def __init__(self, folder: Folder, description: Description, options: Options) -> None:
+        self.folder, self.description, self.options = folder, description, options
+        self.site, self.report = Site(folder, description, options.login), options.report
+        self.done: list[Step] = []
+
+    def run(self) -> None:
+        for reason in self.site.unreachable.values():
+            self.report(reason)
+        survey, steps = self._plan()
+        for note in sorted(survey.notes):
+            self.report(note)
+        approved: set[Step] = set()
+        while steps:
+            is_approved = approved.issuperset(steps)
+            if not is_approved:
+                self._show(survey, steps)
+                if self.options.is_dry_run:
+                    self.report("dry run: nothing was changed")
+                    return
+                approved.update(steps)
+            if not is_approved and self.options.confirm:
+                self.options.confirm()  # The answer can take long, so read the hosts again.
+            elif self._run_some(steps):
+                self.site.read()
+                break
+            survey, steps = self._plan()
+        self._finish()
+
+    def _plan(self) -> tuple[Survey, list[Step]]:
+        survey = self.site.survey(self.options.package)
+        if any(each.is_installed and each.has_traces for each in survey.states):
+            self._note_existence()
+        states = [
+            replace(each, needs_restart=Step(Action.RESTART, each.target) not in self.done)
+            if self.options.restarts
+            else each
+            for each in survey.states
+        ]
+        is_new = self.options.is_new_cluster or descriptions.is_new(self.folder, self.description)
+        steps = plan(states, survey.listed, may_create=is_new and not self.description.has_run)
+        for step in steps:
+            if self.done.count(step) > 1:
+                raise ToolError(f"{_title(step)}: this step has no lasting effect; check the host")
+        if any(step.action is Action.CREATE for step in steps):
+            read(self.folder.at(ROOT_PASSWORD))
+        return survey, steps
+
+    def _note_existence(self) -> None:
+        statuses = self.site.statuses.values()
+        if any(each.has_data for each in statuses) and not self.description.has_run:
+            self.description.has_run, self.description.new_link = True, ""
+            self._save()
+
+    def _save(self) -> None:
+        if not self.options.is_dry_run:
+            descriptions.save(self.folder, self.description)
+            production.update_copies(self.folder)
+
+    def _show(self, survey: Survey, steps: Sequence[Step]) -> None:
+        self.report(f"steps to version {len(self.description.history)} of {self.folder.path}:")
+        for number, step in enumerate(steps, 1):
+            self.report(f"{number}. {_title(step)}")
+            for line in survey.details.get(step, ()):
+                self.report(f"     {line}")
+        if any(self.site.statuses[each].program is Program.OUTDATED for each in self.site.members):
+            self.report("The members' files are compared after the upgrade.")
+        restarts = any(each.restarts for each in survey.states)
+        restarts |= any(step.action in _UNCHECKED for step in steps)
+        if restarts and survey.listed and len(self.site.members) <= 2:
+            self.report("With fewer than three members, writes pause during a restart.")
+
+    def _run_some(self, steps: Sequence[Step]) -> bool:
+        """Run steps until the hosts must be read again. Return whether the rollout is complete."""
+        self._save()
+        has_new_package = False
+        for index, step in enumerate(steps):
+            interrupts = step.action in _UNCHECKED and self.site.statuses[step.target].is_serving
+            if (interrupts and index) or (has_new_package and step.action is not Action.PACKAGE):
+                return False
+            self.site.check_locks()
+            self.report(f"==> {_title(step)}")
+            try:
+                self._run(step)
+                if interrupts and step.target in self.site.members:
+                    remote.await_start(self.site.login(step.target))
+                    self._await_write(step.target)
+            except ToolError as error:
+                raise ToolError(
+                    f"{error}\nStopped at {step.target.name}. Correct the cause, and run "
+                    "petcd apply again."
+                ) from None
+            self.done.append(step)
+            has_new_package |= step.action is Action.PACKAGE
+        return not has_new_package
+
+    def _run(self, step: Step) -> None:
+        site, target, login = self.site, step.target, self.site.login(step.target)
+        match step.action:
+            case Action.PACKAGE:
+                assert self.options.package, step
+                self.options.package.install(login)
+                del site.versions[target.host]
+            case Action.INSTALL:
+                remote.install(login, site.files[target], self._progress)
+            case Action.CREATE:
+                self._create(target)
+            case Action.RESTART:
+                remote.restart(login)
+            case Action.READMIT:
+                remote.readmit_member(site.login(site.serving()[0]), target.name, target.peer_url)
+            case Action.REMOVE:
+                remote.remove_member(site.login(site.serving()[0]), target.peer_url, self._progress)
+                self._await_write(site.serving()[0])
+            case Action.CLEAN:
+                remote.retire(login, target.name, self._progress)
+
+    def _create(self, target: Target) -> None:
+        files = self.site.files[target] | {ROOT_PASSWORD: read(self.folder.at(ROOT_PASSWORD))}
+        remote.install(self.site.login(target), files, self._progress, is_new_cluster=True)
+        self.description.has_run, self.description.new_link = True, ""
+        self._save()
+        for other in self.site.members[:-1]:  # Each host records that it has had data.
+            remote.install(self.site.login(other), self.site.files[other], lambda line: None)
+
+    def _progress(self, line: str) -> None:
+        self.report(f"    {line}")
+
+    def _await_write(self, target: Target) -> None:
+        """Accept a write error that is not new, because a later step may be its cure."""
+        before, until_s = self.site.statuses[target].write_error, time.monotonic() + _SETTLE_S
+        while True:
+            status = remote.status(self.site.login(target))
+            if status.is_serving and status.write_error in ("", before):
+                return
+            if time.monotonic() > until_s:
+                raise ToolError(f"a write through {target.name} failed: {status.write_error}")
+            time.sleep(1)
+
+    def _finish(self) -> None:
+        site, description = self.site, self.description
+        until_s = time.monotonic() + (_SETTLE_S if self.done else 5)
+        while problem := self._problem():
+            if time.monotonic() > until_s:
+                raise ToolError(problem)
+            time.sleep(1)
+            site.read()
+        if skipped := [each for each in site.members if each.host in site.unreachable]:
+            raise ToolError(
+                "".join(f"{site.unreachable[each.host]}\n" for each in skipped)
+                + f"Skipped {', '.join(each.name for each in skipped)}; the other hosts match. Run "
+                "petcd apply when the host is back, or first `petcd init --retire NAME`."
+            )
+        left = [each for each in site.retired if site.statuses[each].program is not Program.MISSING]
+        for each in left:
+            reason = site.unreachable.get(each.host, "run petcd apply with --package")
+            self.report(
+                f"the host of the retired {each.name} still has its keys ({reason}); unless its "
+                "disk is destroyed, treat it as stolen, or run petcd apply when it is back"
+            )
+        description.to_clean = [[each.name, each.peer_url] for each in left]
+        description.applied, description.awaits_apply = list(description.members), False
+        description.has_run, description.new_link, description.origin = True, "", {}
+        self._save()
+        result = f"the hosts match version {len(description.history)}, and the cluster takes writes"
+        self.report(result if self.done else f"nothing to change: {result}")
+
+    def _problem(self) -> str:
+        """Say why the cluster takes no writes. Raises ToolError if waiting cannot help."""
+        statuses, serving = self.site.statuses, self.site.serving()
+        if not any(each.has_data for each in statuses.values()):
+            raise ToolError(self._lost_cluster())
+        if not serving:
+            return (
+                "the members are installed, but the cluster has no quorum; start the other hosts, "
+                "and check ports 2379 and 2380. If a majority's data is gone for good, stop a "
+                "surviving member, and run `petcd recover` on its host"
+            )
+        for each in (each for each in self.site.members if each.host not in self.site.unreachable):
+            if each not in serving:
+                return f"{each.name} is not serving; see `systemctl status etcd` on {each.host}"
+            if error := statuses[each].write_error:
+                return f"a write through {each.name} failed: {error}; run `petcd doctor`"
+        return ""
+
+    def _lost_cluster(self) -> str:
+        has_traces = any(each.has_traces for each in self.site.statuses.values())
+        text = (
+            "not creating an empty cluster: no reachable member has data, but the cluster {}. The "
+            "members are installed, and wait. If the data is lost, run on one host: "
+            "`systemctl stop etcd && petcd backup restore && systemctl start etcd`."
+        )
+        if self.description.has_run:
+            return text.format("has run before")
+        if has_traces:
+            advice = " For a really new cluster, move the hosts' backups and old data away."
+            return text.format("or an earlier one has left a backup or other files") + advice
+        advice = " If the cluster has never existed, pass --new-cluster."
+        return text.format("may have run, because this directory is a copy or not new") + advice
+
+
+def _title(step: Step) -> str:
+    return f"{step.target.name} ({step.target.host}): {step.action.value}"
