@@ -17,7 +17,7 @@ variable. rpm passes the number of versions that will remain installed in $1: 1 
 installation and 0 on final removal.
 """
 
-from petcd.tools.cluster_files.systemd_files import CONFIG_FILE, HARDENING
+from petcd.tools.cluster_files.systemd_files import CONFIG_FILE, HARDENING, VOLUME_UNIT_PATHS
 
 TEMPLATE_FILE = "/usr/share/petcd/etcd.conf"
 DEBIAN_ETCD_FILE = "/etc/systemd/system/etcd.service.d/00-debian-etcd.conf"
@@ -71,7 +71,8 @@ KEEP_DEBIAN_SETTINGS = f"""\
             exit 1
         fi
         mkdir -p "$units/etcd.service.d" "${{settings%/*}}"
-        (umask 077 && printf '%s\\n' "$copy" >"$settings")
+        rm -f "$settings"  # The user etcd may own the directory, and have put a link here.
+        (set -C && umask 077 && printf '%s\\n' "$copy" >"$settings")
         cat >"$DPKG_ROOT{DEBIAN_ETCD_FILE}" <<'END'
 # Written when petcd replaced Debian's etcd-server package, whose unit had these settings.
 [Service]
@@ -133,6 +134,7 @@ fi""",
     "postrm": f"""\
 if [ "$1" = purge ]; then
     rm -f "$DPKG_ROOT{UNRESTRICTED_FILE}" "$DPKG_ROOT{DEBIAN_ETCD_FILE}"
+    rm -f "$DPKG_ROOT{VOLUME_UNIT_PATHS[0]}" "$DPKG_ROOT{VOLUME_UNIT_PATHS[1]}"
     rm -f "$DPKG_ROOT{CONFIG_FILE}"
 fi
 {RELOAD}

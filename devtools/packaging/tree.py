@@ -2,7 +2,7 @@
 
 ```
 usr/lib/petcd/                   petcd and its dependencies (environment.py)
-usr/bin/                         symlinks to petcd's commands
+usr/bin/                         copies of petcd's commands
 usr/lib/systemd/system/          the systemd unit, as `petcd render` writes it
 etc/etcd/etcd.conf               a single-member configuration, as `petcd render` writes it;
                                  the .deb has it as a template (scripts.py)
@@ -16,6 +16,7 @@ import gzip
 import os
 import platform
 import re
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -75,7 +76,9 @@ def make(root: Path, wheel: Path, *, bytecode: bool = True) -> Contents:
     programs.mkdir()
     for command in (root / HOME / "bin").iterdir():
         if command.name != "python":
-            (programs / command.name).symlink_to(f"../lib/petcd/bin/{command.name}")
+            # Not a link: SELinux labels the target in /usr/lib as a library, and a service that
+            # starts from such a file stays in systemd's own domain.
+            shutil.copy(command, programs)
     _write(root / "usr/lib/systemd/system/etcd.service", unit("/usr/bin/etcd"))
     alone = MemberAddress("default", "localhost")
     settings = environment_file(alone, [alone], f"{STATE_DIR}default.etcd", "etcd-cluster")

@@ -158,8 +158,8 @@ def test_an_unclosed_quote_in_a_list_is_a_usage_error(sides: tuple[Side, Side]) 
 
 
 PASSWORDS = (
-    ("--interactive=false", "\u3000a\xa0b\n", "a"),
-    ("--interactive=false", "\x1fa\x1cb\vc\r\n", "\x1fa\x1cb"),
+    ("--interactive=false", "\u3000a\xa0\n", "a"),
+    ("--interactive=false", "\x1fa\x1cb\v\r\n", "\x1fa\x1cb"),
     ("--interactive=true", "\u3000a b\xa0\r\n" * 2, "a b"),
     ("--interactive=true", "\x1fa\x85\n" * 2, "\x1fa"),
 )

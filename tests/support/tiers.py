@@ -72,6 +72,7 @@ EXTENDED = {
         "robustness/test_migration.py::test_a_cluster_moves_to_petcd_and_back_member_by_member[3.6",
         "robustness/test_colliding_ids.py",
         "robustness/test_disasters.py::test_the_recoveries_of_other_tools",
+        "robustness/test_host_installation.py::test_a_cluster",
         "robustness/test_lifecycle.py::test_without_a_package",
         "robustness/test_systemd_hosts.py::test_an_upgrade_asks_nothing_and_keeps_the_settings[0.3",
         "robustness/test_systemd_hosts.py::test_replacing_debians_etcd_keeps_name_and_data[d",

@@ -97,7 +97,8 @@ def test_the_commands_run_from_the_contents_of_the_package(
     assert done.stdout.startswith("etcdctl version: 3.5."), done.stderr
     modules = "import bcrypt, google_crc32c, lmdb, uvloop.loop"
     subprocess.run([home / "bin/python", "-IB", "-c", modules], check=True)
-    assert (contents.root / "usr/bin/etcd").resolve() == contents.root / HOME / "bin/etcd"
+    launcher = contents.root / "usr/bin/etcd"  # SELinux would use the label of a link's target.
+    assert not launcher.is_symlink() and launcher.read_text() == (home / "bin/etcd").read_text()
 
 
 def test_bytecode_is_written_into_the_package_despite_a_cache_prefix(

@@ -94,7 +94,8 @@ def _open_private(path: str, flags: int) -> int:
 
 
 def _open_locked(path: str, flags: int) -> int:
-    fd = _open_private(path, flags & ~os.O_TRUNC)
+    # Another user of the directory can predict this name. Windows has no O_NOFOLLOW.
+    fd = _open_private(path, flags & ~os.O_TRUNC | getattr(os, "O_NOFOLLOW", 0))
     try:
         if not _lock(fd, path):
             raise OSError(errno.EBUSY, "another command is writing this file; wait for it", path)

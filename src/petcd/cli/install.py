@@ -1,41 +1,99 @@
 """`petcd install DIR`: installs or updates a member of `petcd init` as a systemd service."""
 
+import json
 import os
+import signal
+from contextlib import AbstractContextManager, nullcontext, suppress
+from functools import partial
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
-from petcd.cli.framework.flags import BOOL, Flag
+from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.render import installed_etcd
 
 _SYSTEMD = "/run/systemd/system"
+_ACTIONS = ("new-cluster", "dry-run", "status", "export", "retire", "remove-member")
 
 
 def run(session: Session) -> None:
-    """Install the member, and wait until it runs."""
-    if len(session.args) != 1 or not session.args[0]:
-        raise UsageError("expected one argument, a copy of members/NAME from petcd init")
-    from petcd.tools.cluster_files import installation, service  # slow to import
-
-    def report(line: str) -> None:
-        session.console.line(line)
-        session.console.flush()
+    """Install the member and wait until it runs, or do what a flag selects instead."""
+    action = _action_of(session)
+    from petcd.server.config.flag_texts import ConfigError  # slow to import
+    from petcd.tools.cluster_files import staging
 
     if os.geteuid():
         raise CommandError(ERROR, "only root can install a member; run this command with sudo")
     if not os.path.isdir(_SYSTEMD):
         text = "this host does not run systemd; start the member with `etcd --config-file`"
         raise CommandError(ERROR, text)
+    path = "".join(session.args)
+    source: AbstractContextManager[str] = nullcontext(path and os.path.abspath(path))
+    is_by_hand = path != "-" and action in ("", "new-cluster")
+    if path == "-":
+        source = staging.received(session.console.stdin.read())
+    elif is_by_hand:
+        source = staging.copied(os.path.abspath(path))
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # The checks outlive a lost ssh connection.
     try:
-        with service.exclusive():
-            plan = installation.plan(os.path.abspath(session.args[0]))
-            is_new = session.flags.boolean("new-cluster")
-            service.install(plan, installed_etcd(), report, is_new_cluster=is_new)
-    except ValueError as error:
+        with staging.exclusive(), source as directory:
+            if is_by_hand:
+                staging.check_no_rollout()
+            _act(session, action, directory)
+    except (ValueError, ConfigError) as error:
         raise CommandError(ERROR, str(error)) from None
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
         raise CommandError(ERROR, f"{where}{(error.strerror or str(error)).lower()}") from None
+
+
+def _action_of(session: Session) -> str:
+    flags = session.flags
+    actions = [name for name in _ACTIONS if name in flags.given and flags.values[name] is not False]
+    if len(actions) > 1:
+        raise UsageError(f"pass either --{actions[0]} or --{actions[1]}, not both")
+    action = "".join(actions)
+    if flags.boolean("json") and action not in ("dry-run", "status", "export"):
+        raise UsageError("--json applies only with --dry-run")
+    if action in ("export", "retire", "remove-member"):
+        if session.args:
+            raise UsageError(f"--{action} takes no directory")
+        if not flags.values[action]:
+            raise UsageError(f"--{action} needs a value")
+    elif (len(session.args) != 1 or not session.args[0]) and (session.args or action != "status"):
+        raise UsageError("expected one argument, a copy of members/NAME from petcd init")
+    return action
+
+
+def _act(session: Session, action: str, source: str) -> None:
+    from petcd.tools.cluster_files import host_status, installation, retirement, service
+    from petcd.tools.cluster_files.live_cluster import LiveCluster
+
+    flags, program, report = session.flags, installed_etcd(), partial(_report, session)
+    match action:
+        case "status":
+            session.console.line(json.dumps(host_status.status(source)))
+        case "export":
+            session.console.line(json.dumps(host_status.export()))
+        case "retire":
+            retirement.retire(flags.string(action), program, report)
+        case "remove-member":
+            member, place = installation.required()
+            LiveCluster(member.config, place).remove_member(flags.string(action))
+            report(f"the cluster now has no member at {flags.string(action)}")
+        case "dry-run":
+            found = service.preview(source, program)
+            lines = [*found["changes"], *["restart the member"] * found["restarts"]]
+            text = "\n".join([*(lines or ["nothing to change"]), *found["notes"]])
+            session.console.line(json.dumps(found) if flags.boolean("json") else text)
+        case _:
+            service.install(source, program, report, is_new_cluster=action == "new-cluster")
+
+
+def _report(session: Session, line: str) -> None:
+    with suppress(OSError):  # The ssh connection may be gone.
+        session.console.line(line)
+        session.console.flush()
 
 
 INSTALL = Command(
@@ -44,11 +102,14 @@ INSTALL = Command(
     """
 Installs a member on this host, from a copy of its members/NAME directory of `petcd init`. The
 command creates the etcd user and the directories, writes the files below /etc/etcd, enables
-etcd.service, and waits until the member runs. It must run as root.
+etcd.service, and waits until the member runs. It must run as root. With `-` as the directory, it
+reads a tar archive of the files from stdin. `petcd apply` runs this command on each host.
 
 Run the command again to apply renewed certificates or changed settings. It restarts the member only
 for a changed setting, and only if the other members keep their quorum. It keeps your edits of the
-host's files, and refuses a host that has the data of another member or cluster.
+host's files, and refuses a host that has the data of another member or cluster, and files from an
+outdated copy of the directory. If the member then fails or rejects writes, the command restores the
+previous files. Hosts that run the command at the same time restart their members in turn.
 
 An installed member never creates a cluster by itself: without data, it waits for a cluster to join.
 --new-cluster creates the cluster, if all other members are waiting and there is no backup.""",
@@ -56,5 +117,25 @@ An installed member never creates a cluster by itself: without data, it waits fo
         ("% install ./m1", "install or update the member m1"),
         ("% install ./m3 --new-cluster", "install the last member, and create the cluster"),
     ),
-    (Flag("new-cluster", BOOL, False, "create a new, empty cluster", guard=None),),
+    (
+        Flag("new-cluster", BOOL, False, "create a new, empty cluster", guard=None),
+        Flag("dry-run", BOOL, False, "only show what would change", guard=None),
+        Flag("json", BOOL, False, "print the result of --dry-run as JSON", guard=None),
+        Flag("status", BOOL, False, "print the state of this host as JSON", guard=None),
+        Flag("export", BOOL, False, "print the installed files and keys as JSON", guard=None),
+        Flag(
+            "retire",
+            STRING,
+            "",
+            "remove this host's member of that name, and delete its keys",
+            guard=None,
+        ),
+        Flag(
+            "remove-member",
+            STRING,
+            "",
+            "remove the member with this peer URL from the cluster",
+            guard=None,
+        ),
+    ),
 )

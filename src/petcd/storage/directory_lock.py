@@ -30,6 +30,7 @@ from petcd.base.file_systems import is_open_as
 from petcd.storage.anchors import Anchor, Held, show_real_paths
 from petcd.storage.errors import DataDirLocked, DataDirUnusable, DirectoryLost, WalLocked
 from petcd.storage.files import FILE_MODE, make_directory
+from petcd.storage.service_links import check_tree
 
 
 class DirectoryLock:
@@ -48,6 +49,7 @@ class DirectoryLock:
         self._member_fd = -1
         self._created: list[tuple[Held, list[Path]]] = []
         try:
+            check_tree(path, wal_dir)
             if not self._create_and_lock(self._name):
                 raise DataDirLocked(path, self._holder())
             if wal_dir and (inside := _relative(wal_dir, path)):
@@ -125,7 +127,8 @@ class DirectoryLock:
         self.anchor("member")
         if self._member_fd < 0:
             path = self.path_of("member/lock")
-            self._member_fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
+            flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
+            self._member_fd = os.open(path, flags, FILE_MODE)
             if not _lock(self._member_fd, path):
                 self._unlock_member()
                 raise DataDirLocked(self._name, self._holder())

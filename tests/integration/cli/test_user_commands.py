@@ -42,8 +42,10 @@ def user(serve, etcdctl):
     [
         (("u",), b"pw\npw\n", "u", "pw", ASKED_TWICE),
         (("u",), b" a b \r\na b\n", "u", "a b", ASKED_TWICE),
-        (("u", "--interactive=false"), b"  two words\n", "u", "two", ""),
-        (("u", "--interactive=false"), b"\nlater\n", "u", "", ""),
+        (("u", "--interactive=false"), b"  two words\n", "u", "two words", ""),
+        (("u", "--interactive=false"), "a b\r\n".encode("utf-8-sig"), "u", "a b", ""),
+        (("u", "--interactive=false"), "a b\r\n".encode("utf-16"), "u", "a b", ""),
+        (("u", "--interactive=false"), b"\nlater\n", "u", "later", ""),
         (("u:p:q",), b"", "u", "p:q", ""),
         (("u:x", "--new-user-password=pw"), b"", "u:x", "pw", ""),
         (("u:x", "--no-password", "--new-user-password=pw"), b"", "u:x", "", ""),

@@ -17,6 +17,7 @@ from petcd.cli.installed_member import become_owner, check_backup_volume, find_m
 from petcd.storage.backup.candidates import explain
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import Ambiguous, BackupError
+from petcd.storage.service_links import check_tree
 from petcd.tools.cluster_files.installed import InstalledMember
 from petcd.tools.cluster_files.systemd_files import STATE_DIR
 
@@ -32,6 +33,8 @@ def directory_of(session: Session) -> str:
     """Return the backup directory, which is the only argument. Raises UsageError."""
     if len(session.args) != 1 or not session.args[0]:
         raise UsageError("expected one argument, the backup directory")
+    with reported_errors():
+        check_tree(session.args[0])
     return session.args[0]
 
 

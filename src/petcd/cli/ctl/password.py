@@ -9,9 +9,10 @@ import contextlib
 import os
 from collections.abc import Iterator
 
-from petcd.base.go_text.strings import scan_word, trim_space
-from petcd.base.saved_text import to_os
+from petcd.base.go_text.strings import trim_space
+from petcd.base.saved_text import UnreadableText, lines, to_os
 from petcd.cli.ctl.console import Console
+from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 
 
 def ask_password(console: Console, prompt: str = "Password: ") -> str:
@@ -25,8 +26,18 @@ def ask_password(console: Console, prompt: str = "Password: ") -> str:
 
 
 def read_password(console: Console) -> str:
-    """Return the first word of the next line without prompting, or "" if there is none."""
-    return to_os(scan_word(_read_line(console))[0])
+    """Return the next line without prompting, or "" if there is none. Raises CommandError.
+
+    A file gives the same password as in the server, which skips a byte-order mark and blank lines.
+    """
+    try:
+        for line in lines(console.stdin):
+            password = trim_space(line.decode("utf-8", "surrogateescape"))
+            if password or console.stdin.isatty():
+                return to_os(password)
+    except UnreadableText as error:
+        raise CommandError(BAD_ARGUMENTS, f"cannot read the password: {error}") from None
+    return ""
 
 
 def _read_line(console: Console) -> str:

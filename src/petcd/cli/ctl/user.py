@@ -36,7 +36,7 @@ INTERACTIVE = Flag(
     "interactive",
     BOOL,
     True,
-    "prompt for the password; if false, use the first word of stdin",
+    "prompt for the password; if false, read one line from stdin",
     guard=None,
 )
 

@@ -10,13 +10,18 @@ from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.server.start.offline_snapshot import save_snapshot
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
+from petcd.storage.service_links import check_tree
 
 
 def need_data_dir(session: Session) -> str:
-    """Return the value of `--data-dir`. Raises CommandError if it is not set."""
+    """Return the value of `--data-dir`. Raises CommandError if it is not set, or unsafe."""
     data_dir = session.flags.string("data-dir")
     if not data_dir:
         raise CommandError(ERROR, 'required flag(s) "data-dir" not set')
+    try:
+        check_tree(data_dir)
+    except OSError as error:
+        raise CommandError(ERROR, f"{error.filename}: {error.strerror}") from None
     return data_dir
 
 

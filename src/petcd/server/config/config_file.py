@@ -99,6 +99,34 @@ def read_file(path: str) -> tuple[Settings, list[str]]:
     return settings, sorted(set(notes))
 
 
+def parse_values(text: str, path: str) -> dict[str, Any]:
+    """Parse a configuration file for a tool that compares or edits it. Raises ConfigError."""
+    return {key: typed(value, (key,)) for key, value in _parse(text, path).items()}
+
+
+def typed(value: Any, keys: KeyPath) -> Any:
+    """Return the value at `keys` with the type of its flag, if that keeps its meaning.
+
+    All other scalars are strings, so that `010`, `1:30` and `no` are written back unchanged.
+    """
+    if value is None or len(keys) > _DEPTH_MAX:
+        return None
+    if isinstance(value, dict):
+        return {key: typed(each, (*keys, key)) for key, each in value.items()}
+    if isinstance(value, list):
+        return [typed(each, (*keys, "")) for each in value]
+    text, kind = str(value), _PATHS[keys].kind if keys in _PATHS else None
+    if kind is Kind.BOOL and text.lower() in _BOOLEANS:
+        return _BOOLEANS[text.lower()] == "true"
+    is_number = kind in (Kind.INT, Kind.UINT, Kind.DURATION)
+    return int(text) if is_number and re.fullmatch("0|-?[1-9][0-9]{0,19}", text) else text
+
+
+def without_trailing_blanks(text: str) -> str:
+    """Remove the spaces and tabs at the end of each line, because YAML rejects such tabs."""
+    return _TRAILING_BLANKS.sub("", text)
+
+
 def salvage_file(path: str, flags: Iterable[Flag], settings: Settings) -> None:
     """Set those of `flags` that are valid in a file that has mistakes elsewhere."""
     document: dict[str, Any] = {}
@@ -162,11 +190,16 @@ def _meant(keys: KeyPath) -> tuple[Flag | None, KeyPath]:
 def _document(path: str) -> dict[str, Any]:
     try:
         with open(path, "rb") as file:
-            text = _TRAILING_BLANKS.sub("", decode(file.read()))  # YAML rejects trailing tabs
+            text = decode(file.read())
     except OSError as error:
         raise UnavailableFile(f"open {path}: {(error.strerror or str(error)).lower()}") from None
     except UnreadableText as error:
         raise ConfigError(f"{path}: {error}") from None
+    return _parse(text, path)
+
+
+def _parse(text: str, path: str) -> dict[str, Any]:
+    text = without_trailing_blanks(text)
     try:
         document = yaml.load(text, _StringLoader)
     except _YAML_ERRORS as error:

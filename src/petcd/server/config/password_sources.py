@@ -35,6 +35,11 @@ def read_password_file(source: str, path: str) -> str:
         raise UnavailableFile(f"cannot read {source} {shown_path(path)}: {why}") from None
 
 
+def read_root_password(path: str) -> str:
+    """Read a file as --initial-root-password-file does. Raises ConfigError."""
+    return _read("the file", path)
+
+
 def shown_path(path: str) -> str:
     """Mask the path of a secret's file if it leads to no directory, and so may be the secret."""
     has_directory = os.path.isdir(os.path.dirname(path).rstrip("/"))  # base64 can start with "/"

@@ -8,7 +8,15 @@ production     adds backup, authentication and self-replacement; changes setting
 settings_file  edits and merges `etcd.yaml` without losing the operator's changes
 installed      finds the member that is installed on this host
 installation   `petcd install`: checks a member's directory against the host, and writes its files
-service        `petcd install`: the user, the unit, the bootstrap and the restart
+service        `petcd install`: the bootstrap, the restart, the write check and the rollback
+stamp          the version of the description from which a member's files come
+staging        the host's lock, and the temporary copy of a member's directory
+host_files     reads and writes files as root, and keeps the service from changing them
+host_system    the host's user, directories and units
+host_status    describes the host to `petcd apply`
+live_cluster   the quorum and write checks, and the lock for restarts
+rollback       the record of the previous files
+retirement     takes a member and its secrets off the host
 systemd_files  the systemd unit, sysusers file and environment files
 ```
 

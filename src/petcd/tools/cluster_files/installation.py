@@ -3,7 +3,7 @@
     /etc/etcd/etcd.conf          names the configuration file
     /etc/etcd/etcdctl.env        connects root's shell to the cluster
     /etc/etcd/NAME/              etcd.yaml, the certificates and the backup key
-    /etc/etcd/NAME/.installed/   the files as they were last installed
+    /etc/etcd/NAME/.installed/   the files as they were last installed, and their `stamp`
     DATA/.installed              the member and the cluster that the data belongs to
 
 `plan` only reads, so a refused installation changes nothing. A difference between the host's file
@@ -14,21 +14,22 @@ setting. `.installed` is written last, so repeating an interrupted installation 
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.storage.datadir import INSTALLED
-from petcd.storage.files import make_directory, replace_file
+from petcd.storage.service_links import check_tree, opened_directory, resolve
+from petcd.tools.cluster_files import host_files
 from petcd.tools.cluster_files.authority import certificates_in, has_foreign_identity, is_foreign
 from petcd.tools.cluster_files.folder import BACKUP_KEY, CONFIGURATION, ROOT_CERTIFICATE, read
+from petcd.tools.cluster_files.host_files import read_or_none
 from petcd.tools.cluster_files.installed import (
     InstalledMember,
     Owner,
-    make_owned,
-    make_shared,
     member_from,
     member_with,
     parse_variables,
@@ -41,13 +42,20 @@ from petcd.tools.cluster_files.production import (
     checked_config,
     shell_file,
 )
-from petcd.tools.cluster_files.settings_file import SettingsFile, merge
-from petcd.tools.cluster_files.systemd_files import CONFIG_FILE
+from petcd.tools.cluster_files.settings_file import SettingsFile, differences, merge
+from petcd.tools.cluster_files.stamp import STAMP, Stamp
+from petcd.tools.cluster_files.systemd_files import CONFIG_FILE, UNITS_DIR
+from petcd.transport.tls.contexts import TlsError, TlsSettings
+from petcd.transport.tls.self_check import handshake_failure
 
 _BUNDLES = ("ca.pem", "peer-ca.pem")
 _IDENTITIES = ("server.pem", "peer.pem", ROOT_CERTIFICATE)
-_FILES = (*_BUNDLES, *_IDENTITIES, BACKUP_KEY, CONFIGURATION)
+FILES = (*_BUNDLES, *_IDENTITIES, BACKUP_KEY, CONFIGURATION)
 """In the order of writing: a member must trust a CA before it presents that CA's certificate."""
+HAS_RUN = "has-run"
+"""A file in `.installed` that shows that the member has had data."""
+RECEIVED_DIR = "/run/petcd-install"
+"""Holds a member's directory from the standard input while `petcd install` runs."""
 _VARIABLE = "ETCD_CONFIG_FILE"
 _RENDERED = frozenset(
     FLAGS[name].variable
@@ -73,8 +81,10 @@ class Plan:
         place: The directory from which the member reads its certificates.
         variables: The variables of the environment file, as they will be.
         member: The member as it will be configured.
-        is_update: This host is already configured to run this member.
+        before: The member as it is configured, or None if it is new on this host.
         files: The new content of each file that changes, in the order of writing.
+        records: The same for the files in `.installed`.
+        differences: One line for each setting that changes.
         settings: The changed settings that take effect only with a restart.
         notes: One line for each change of the operator that is kept.
     """
@@ -85,8 +95,10 @@ class Plan:
     environment_path: str
     variables: dict[str, str]
     member: InstalledMember
-    is_update: bool
+    before: InstalledMember | None
     files: dict[str, bytes] = field(default_factory=dict)
+    records: dict[str, bytes] = field(default_factory=dict)
+    differences: list[str] = field(default_factory=list)
     settings: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
@@ -95,17 +107,33 @@ class Plan:
         """The path of the file that connects a shell to the cluster."""
         return os.path.join(os.path.dirname(self.environment_path), SHELL_FILE)
 
+    @property
+    def outputs(self) -> list[str]:
+        """The log files that the member writes."""
+        config = self.member.config
+        paths = filter(os.path.isabs, (config.audit_log, *config.log_outputs))
+        return [path for path in paths if not path.startswith(("/dev/", "/proc/"))]
+
+    @property
+    def changes(self) -> list[str]:
+        """One line for each changed setting or other file. No line contains a secret."""
+        if not self.before:
+            return [f"install {self.member.config.name}"]
+        paths = [path for path in self.files if path != self.config_path or not self.differences]
+        return [*self.differences, *(f"write {path}" for path in paths)]
+
     def put(self, path: str, content: bytes) -> None:
         """Plan to write a file, unless it has this content."""
-        if _read_or_none(path) != content:
+        if read_or_none(path) != content:
             self.files[path] = content
 
 
 def plan(source: str, environment_path: str = CONFIG_FILE) -> Plan:
     """Check the member's directory `source` against this host. Raises ValueError and OSError."""
-    new = _read_source(source)
+    new = read_source(source)
     place, text = directory_of(new.values), read_environment_file(environment_path)
     variables = parse_variables(text)
+    check_tree(place)
     is_update = _is_same_member(variables.get(_VARIABLE, ""), new, source)
     path = variables[_VARIABLE] if is_update else os.path.join(place, CONFIGURATION)
     if not is_update:
@@ -115,12 +143,17 @@ def plan(source: str, environment_path: str = CONFIG_FILE) -> Plan:
     file = SettingsFile(path, read(path) if is_known else new.text.encode())
     variables = parse_variables(text)
     before = member_from(checked_config(file, variables)) if is_update else None
+    stamp = stamp_in(os.path.join(place, INSTALLED))
+    if is_known or (stamp and stamp.cluster == new.values.get("initial-cluster-token")):
+        _check_version(source, new, place)
+    old_values = file.values
     settings, notes = _merged(file, new, place) if is_known else ([], [])
     member = member_from(checked_config(file, variables))
     _check_data(member, before, new.values)
-    result = Plan(source, place, path, environment_path, variables, member, is_update)
+    result = Plan(source, place, path, environment_path, variables, member, before)
+    result.differences = differences(old_values, file.values)
     result.settings, result.notes = settings, notes
-    for name in _FILES[:-1]:
+    for name in FILES[:-1]:
         _plan_file(result, name, is_known)
     result.put(path, file.text.encode())
     if not is_update:
@@ -133,42 +166,157 @@ def plan(source: str, environment_path: str = CONFIG_FILE) -> Plan:
     urls = dict.fromkeys([*member.config.advertise_client_urls, *member.config.join.urls])
     pair = os.path.join(place, ROOT_CERTIFICATE)
     result.put(result.shell_path, shell_file(list(urls), os.path.join(place, "ca.pem"), pair))
+    _check_certificates(result)
+    for name, content in _records(source).items():
+        if read_or_none(record_path := os.path.join(place, INSTALLED, name)) != content:
+            result.records[record_path] = content
     return result
+
+
+def current(environment_path: str = CONFIG_FILE) -> tuple[InstalledMember, str] | None:
+    """Return the member that runs from files of `petcd init`, and its certificates' directory.
+
+    If the configuration file is damaged, the last installed one counts. Raises OSError.
+    """
+    variables = parse_variables(read_environment_file(environment_path))
+    if not (path := variables.get(_VARIABLE)):
+        return None
+    for each in path, os.path.join(os.path.dirname(path), INSTALLED, CONFIGURATION):
+        with suppress(ValueError, KeyError, TypeError):
+            file = SettingsFile(path, read_or_none(each) or b"")
+            return member_from(checked_config(file, variables)), directory_of(file.values)
+    return None
+
+
+def required() -> tuple[InstalledMember, str]:
+    """Like `current`, but raises InstallError if there is no such member."""
+    if found := current():
+        return found
+    raise InstallError("no member of `petcd init` is installed on this host")
+
+
+def stamp_in(directory: str) -> Stamp | None:
+    """Return a directory's stamp. Those of petcd 0.5.0 have none. Raises ValueError, OSError."""
+    data = read_or_none(path := os.path.join(directory, STAMP))
+    return None if data is None else Stamp.parse(data, path)
+
+
+def exposed(plan: Plan, owner: Owner) -> Iterator[tuple[str, int]]:
+    """Yield each path of the configuration whose access is wrong, and its right mode."""
+    secrets = [plan.place, plan.config_path, *(os.path.join(plan.place, name) for name in FILES)]
+    shared = os.path.dirname(plan.environment_path)
+    for directory in shared, plan.place, os.path.join(plan.place, INSTALLED):
+        yield from host_files.exposed(directory, owner, secrets, plan.outputs)
+
+
+def protect(plan: Plan, owner: Owner) -> bool:
+    """Keep the service from changing its configuration. Return whether anything has changed."""
+    has_changed = False
+    for path, mode in exposed(plan, owner):  # A directory is protected before it is listed.
+        host_files.protect(path, mode, owner)
+        has_changed = True
+    return has_changed
 
 
 def write_files(plan: Plan, owner: Owner) -> None:
     """Write the planned files. Each file is replaced atomically. Raises OSError."""
-    make_shared(os.path.dirname(plan.place))
-    make_shared(os.path.dirname(plan.environment_path))
-    make_owned(plan.place, owner)
+    with opened_directory(os.path.dirname(plan.environment_path), 0o755):
+        host_files.protect(plan.place, 0o750, owner)
     for path, content in plan.files.items():
-        replace_file(path, content)
-    # A directory that was copied straight to its place belongs to root.
-    for path in (plan.place, *(os.path.join(plan.place, name) for name in _FILES)):
-        if os.path.exists(path) and _is_private_to_root(path):
-            os.chown(path, *owner)
+        if path.startswith(UNITS_DIR):
+            host_files.write(path, content, host_files.PUBLIC)
+        elif path in (plan.environment_path, plan.shell_path):
+            host_files.write(path, content)
+        else:
+            host_files.write(path, content, host_files.FOR_GROUP, Owner(os.geteuid(), owner.gid))
 
 
 def mark_data(plan: Plan, owner: Owner) -> None:
     """Record in the data directory whose data it holds. Raises OSError."""
-    path = os.path.join(plan.member.data_dir, INSTALLED)
-    replace_file(path, _label(_read_source(plan.source).values))
-    os.chown(path, *owner)
+    label = _label(read_source(plan.source).values)
+    if _read_label(plan.member) != label:
+        host_files.write(os.path.join(plan.member.data_dir, INSTALLED), label, owner=owner)
 
 
 def record(plan: Plan) -> None:
     """Keep a copy of the installed files, as the base of the next comparison. Raises OSError."""
-    make_directory(os.path.join(plan.place, INSTALLED))
-    for name in (*_BUNDLES, CONFIGURATION):
-        content = read(os.path.join(plan.source, name))
-        replace_file(os.path.join(plan.place, INSTALLED, name), content)
+    for path, content in plan.records.items():
+        host_files.write(path, content)
+
+
+def _records(source: str) -> dict[str, bytes]:
+    """Return the files for `.installed`, which has no private key."""
+    found = {STAMP: stamp.encode()} if (stamp := stamp_in(source)) else {}
     for name in _IDENTITIES:
-        content = b"".join(certificates_in(read(os.path.join(plan.source, name))))
-        replace_file(os.path.join(plan.place, INSTALLED, name), content)
+        found[name] = b"".join(certificates_in(read(os.path.join(source, name))))
+    return found | {name: read(os.path.join(source, name)) for name in (*_BUNDLES, CONFIGURATION)}
 
 
-def _read_source(source: str) -> SettingsFile:
-    missing = [name for name in _FILES if not os.path.isfile(os.path.join(source, name))]
+def _check_version(source: str, new: SettingsFile, place: str) -> None:
+    """Refuse files that would undo a change of another copy of the `petcd init` directory."""
+    directory = os.path.join(place, INSTALLED)
+    stamp, installed = stamp_in(source), stamp_in(directory)
+    if not installed:
+        return
+    relation = stamp.relation_to(installed) if stamp else "stale"
+    if relation in ("same", "newer"):
+        return
+    base = read_or_none(path := os.path.join(directory, CONFIGURATION))
+    lines = differences(SettingsFile(path, base).values if base else {}, new.values)
+    lines += [
+        f"{name} differs"
+        for name, content in _records(source).items()
+        if name.endswith(".pem") and read_or_none(os.path.join(directory, name)) != content
+    ]
+    if stamp:
+        lines += [
+            f"lacks version {each}" for each in installed.history if each not in stamp.history
+        ]
+    if lines or stamp:
+        state = "is outdated" if relation == "stale" else "has diverged"
+        raise InstallError(
+            f"this copy of the petcd init directory {state}; use the current directory, or update "
+            "this one with `petcd init --rebuild HOST`. Compared with this host:\n  "
+            + "\n  ".join(lines)
+        )
+
+
+def _check_certificates(plan: Plan) -> None:
+    """Refuse unusable certificates. A running member would keep its old ones until a restart."""
+    config = plan.member.config
+
+    def planned(path: str) -> str:
+        new = os.path.join(plan.source, os.path.basename(path))
+        return new if path in plan.files else path
+
+    for tls, client in (
+        (config.peer_tls, config.peer_client_tls),
+        (config.client_tls, config.join.tls),
+    ):
+        changed = sorted({*tls.files(), *client.files()} & set(plan.files))
+        if not changed or any(plan.files[path] != read(planned(path)) for path in changed):
+            continue  # The host has its own CA, which the new files alone do not trust.
+        server, dialing = (
+            TlsSettings(
+                cert_file=planned(each.cert_file),
+                key_file=planned(each.key_file),
+                trusted_ca_file=planned(each.trusted_ca_file),
+            )
+            for each in (tls, client)
+        )
+        try:
+            failure = handshake_failure(server, dialing) if dialing.cert_file else None
+        except TlsError as error:
+            failure = str(error)
+        if failure:
+            names = ", ".join(map(os.path.basename, changed))
+            raise InstallError(f"the member could not use the new {names}: {failure}")
+
+
+def read_source(source: str) -> SettingsFile:
+    """Return the settings of a member's directory, if it is complete. Raises ValueError."""
+    check_tree(source)
+    missing = [name for name in FILES if not os.path.isfile(os.path.join(source, name))]
     if CONFIGURATION in missing:
         raise InstallError(
             f"{source} has no {CONFIGURATION}; pass a copy of members/NAME from the directory of "
@@ -194,14 +342,14 @@ def _read_source(source: str) -> SettingsFile:
 
 def _is_same_member(path: str, new: SettingsFile, source: str) -> bool:
     """Whether the file at `path` configures the member of `source`, in the same cluster."""
-    if not os.path.isfile(path):
+    if not os.path.isfile(resolve(path)):
         return False
     old = SettingsFile(path, read(path)).values
     if old.get("name") != new.values["name"]:
         return False
     if old.get("initial-cluster-token", "") == new.values.get("initial-cluster-token"):
         return True
-    trusted = _read_or_none(os.path.join(directory_of(new.values), "peer-ca.pem")) or b""
+    trusted = read_or_none(os.path.join(directory_of(new.values), "peer-ca.pem")) or b""
     is_in_place = os.path.realpath(source) == os.path.realpath(directory_of(new.values))
     shared = set(certificates_in(trusted)) & set(certificates_in(read(f"{source}/peer-ca.pem")))
     return not is_in_place and not all(map(is_foreign, shared))
@@ -274,7 +422,7 @@ def _check_data(
             f"{before.config.initial_advertise_peer_urls[0]}, which an installation cannot change; "
             "retire that member, and add a new one"
         )
-    label = _read_or_none(os.path.join(member.data_dir, INSTALLED))
+    label = _read_label(member)
     if member.has_data and label != _label(values) and (label or not before):
         whose = f"belongs to {label.decode(errors='replace').strip()}" if label else "is unknown"
         raise InstallError(
@@ -287,14 +435,19 @@ def _has_same_urls(one: InstalledMember, other: InstalledMember) -> bool:
     return one.config.initial_advertise_peer_urls == other.config.initial_advertise_peer_urls
 
 
+def _read_label(member: InstalledMember) -> bytes | None:
+    path = os.path.join(resolve(member.data_dir), INSTALLED)
+    return None if os.path.islink(path) else read_or_none(path)
+
+
 def _label(values: Mapping[str, Any]) -> bytes:
     return f"{values['name']} of the cluster {values.get('initial-cluster-token')}\n".encode()
 
 
 def _plan_file(plan: Plan, name: str, is_known: bool) -> None:
     source, path = os.path.join(plan.source, name), os.path.join(plan.place, name)
-    new, own = read(source), _read_or_none(path) or b""
-    base = certificates_in(_read_or_none(os.path.join(plan.place, INSTALLED, name)) or b"")
+    new, own = read(source), read_or_none(path) or b""
+    base = certificates_in(read_or_none(os.path.join(plan.place, INSTALLED, name)) or b"")
     known = {*base, *certificates_in(new)}
     added = [each for each in certificates_in(own) if is_foreign(each) and each not in known]
     if name == BACKUP_KEY:
@@ -308,15 +461,3 @@ def _plan_file(plan: Plan, name: str, is_known: bool) -> None:
         plan.notes.append(f"kept this host's own certificate {path}")
         new = own
     plan.put(path, new)
-
-
-def _is_private_to_root(path: str) -> bool:
-    found = os.stat(path)
-    return found.st_uid == 0 and not found.st_mode & 0o044
-
-
-def _read_or_none(path: str) -> bytes | None:
-    try:
-        return read(path)
-    except FileNotFoundError:
-        return None

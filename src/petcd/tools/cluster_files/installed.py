@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from petcd.base.saved_text import decode
 from petcd.server.config.settings import ServerConfig, load_config
+from petcd.storage.service_links import USER, opened_directory, resolve
 from petcd.tools.cluster_files.systemd_files import CONFIG_FILE, STATE_DIR
 
-USER = "etcd"
 _ASSIGNMENT = re.compile(r"""^[ \t]*(\w+)[ \t]*=[ \t]*(?:"(.*)"|'(.*)'|(.*?))[ \t\r]*$""", re.M)
 
 
@@ -36,16 +36,16 @@ class InstalledMember(NamedTuple):
 
     @property
     def owner(self) -> Owner:
-        """The owner of the member's data, or else the unit's user. Raises ValueError."""
+        """The owner of the member's data, or else the unit's user. Raises ValueError, OSError."""
         for path in sorted(glob.glob(os.path.join(glob.escape(self.data_dir), "member*"))):
-            if (found := os.stat(path)).st_uid or self._has_key_of_root():
-                return Owner(found.st_uid, found.st_gid)
+            if (found := os.lstat(resolve(path))).st_uid or self._has_key_of_root():
+                return Owner(found.st_uid, found.st_gid or _primary_group(found.st_uid))
         return service_user()
 
     def _has_key_of_root(self) -> bool:
         """Root owns the data if a drop-in sets `User=root`, but also after a restore by hand."""
         path = self.config.peer_tls.key_file
-        return not os.path.exists(path) or os.stat(path).st_uid == 0
+        return not os.path.exists(path) or os.lstat(resolve(path))[4:6] == (0, 0)  # user, group
 
     @property
     def has_data(self) -> bool:
@@ -69,6 +69,13 @@ def service_user() -> Owner:
     return Owner(entry.pw_uid, entry.pw_gid)
 
 
+def _primary_group(uid: int) -> int:
+    try:
+        return pwd.getpwuid(uid).pw_gid
+    except KeyError:
+        return 0
+
+
 def parse_variables(text: str) -> dict[str, str]:
     """Return the assignments of a systemd environment file."""
     return {name: "".join(values) for name, *values in _ASSIGNMENT.findall(text)}
@@ -77,7 +84,7 @@ def parse_variables(text: str) -> dict[str, str]:
 def read_environment_file(path: str = CONFIG_FILE) -> str:
     """Return the text of the environment file, or "" if there is none. Raises OSError."""
     try:
-        with open(path, "rb") as file:
+        with open(resolve(path), "rb") as file:
             return decode(file.read())
     except FileNotFoundError:
         return ""
@@ -99,25 +106,20 @@ def member_from(config: ServerConfig) -> InstalledMember:
 
 def make_owned(path: str, owner: Owner) -> None:
     """Create a directory for `owner`, or take over an empty one, such as a new mount point."""
-    if not os.path.isdir(path):
-        make_shared(os.path.dirname(path))
-        os.mkdir(path, 0o700)
-    if os.stat(path).st_uid == 0 and set(os.listdir(path)) <= {"lost+found"}:
-        os.chown(path, *owner)
-
-
-def make_shared(path: str) -> None:
-    """Create a directory and its parents so that all users can enter them, whatever the umask."""
-    if not os.path.isdir(path):
-        make_shared(os.path.dirname(path))
-        os.mkdir(path)
-        os.chmod(path, 0o755)
+    if os.path.isdir(resolve(path)) and os.stat(path).st_uid:
+        return
+    with opened_directory(path, 0o700) as fd:
+        if os.fstat(fd).st_uid == 0 and set(os.listdir(fd)) <= {"lost+found"}:
+            os.fchown(fd, *owner)
 
 
 def give_tree(path: str, owner: Owner) -> None:
     """Change the owner of a directory and of everything in it, without following links."""
-    os.chown(path, *owner)
-    for _, directories, files, fd in os.fwalk(path):
-        directories[:] = [name for name in directories if name != "lost+found"]
-        for name in (*directories, *files):
-            os.chown(name, *owner, dir_fd=fd, follow_symlinks=False)
+    with opened_directory(path) as top:
+        os.fchown(top, *owner)
+        for _, directories, files, fd in os.fwalk(dir_fd=top):
+            directories[:] = [name for name in directories if name != "lost+found"]
+            # A file with a second name may be another user's file from elsewhere.
+            single = [name for name in files if os.lstat(name, dir_fd=fd).st_nlink == 1]
+            for name in (*directories, *single):
+                os.chown(name, *owner, dir_fd=fd, follow_symlinks=False)

@@ -1,18 +1,23 @@
 """Edits a member's `etcd.yaml`, which the operator may also edit.
 
 An edit replaces only the lines of one top-level key, so comments and all other settings stay as
-they are. Each edit is verified by parsing the result. This module does no I/O.
+they are. Each edit is verified with the server's parser. This module does no I/O.
 """
 
+import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 import yaml
 
+from petcd.base.go_text.redaction import redact_urls
 from petcd.base.near_names import nearest
 from petcd.base.saved_text import decode
-from petcd.server.config.flag import Kind
+from petcd.server.config.config_file import parse_values, typed, without_trailing_blanks
 from petcd.server.config.flag_table import FLAGS
+from petcd.server.config.flag_texts import ConfigError
+
+_SECRET_KEYS = re.compile("password|secret|auth-token|hook|user")
 
 
 class SettingsFile:
@@ -23,18 +28,21 @@ class SettingsFile:
 
     def __init__(self, path: str, data: bytes) -> None:
         self.path, self.text = path, decode(data)
-        values = _parsed(self.text)
-        if not isinstance(values, dict):
+        try:
+            self.values: dict[str, Any] = parse_values(self.text, path)
+        except ConfigError as error:
+            raise ValueError(str(error)) from None
+        if not self.values:
             raise ValueError(f"{path} is not a YAML file of KEY: VALUE lines; correct it")
-        self.values: dict[str, Any] = values
 
     def put(self, key: str, value: Any) -> None:
         """Set a top-level key, or remove the key if `value` is None."""
+        value = typed(value, (key,))
         if self.values.get(key) == value:
             return
         lines = self.text.removesuffix("\n").split("\n")
         first = end = len(lines)
-        root: Any = yaml.compose(self.text, yaml.SafeLoader)
+        root: Any = yaml.compose(without_trailing_blanks(self.text), yaml.SafeLoader)
         for name, node in root.value:
             if name.value == key:
                 first, end = name.start_mark.line, _last_line(node) + 1
@@ -56,14 +64,8 @@ class SettingsFile:
             meant = nearest(name, FLAGS)
             advice = f"did you mean {meant}?" if meant else "`etcd --help` lists the settings"
             raise ValueError(f"unknown setting {name}; {advice}")
-        flag = FLAGS[name]
-        value: Any = text or None
-        if flag.kind in (Kind.INT, Kind.UINT) and text.isascii() and text.isdecimal():
-            value = int(text)
-        elif flag.kind is Kind.BOOL and text in ("true", "false"):
-            value = text == "true"
-        key, *inner = flag.yaml_path
-        self.put(key, _with(self.values.get(key), inner, value))
+        key, *inner = FLAGS[name].yaml_path
+        self.put(key, _with(self.values.get(key), inner, text or None))
 
 
 class Merge(NamedTuple):
@@ -96,6 +98,24 @@ def merge(host: SettingsFile, new: Mapping[str, Any], base: Mapping[str, Any] | 
     return result
 
 
+def differences(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
+    """Return one line for each changed setting, without values that may be secret."""
+    lines = []
+    for key in dict.fromkeys([*new, *old]):
+        pair = old.get(key), new.get(key)
+        if pair[0] == pair[1]:
+            continue
+        if any(isinstance(each, dict) for each in pair):
+            inner = differences(*(each if isinstance(each, dict) else {} for each in pair))
+            lines += [f"{key}.{line}" for line in inner]
+        elif _SECRET_KEYS.search(key):
+            lines.append(f"{key}: changed")
+        else:
+            texts = ("(not set)" if each is None else redact_urls(str(each)) for each in pair)
+            lines.append(f"{key}: {' -> '.join(texts)}")
+    return lines
+
+
 def listed(value: Any) -> list[str]:
     """Return the items of a setting that is a YAML list, or a comma-separated string."""
     items = value if isinstance(value, list) else str(value or "").split(",")
@@ -109,8 +129,8 @@ def dump(values: Mapping[str, Any]) -> str:
 
 def _parsed(text: str) -> Any:
     try:
-        return yaml.safe_load(text)
-    except (yaml.YAMLError, ValueError):
+        return parse_values(text, "")
+    except ConfigError:
         return None
 
 

@@ -22,6 +22,9 @@ STATE_DIR = "/var/lib/etcd/"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
 CONFIG_MODE = 0o600
 """The environment file can hold passwords. systemd reads it as root, not as the service's user."""
+UNITS_DIR = "/etc/systemd/system/"
+VOLUMES_UNIT = "etcd-volumes.service"
+VOLUME_UNIT_PATHS = (UNITS_DIR + VOLUMES_UNIT, UNITS_DIR + "etcd.service.d/00-volumes.conf")
 PERMANENT_EXIT_CODE = 78
 """A member's exit code under systemd after an error that a restart cannot cure (`EX_CONFIG`)."""
 # Data, backups, logs and sockets can be in any directory that the user may write, so these settings
@@ -90,6 +93,29 @@ LimitNOFILE=65536
 [Install]
 WantedBy=multi-user.target
 """
+
+
+def volume_units(mounts: Sequence[str]) -> tuple[str, str]:
+    """Return the files of VOLUME_UNIT_PATHS, with which the member stops before these mount units.
+
+    local-fs.target does not order a `nofail` volume. `After=` in etcd.service would also delay the
+    start, without a status, and for a backup volume that the member can do without. A second unit
+    therefore has the order, and starts without waiting. A mount unit that does not exist is ignored.
+    """
+    after = "\n".join(f"After={name}" for name in mounts)
+    order = f"""# Written by petcd install.
+[Unit]
+Description=Stop etcd before its volumes are unmounted
+Before=etcd.service
+{after}
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/true
+"""
+    start = f"/bin/systemctl start --no-block --job-mode=ignore-dependencies {VOLUMES_UNIT}"
+    return order, f"# Written by petcd install.\n[Service]\nExecStartPre=-+{start}\n"
 
 
 def sysusers() -> str:

@@ -1,0 +1,232 @@
+"""What `petcd install` asks of the running cluster. No request here changes a key or a revision."""
+
+import os
+import socket
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from petcd.client.blocking.client import Client
+from petcd.client.blocking.leases import Lease
+from petcd.client.errors import ClientError, FailedPrecondition, InvalidArgument, ResourceExhausted
+from petcd.client.reports import Member
+from petcd.client.requests.leases import grant
+from petcd.client.settings import Tls
+from petcd.client.transactions import Key, Put
+from petcd.core.member.quota import Quota
+from petcd.server.config.settings import ServerConfig
+from petcd.tools.cluster_files.folder import ROOT_CERTIFICATE
+from petcd.tools.cluster_files.installation import InstallError
+
+_REQUEST_TIMEOUT_S = 3.0
+_RETRY_S = 20.0
+"""Covers an election, and the five seconds after a start in which membership cannot change."""
+_POLL_S = 0.5
+_QUOTA_SPARE_BYTES = 1 << 20
+_CHECK_KEY, _CHECK_VALUE = "petcd-install", "x" * 1024
+_LOCK_LEASE_ID = int.from_bytes(b"\0install")
+_LOCK_TTL_S = 15
+_LOCK_TIMEOUT_S = 900.0
+_TURN_S = 8.0
+_ERRORS = (ClientError, OSError, ValueError)
+
+
+class _RootClient(Client[str]):
+    def take_restart_lock(self) -> Lease:
+        """Raises FailedPrecondition while another host has the lease."""
+        self._calls.send(grant(_LOCK_TTL_S, _LOCK_LEASE_ID))
+        return self._leases.keep(_LOCK_LEASE_ID, _LOCK_TTL_S)
+
+
+@dataclass(frozen=True, slots=True)
+class LiveCluster:
+    """The cluster of the member with `config`, reached with the certificates in `directory`.
+
+    The methods raise InstallError.
+    """
+
+    config: ServerConfig
+    directory: str
+
+    @property
+    def own_url(self) -> str:
+        return self.config.advertise_client_urls[0]
+
+    def serving(self, urls: Iterable[str] | None = None) -> dict[str, list[Member]]:
+        """Return the member list of each URL that serves clients with a quorum."""
+        known = [self.own_url, *self.config.join.urls]
+        wanted = list(dict.fromkeys(known if urls is None else urls))
+        with ThreadPoolExecutor() as pool:
+            found = zip(wanted, pool.map(self._members_at, wanted), strict=True)
+            return {url: members for url, members in found if members}
+
+    def write_error(self, url: str, wait_s: float = _RETRY_S / 2) -> str:
+        """Return why the member at `url` rejects writes, or "".
+
+        The transaction passes the limits, the quota and the Raft log like any put. Its condition
+        is always false, so that no application sees a key.
+        """
+        until_s = time.monotonic() + wait_s
+        while True:
+            try:
+                with self._client([url]) as client:
+                    put = Put(_CHECK_KEY, _CHECK_VALUE)
+                    client.transaction([Key(_CHECK_KEY).version < 0], [put])
+                return ""
+            except _ERRORS as error:
+                is_final = isinstance(error, InvalidArgument) or _is_full(error)
+                if is_final or time.monotonic() > until_s:
+                    return str(error)
+            time.sleep(_POLL_S)
+
+    def check_quota(self, urls: Sequence[str], old_bytes: int | None) -> None:
+        """Refuse a lowered quota whose alarm would stop the writes of all members.
+
+        `old_bytes` is the member's previous setting, or None for a new member.
+        """
+        quota = Quota(self.config.quota_backend_bytes)
+        for url in urls:
+            try:
+                with self._client([url]) as client:
+                    status = client.maintenance.status()
+            except _ERRORS:
+                continue
+            old = Quota(status.quota_bytes if old_bytes is None else old_bytes)
+            is_lower = quota.headroom_bytes(0) < old.headroom_bytes(0)
+            used = status.database_bytes_in_use
+            if is_lower and not quota.may_clear_alarm(used + _QUOTA_SPARE_BYTES):
+                raise InstallError(
+                    f"quota-backend-bytes is {quota.bytes_max} bytes, but the database already has "
+                    f"{used} bytes, so the cluster would reject writes; set a larger quota"
+                )
+
+    def clear_own_alarm(self) -> None:
+        """End this member's NOSPACE alarm. The next write raises it again if it is justified."""
+        with suppress(*_ERRORS), self._client([self.own_url]) as client:
+            own = client.maintenance.status().member_id
+            for alarm in client.maintenance.alarms():
+                if (alarm.member_id, alarm.kind) == (own, "NOSPACE"):
+                    client.maintenance.disarm(alarm)
+
+    @contextmanager
+    def restart_turn(self, report: Callable[[str], None]) -> Iterator[None]:
+        """Wait until no other host restarts its member, and check that the others have a quorum.
+
+        The lock is a lease with a fixed ID, which only one host can be granted, and which expires
+        if its holder is killed. The check follows the lock, so it sees a member that an earlier
+        holder has left stopped.
+        """
+        members = self._members()
+        if len(members) < 2:
+            yield
+            return
+        with self._client([url for each in members for url in each.client_urls[:1]]) as client:
+            lease = self._wait_for_turn(client, members, report)
+            try:
+                if down := self._missing_for_quorum(self._members() or members):
+                    raise InstallError(
+                        f"a restart of {self.config.name} would cost the cluster its quorum, "
+                        f"because {', '.join(down)} is not serving; repair that first, or accept "
+                        "the outage with `systemctl stop etcd`, and repeat this command"
+                    )
+                yield
+            finally:
+                if lease and not lease.lost:  # A lost lease may be another host's by now.
+                    with suppress(ClientError):
+                        lease.revoke()
+
+    def remove_member(self, peer_url: str) -> None:
+        """Remove a member, unless the cluster no longer lists it."""
+        until_s, why = time.monotonic() + _RETRY_S, "no member serves clients"
+        while time.monotonic() < until_s:
+            if members := self._members():
+                leaving = [each for each in members if peer_url in each.peer_urls]
+                if not leaving:
+                    return None
+                rest = [each for each in members if each not in leaving and not each.is_learner]
+                urls = list(self.serving(url for each in rest for url in each.client_urls[:1]))
+                why = "the other members would have no quorum"
+                if len(urls) > len(rest) // 2:
+                    try:
+                        with self._client(urls) as client:
+                            return client.members.remove(leaving[0].id)
+                    except ClientError as error:
+                        why = str(error)
+            time.sleep(_POLL_S)
+        raise InstallError(f"cannot remove the member at {peer_url}: {why}; see `petcd doctor`")
+
+    def _wait_for_turn(
+        self, client: _RootClient, members: Sequence[Member], report: Callable[[str], None]
+    ) -> Lease | None:
+        started_s = answered_s = time.monotonic()
+        while time.monotonic() < started_s + _LOCK_TIMEOUT_S:
+            try:
+                return client.take_restart_lock()
+            except FailedPrecondition:
+                if answered_s == started_s:
+                    report("waiting for the restart of another member")
+                answered_s = time.monotonic()
+            except ClientError as error:
+                if _is_full(error) or time.monotonic() > answered_s + _RETRY_S:
+                    self._wait_for_time_slot(members)
+                    return None
+            time.sleep(_POLL_S)
+        raise InstallError("petcd install is still running on another host; retry when it ends")
+
+    def _wait_for_time_slot(self, members: Sequence[Member]) -> None:
+        """A cluster that rejects writes grants no lease, but may need new settings to recover.
+
+        The hosts then take turns by their clocks, which must agree within a few seconds.
+        """
+        ranked = sorted(members, key=lambda each: each.id)
+        rank = next((n for n, each in enumerate(ranked) if self._is_own(each)), 0)
+        for _ in members:
+            time.sleep((rank * _TURN_S - time.time()) % (len(members) * _TURN_S))
+            if not self._missing_for_quorum(members):
+                return
+
+    def _missing_for_quorum(self, members: Sequence[Member]) -> list[str]:
+        """Name the voters that do not serve, if the cluster therefore needs this host's member.
+
+        That member counts even if it is too slow to respond.
+        """
+        voters = [each for each in members if not each.is_learner]
+        others = [each for each in voters if not self._is_own(each)]
+        serving = self.serving(url for each in others for url in each.client_urls[:1])
+        down = [m.name or m.peer_urls[0] for m in others if not set(m.client_urls) & set(serving)]
+        return down if len(others) - len(down) <= len(voters) // 2 else []
+
+    def _is_own(self, member: Member) -> bool:
+        urls = {self.own_url, *self.config.initial_advertise_peer_urls}
+        return not urls.isdisjoint((*member.client_urls, *member.peer_urls))
+
+    def _members(self) -> list[Member]:
+        """Ask twice, because the restart of another member can cause an election."""
+        return next(iter((self.serving() or self.serving()).values()), [])
+
+    def _members_at(self, url: str) -> list[Member]:
+        if accepts_connections(url):
+            with suppress(*_ERRORS), self._client([url]) as client:
+                return list(client.members.list())
+        return []
+
+    def _client(self, urls: Sequence[str]) -> _RootClient:
+        pair = os.path.join(self.directory, ROOT_CERTIFICATE)
+        tls = Tls(ca=os.path.join(self.directory, "ca.pem"), cert=pair, key=pair)
+        return _RootClient(urls, tls=tls, timeout=_REQUEST_TIMEOUT_S)
+
+
+def accepts_connections(url: str) -> bool:
+    """Whether a process listens at `url`."""
+    parts = urlsplit(url)
+    with suppress(OSError):
+        socket.create_connection((parts.hostname, parts.port or 0), _REQUEST_TIMEOUT_S).close()
+        return True
+    return False
+
+
+def _is_full(error: Exception) -> bool:
+    return isinstance(error, ResourceExhausted) and "space exceeded" in str(error)

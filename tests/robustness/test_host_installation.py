@@ -1,0 +1,134 @@
+"""`petcd install` on real hosts: its checks, its rollback, and what the service's user can do."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pytest
+from real_hosts import require_hosts
+
+from devtools.packaging.development import current_deb
+from testkit.hosts.host import Host
+from testkit.hosts.image import package_layer
+from testkit.hosts.network import running_hosts
+
+pytestmark = pytest.mark.timeout(1800)  # The first test may have to build the image.
+
+INIT = "petcd init /mnt/tls"
+CONNECT = ". /etc/etcd/etcdctl.env; etcdctl --command-timeout=60s"
+AS_SERVICE = "runuser -u etcd --"
+
+
+def install(host: Host, flags: str = "") -> str:
+    return f"tar -C /mnt/tls/members/m{host.name[1]} -c . | petcd install - {flags}"
+
+
+def refusal(host: Host, script: str) -> str:
+    ended = host.attempt(f"exec 2>&1; {script}", timeout_s=400)
+    assert ended.returncode, ended.stdout
+    return ended.stdout
+
+
+def status(host: Host) -> Any:
+    return json.loads(host.run("petcd install --status"))
+
+
+def test_a_member_is_protected_from_its_service_and_from_a_wrong_value(tmp_path: Path) -> None:
+    require_hosts()
+    with running_hosts(tmp_path, 1, layer=package_layer(current_deb())) as hosts:
+        host, data = hosts["h1"], "/data/m1.etcd"
+        host.add_volume("/data")
+        host.add_volume("/backup")
+        host.run(f"{INIT} --member m1=10.0.0.1 --data-dir /data --backup-dir /backup/etcd")
+        host.run("mkdir /run/petcd; cp -r /mnt/tls/members/m1 /run/petcd; chmod -R a+rX /run/petcd")
+        host.run("petcd install /run/petcd/m1 --new-cluster; test ! -e /run/petcd/m1")
+
+        # petcd 0.5.0 gave the configuration to the service.
+        host.run("chown -R etcd: /etc/etcd; echo kept > /root/file")
+        for path in f"{data}/.installed", f"{data}/.installed.part":
+            host.run(f"{AS_SERVICE} ln -sf /root/file {path}")
+        assert "m1 is healthy" in host.run(install(host))
+        assert not host.run(f"cd /; {AS_SERVICE} find /etc/etcd -writable || :")
+        assert host.run(install(host, "--dry-run")).startswith("nothing to change")
+
+        text = refusal(host, f"{INIT} --set max-request-bytes=10; {install(host)}")
+        assert "m1 rejects writes" in text and "m1 accepts writes again" in text, text
+        assert "max-request-bytes" not in host.run("cat /etc/etcd/m1/etcd.yaml")
+
+        # A stop that takes time shows whether the volumes wait for it.
+        check = "sleep 1; systemctl is-active data.mount backup.mount > /root/mounts"
+        drop_in = "/run/systemd/system/etcd.service.d/slow.conf"
+        host.write(drop_in, f"[Service]\nExecStopPost=+/bin/sh -c '{check}'\n")
+        host.run("systemctl stop etcd-volumes; systemctl restart etcd; systemctl daemon-reload")
+        host.run("rm -f /root/mounts")
+        host.reboot()
+        assert host.run("cat /root/mounts") == "active\nactive\n"
+
+        host.run("systemctl stop etcd; systemctl start /data /backup")
+        for path in f"{data}/member/lock", "/backup/etcd/link":
+            host.run(f"{AS_SERVICE} ln -sf /root/file {path}")
+        for command in f"etcdutl defrag --data-dir {data}", "petcd backup verify /backup/etcd":
+            assert "does not follow this symbolic link" in refusal(host, command)
+        assert host.run("cat /root/file; stat -c %U /root/file") == "kept\nroot\n"
+
+        host.run(f"rm {data}/member/lock; petcd install --retire m1; ls -d {data}/member.old-*")
+        assert host.run("ls -A /etc/etcd") == "etcd.conf\n"
+
+
+def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_path: Path) -> None:
+    require_hosts()
+    with running_hosts(tmp_path, 3, layer=package_layer(current_deb())) as hosts:
+        one, two, three = hosts.values()
+        members = "m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3"
+        one.run(f"{INIT} --member {members} --backup-dir /var/backups/etcd")
+        assert not json.loads(one.run(install(one, "--status")))["has_backup"]
+        for host in hosts.values():
+            host.run(install(host, "--new-cluster" * (host is three)))
+
+        one.run(f"{INIT} --set quota-backend-bytes=4000000")
+        assert_restarts_in_turn([one, two, three])
+        assert '"revision":1,' in one.run(f"{CONNECT} get any -w json")
+        fill = f"for n in $(seq 9); do head -c 1000000 /dev/zero | ({CONNECT} put $n); done"
+        assert "space exceeded" in refusal(one, fill)
+        one.run(f"{INIT} --set quota-backend-bytes=")
+        assert_restarts_in_turn([one, two, three])
+        one.wait_for(f"{CONNECT} put key value")
+
+        text = refusal(one, f"{INIT} --set quota-backend-bytes=2000000; {install(one)}")
+        assert "set a larger quota" in text, text
+        one.run(f"{INIT} --set quota-backend-bytes= --set audit-log=/missing/audit.log")
+        text = refusal(one, install(one))
+        assert "m1 has exited" in text and "m1 accepts writes again" in text, text
+
+        one.run(f"{INIT} --set audit-log= --set max-request-bytes=10")
+        one.run(
+            f"{install(one)} > out & until grep -q ^restarting out; do sleep 0.05; done; kill -9 $!"
+        )
+        one.power_off()
+        one.power_on()
+        assert status(one)["interrupted"]
+        text = one.run(f"{INIT} --set max-request-bytes=; {install(one)}", timeout_s=400)
+        assert "undid an interrupted" in text and "m1 is healthy" in text, text
+
+        one.run(f"{INIT} --renew --all")
+        one.attempt(f"{install(one)} | true")  # as after a lost ssh connection
+        files = json.loads(one.run("petcd install --export"))
+        assert files["peer.pem"] == one.run("cat /mnt/tls/members/m1/peer.pem")
+
+        assert "not m2" in refusal(three, "petcd install --retire m2")
+        three.run("petcd install --retire m3; petcd install --retire m3")
+        one.run("petcd install --remove-member https://10.0.0.3:2380")
+        found = status(one)
+        assert len(found["members"]) == 2 and not found["write_error"] and not found["interrupted"]
+
+
+def assert_restarts_in_turn(hosts: list[Host]) -> None:
+    def downtime(host: Host) -> list[int]:
+        host.run(install(host), timeout_s=900)
+        names = "ActiveExitTimestampMonotonic", "ActiveEnterTimestampMonotonic"
+        return [int(host.run(f"systemctl show -P {name} etcd")) for name in names]
+
+    with ThreadPoolExecutor() as pool:
+        times = [each for pair in sorted(pool.map(downtime, hosts)) for each in pair]
+    assert times[0] and times == sorted(times)
