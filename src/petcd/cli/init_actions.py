@@ -139,7 +139,9 @@ def _create(folder: Folder, flags: FlagSet) -> str:
         return _create_for_production(folder, members, clients, flags)
     _reject_production_flags(flags)
     description = Description(days=folder.days)
-    folder.create(members, clients, _hosts(flags), lambda part: descriptions.save(part, description))
+    folder.create(
+        members, clients, _hosts(flags), lambda part: descriptions.save(part, description)
+    )
     return (
         f"created {folder.path}\n{start_lines(folder, [member.name for member in members])}\n"
         f"then, as client {clients[0]}:\n{etcdctl_line(folder, clients[0], 'endpoint health')}"
@@ -226,7 +228,9 @@ def _retire(folder: Folder, description: Description, name: str) -> str:
     values = production.retiring(folder, name)
     member = member_of(values)
     if set(description.applied) & set(description.members) == {name}:
-        raise FolderError(f"only {name} has the data; add the other members with `petcd apply` first")
+        raise FolderError(
+            f"only {name} has the data; add the other members with `petcd apply` first"
+        )
     if name in description.members:
         production.change_join(folder, drop=[member])
         description.members.remove(name)

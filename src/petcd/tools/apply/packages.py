@@ -31,7 +31,8 @@ apt-get install -y --reinstall --allow-downgrades -o DPkg::Lock::Timeout=120 "$f
     ),
     "rpm": _Format(
         b"\xed\xab\xee\xdb",
-        """name=$(rpm -qp --qf '%{NAME}' "$file") new=$(rpm -qp --qf '%{VERSION}-%{RELEASE}' "$file")
+        """name=$(rpm -qp --qf '%{NAME}' "$file")
+new=$(rpm -qp --qf '%{VERSION}-%{RELEASE}' "$file")
 old=$(rpm -q --qf '%{VERSION}-%{RELEASE}' petcd) || old=""",
         'dnf install -y --allowerasing "$file"',
     ),

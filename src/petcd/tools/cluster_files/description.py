@@ -112,8 +112,10 @@ def parse(path: str) -> Description:
     with contextlib.suppress(ValueError, TypeError, KeyError, AttributeError):
         values, empty = json.loads(decode(read(path))), Description()
         found = Description(**values)
-        differences(found.latest["members"], found.latest["members"])
-        if all(type(values[each.name]) is type(getattr(empty, each.name)) for each in fields(empty)):
+        differences({}, found.latest["members"])
+        if all(
+            type(values[each.name]) is type(getattr(empty, each.name)) for each in fields(empty)
+        ):
             return found
     raise FolderError(f"{path} is damaged, or from a later release; {_REPAIR}")
 

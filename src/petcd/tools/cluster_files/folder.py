@@ -63,7 +63,16 @@ JOIN_FILES = ("join-cert-file", "join-key-file")
 UNFINISHED = ".part"
 """The subdirectory in which `create` builds all files before it moves them into place. While this
 subdirectory exists, the files next to it may be incomplete."""
-CREATED = ("members", "clients", "ca.pem", BACKUP_KEY, "root-password", DESCRIPTION, "peer-ca.key", "ca.key")
+CREATED = (
+    "members",
+    "clients",
+    "ca.pem",
+    BACKUP_KEY,
+    "root-password",
+    DESCRIPTION,
+    "peer-ca.key",
+    "ca.key",
+)
 """The top-level names that `create` produces, in the order in which it moves them into place.
 `ca.key` is last, so its presence shows that all other files are in place."""
 
@@ -374,7 +383,7 @@ class Folder:
         return [self._identity(path).lifetime for path in paths]
 
     def a_client(self) -> str:
-        """Return the name of a client for printed commands: root, which may run all, if it exists."""
+        """Return a client for printed commands. Prefer root, which may run every command."""
         names = [os.path.basename(path) for path in self._files(["clients/*.pem"])]
         return names[0].removesuffix(".pem") if names and "root.pem" not in names else "root"
 
@@ -436,7 +445,9 @@ class Folder:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
         except BlockingIOError:
-            raise FolderError(f"{self.path} is locked by another petcd apply or petcd init: retry later") from None
+            raise FolderError(
+                f"{self.path} is locked by another petcd apply or petcd init: retry later"
+            ) from None
         finally:
             os.close(fd)
 

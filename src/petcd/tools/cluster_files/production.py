@@ -159,7 +159,9 @@ def retiring(folder: Folder, name: str) -> dict[str, Any]:
             return gone[name]
         raise FolderError(f"{folder.path} has no member {name}; its members are {', '.join(known)}")
     if len(known) == 1:
-        raise FolderError(f"cannot retire {name}, the last member; add another member, and apply that first")
+        raise FolderError(
+            f"cannot retire {name}, the last member; add another member, and apply that first"
+        )
     return known[name]
 
 

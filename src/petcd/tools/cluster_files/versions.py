@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple, TypedDict
 
 from petcd.base.go_text.redaction import redact_urls
+from petcd.base.saved_text import decode
 from petcd.tools.cluster_files.authority import hosts_in
 from petcd.tools.cluster_files.folder import BACKUP_KEY, CONFIGURATION, ROOT_CERTIFICATE
 from petcd.tools.cluster_files.settings_file import SettingsFile
@@ -52,7 +53,7 @@ class Difference(NamedTuple):
 def member_version(files: Mapping[str, bytes]) -> MemberVersion:
     """Summarize a member's files. Raises ValueError."""
     return MemberVersion(
-        configuration=SettingsFile(CONFIGURATION, files[CONFIGURATION]).text,
+        configuration=decode(files[CONFIGURATION]),
         hosts=hosts_in(files["peer.pem"]),
         digests={name: hashlib.sha256(files[name]).hexdigest()[:16] for name in KEY_FILES},
     )
@@ -69,7 +70,7 @@ def differences(
     """Compare the members of two versions."""
     found = [Difference(name, f"member {name}", "present", "absent") for name in old.keys() - new]
     found += [Difference(name, f"member {name}", "absent", "present") for name in new.keys() - old]
-    for name in old.keys() & new.keys():
+    for name in (name for name in old if name in new and old[name] != new[name]):
         before, after = (_flattened(settings_of(each[name])) for each in (old, new))
         found += [
             Difference(name, key, before.get(key, "not set"), after.get(key, "not set"))
