@@ -295,7 +295,9 @@ def test_the_list_shows_subjects_and_expiry(made: Path, capsys: pytest.CaptureFi
         (["--member=../m=a"], "a name must be 1 to 64 letters"),
         (["--member=m=a,m=b"], "duplicate member name m"),
         (["--member=m=a:5,n=a:6"], "another member uses a:6, or the port next to it"),
-        (["--client=a/b"], "a name must be 1 to 64 letters"),
+        (["--client=root,a/b"], "a name must be 1 to 64 letters"),
+        (["--client=app"], "is not a petcd init directory"),
+        (["--set=pre-vote=true"], "is not a petcd init directory"),
         (["--days=0"], "--days must be from 1 to 3650"),
         (["--renew", "--new-ca"], "--renew cannot be combined with --new-ca"),
         (["--renew", "--client=a"], "--client cannot be combined with --renew"),
@@ -331,6 +333,31 @@ def test_an_expiring_ca_is_reported_and_an_expired_ca_is_replaced(
     assert ": replace it with --new-ca" in capsys.readouterr().err
     assert run([str(made), "--new-ca"], now + years[1]) == 0
     assert run([str(made), "--renew"], now + years[1]) == 0
+
+
+def test_later_certificates_keep_the_chosen_lifetime(tmp_path: Path) -> None:
+    def days(*words: str) -> list[int]:
+        assert run([str(tmp_path), *words]) == 0
+        found = map(certificate, sorted(tmp_path.glob("clients/*.pem")))
+        return [(each.not_valid_after_utc - each.not_valid_before_utc).days for each in found]
+
+    assert days("--days=3000") == [3000]
+    assert days("--client=a", "--days=7") == [7, 3000]
+    assert days("--client=b") == days("--renew", "--all") == days("--new-ca") == [7, 3000, 3000]
+    assert days("--renew", "--all", "--days=90") == days("--renew", "--all") == [90] * 3
+
+
+def test_a_run_inside_the_directory_creates_no_second_cluster(
+    made: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = contents(made)
+    monkeypatch.chdir(made / "members")
+    assert run(["--member=m4=10.0.0.4"]) == 1 and contents(made) == before
+
+
+def test_root_adds_a_member(made: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run([str(made), "--client=alice", "--member=m3=127.0.0.1"]) == 0
+    assert "clients/root.pem member add" in capsys.readouterr().out
 
 
 def test_a_corrupt_file_is_named(made: Path, capsys: pytest.CaptureFixture[str]) -> None:

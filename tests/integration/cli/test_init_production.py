@@ -52,8 +52,7 @@ def test_an_operators_backup_key_does_not_turn_on_the_production_setup(tmp_path:
 def test_members_join_and_back_up_but_never_bootstrap_by_themselves(
     capsys: pytest.CaptureFixture[str], folder: Path
 ) -> None:
-    installs = [line for line in capsys.readouterr().out.splitlines() if "petcd install" in line]
-    assert [line.endswith("--new-cluster") for line in installs] == [False, False, True]
+    assert f"petcd apply {folder} --yes\n" in capsys.readouterr().out
     member = config(folder, "m2")
     assert member.join.urls == URLS and not member.bootstrap_expect and not member.errors
     assert member.backup and member.backup.key_file == "/etc/etcd/m2/backup.key"
@@ -62,10 +61,11 @@ def test_members_join_and_back_up_but_never_bootstrap_by_themselves(
     for words in ["--commands"], ["--member=m4=10.0.0.4"], ["--renew", "--all"], ["--retire=m1"]:
         assert run(folder, *words) == 0
         output = capsys.readouterr().out
-        assert "petcd install" in output and "--new-cluster" not in output
+        command = "petcd install" if words == ["--commands"] else "petcd apply"
+        assert command in output and "--new-cluster" not in output
     assert run(folder, "--new-ca") == 0
     commands = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  ")]
-    assert all("petcd install" in line for line in commands)
+    assert all("petcd apply" in line for line in commands)
 
 
 def test_a_tls_directory_gains_the_setup_and_keeps_the_operator_s_edits(tmp_path: Path) -> None:
@@ -134,15 +134,17 @@ def test_a_rejected_setting_creates_no_directory(tmp_path: Path) -> None:
 
 
 def test_a_retired_address_leaves_every_list_and_returns_with_member_add(
-    folder: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    folder = tmp_path / "tls"
+    assert run(folder, THREE.replace("=10.", "=127."), "--backup-dir=/b") == 0
     for _ in range(2):  # The second run prints the commands again.
         assert run(folder, "--retire=m3") == 0
-        assert "grep -F https://10.0.0.3:2380," in capsys.readouterr().out
-    assert config(folder, "m1").join.urls == URLS[:2]
-    assert "10.0.0.3" not in (folder / "etcdctl.env").read_text()
-    assert run(folder, "--member=m3=10.0.0.3") == 0
-    assert "member add m3 --peer-urls https://10.0.0.3:2380" in capsys.readouterr().out
+        assert "grep -F https://127.0.0.3:2380," in capsys.readouterr().out
+    assert config(folder, "m1").join.urls == ("https://127.0.0.1:2379", "https://127.0.0.2:2379")
+    assert "127.0.0.3" not in (folder / "etcdctl.env").read_text()
+    assert run(folder, "--member=m3=127.0.0.3") == 0
+    assert "member add m3 --peer-urls https://127.0.0.3:2380" in capsys.readouterr().out
     assert [run(folder, f"--retire={name}") for name in ("m1", "m2", "m3")] == [0, 0, 1]
 
 
@@ -177,6 +179,8 @@ def test_a_backup_key_is_never_dropped(folder: Path) -> None:
     key.write_text(new + old)
     assert run(folder, "--commands") == 0
     assert (folder / "members/m1/backup.key").read_text() == new + old
+    assert run(folder, "--new-backup-key") == 0
+    assert (folder / "members/m1/backup.key").read_text().partition("\n")[2] == new + old
 
 
 def test_renewing_a_tls_directory_copies_no_configuration(

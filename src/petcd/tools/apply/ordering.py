@@ -106,7 +106,10 @@ def plan(states: Sequence[State], listed: Collection[Listed], *, may_create: boo
             raise ToolError(f"{each.target.host} has {what}; pass --package FILE, or install it")
     if listed:
         return _RunningCluster(states, listed).plan(reachable)
-    steps = [Step(Action.PACKAGE, each.target) for each in reachable if each.needs_package]
+    # New files can bring the quorum back, or reveal it, and an upgrade must then preserve it.
+    later = [each for each in reachable if each.is_installed and each.has_traces and each.differs]
+    upgraded = [each for each in reachable if each.needs_package and each not in later]
+    steps = [Step(Action.PACKAGE, each.target) for each in upgraded]
     if any(each.program is Program.OUTDATED for each in reachable):
         return steps
     if not may_create or any(each.has_traces for each in states):

@@ -138,8 +138,8 @@ def readmit_member(login: Login, name: str, peer_url: str) -> None:
 
 
 def retire(login: Login, name: str, report: Report) -> None:
-    """Disable the host's member, set its data aside, and delete its keys."""
-    login.run(f"petcd install --retire={shlex.quote(name)}", report=report)
+    """Disable a member that the cluster does not list, set its data aside, and delete its keys."""
+    login.run(f"systemctl stop etcd; petcd install --retire={shlex.quote(name)}", report=report)
 
 
 def restart(login: Login) -> None:

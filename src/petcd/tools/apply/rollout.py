@@ -74,22 +74,39 @@ class _Rollout:
         survey, steps = self._plan()
         for note in sorted(survey.notes):
             self.report(note)
+        if steps and self.options.is_dry_run:
+            self._show(survey, steps)
+            self.report("dry run: nothing was changed")
+            return
         approved: set[Step] = set()
-        while steps:
-            is_approved = approved.issuperset(steps)
-            if not is_approved:
+        while True:
+            if not approved.issuperset(steps):
                 self._show(survey, steps)
-                if self.options.is_dry_run:
-                    self.report("dry run: nothing was changed")
-                    return
                 approved.update(steps)
-            if not is_approved and self.options.confirm:
-                self.options.confirm()  # The answer can take long, so read the hosts again.
-            elif self._run_some(steps):
-                self.site.read()
+                if self.options.confirm:
+                    self.options.confirm()
+                    survey, steps = self._plan()  # The answer may have taken long.
+            elif self._run_some(steps) and self._is_complete(survey, steps):
                 break
-            survey, steps = self._plan()
+            else:
+                survey, steps = self._plan()
         self._finish()
+
+    def _is_complete(self, survey: Survey, steps: Sequence[Step]) -> bool:
+        """Wait for writes. A plan that was made without a quorum may lack steps."""
+        if steps:
+            self.site.read()
+        if not survey.listed and any(each.needs_package for each in survey.states):
+            return False
+        until_s = time.monotonic() + _SETTLE_S
+        while problem := self._problem():
+            if not survey.listed and self.site.serving():
+                return False
+            if time.monotonic() > until_s:
+                raise ToolError(problem)
+            time.sleep(1)
+            self.site.read()
+        return bool(survey.listed) or any(step.action is Action.CREATE for step in steps)
 
     def _plan(self) -> tuple[Survey, list[Step]]:
         survey = self.site.survey(self.options.package)
@@ -129,13 +146,15 @@ class _Rollout:
                 self.report(f"     {line}")
         if any(self.site.statuses[each].program is Program.OUTDATED for each in self.site.members):
             self.report("The members' files are compared after the upgrade.")
+        elif not survey.listed and steps[-1].action is not Action.CREATE:
+            self.report("No member serves clients, and these steps create no cluster.")
         restarts = any(each.restarts for each in survey.states)
         restarts |= any(step.action in _UNCHECKED for step in steps)
         if restarts and survey.listed and len(self.site.members) <= 2:
             self.report("With fewer than three members, writes pause during a restart.")
 
     def _run_some(self, steps: Sequence[Step]) -> bool:
-        """Run steps until the hosts must be read again. Return whether the rollout is complete."""
+        """Run steps until the hosts must be read again. Return whether no step remains."""
         self._save()
         has_new_package = False
         for index, step in enumerate(steps):
@@ -203,12 +222,6 @@ class _Rollout:
 
     def _finish(self) -> None:
         site, description = self.site, self.description
-        until_s = time.monotonic() + (_SETTLE_S if self.done else 5)
-        while problem := self._problem():
-            if time.monotonic() > until_s:
-                raise ToolError(problem)
-            time.sleep(1)
-            site.read()
         if skipped := [each for each in site.members if each.host in site.unreachable]:
             raise ToolError(
                 "".join(f"{site.unreachable[each.host]}\n" for each in skipped)

@@ -118,8 +118,7 @@ class Site:
         self.read()
         for target in self.members:
             self._check_stamp(target)
-        if not any(self.statuses[each].stamp for each in self.members):
-            self._check_origin()
+        self._check_origin()
         result = Survey()
         if serving := self.serving():
             result.listed = self.statuses[serving[0]].members
@@ -182,7 +181,8 @@ class Site:
                 )
         elif status.stamp and (how := own.stamp.relation_to(status.stamp)) in ("stale", "diverged"):
             lacking = [each for each in status.stamp.history if each not in own.history]
-            found = differences(status.stamp.description["members"], own.latest["members"])
+            members = own.latest["members"]  # A retired host keeps only the history.
+            found = differences(status.stamp.description.get("members", members), members)
             raise ToolError(
                 f"{self._path} {'is outdated' if how == 'stale' else 'has diverged'}: it lacks "
                 f"these versions of {target.name}:\n"
@@ -196,7 +196,11 @@ class Site:
         origin, latest = self._description.origin, self._description.latest["members"]
         for target in (each for each in self.members if each.name in origin):
             status, name = self.statuses[target], target.name
-            if status.program is Program.CURRENT and self._runs(target, status):
+            if (
+                status.program is Program.CURRENT
+                and self._runs(target, status)
+                and not status.stamp
+            ):
                 host = {name: member_version(remote.export(self.login(target)))}
                 unexplained = {each.subject for each in differences(host, {name: origin[name]})}
                 found = differences(host, {name: latest[name]})

@@ -17,7 +17,7 @@ from petcd.server.config.config_file import parse_values, typed, without_trailin
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 
-_SECRET_KEYS = re.compile("password|secret|auth-token|hook|user")
+SECRET_KEYS = re.compile("password|secret|auth-token|hook|user")
 
 
 class SettingsFile:
@@ -108,7 +108,7 @@ def differences(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
         if any(isinstance(each, dict) for each in pair):
             inner = differences(*(each if isinstance(each, dict) else {} for each in pair))
             lines += [f"{key}.{line}" for line in inner]
-        elif _SECRET_KEYS.search(key):
+        elif SECRET_KEYS.search(key):
             lines.append(f"{key}: changed")
         else:
             texts = ("(not set)" if each is None else redact_urls(str(each)) for each in pair)

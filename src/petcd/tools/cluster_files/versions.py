@@ -12,7 +12,7 @@ from petcd.base.go_text.redaction import redact_urls
 from petcd.base.saved_text import decode
 from petcd.tools.cluster_files.authority import hosts_in
 from petcd.tools.cluster_files.folder import BACKUP_KEY, CONFIGURATION, ROOT_CERTIFICATE
-from petcd.tools.cluster_files.settings_file import SettingsFile
+from petcd.tools.cluster_files.settings_file import SECRET_KEYS, SettingsFile
 
 KEY_FILES = {
     "ca.pem": "trusted CAs",
@@ -89,7 +89,8 @@ def comparison(found: list[Difference]) -> str:
     """Format the differences from the hosts to a directory, with one line for equal differences."""
     members: dict[str, list[str]] = {}
     for member, subject, old, new in found:
-        text = f"{subject}: {old} on the hosts, {new} here" if old or new else f"other {subject}"
+        is_shown = (old or new) and not SECRET_KEYS.search(subject)
+        text = f"{subject}: {old} on the hosts, {new} here" if is_shown else f"other {subject}"
         members.setdefault(redact_urls(text), []).append(member)
     return "".join(f"  {text} ({', '.join(names)})\n" for text, names in members.items())
 

@@ -1,0 +1,228 @@
+"""`petcd init` and `petcd apply` on real directories, with hosts that only store their files.
+
+The lifecycle test runs the same commands on real hosts.
+"""
+
+import contextlib
+import datetime
+import json
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from petcd_commands import run_petcd
+
+from petcd.cli import init
+from petcd.tools.apply import remote
+from petcd.tools.apply.ordering import Listed, Program
+from petcd.tools.apply.remote import Files, Status
+from petcd.tools.apply.ssh import Login, Unreachable
+from petcd.tools.cluster_files.settings_file import SettingsFile
+from petcd.tools.cluster_files.stamp import STAMP, Stamp
+from petcd.transport.tls.contexts import TlsSettings
+from petcd.transport.tls.self_check import handshake_failure
+
+
+class Hosts:
+    """Stands in for `remote`. The member mN runs on the host hN."""
+
+    def __init__(self, capsys: pytest.CaptureFixture[str]) -> None:
+        self.capsys = capsys
+        self.files: dict[str, dict[str, bytes]] = {}
+        self.voters: set[str] = set()
+        self.down: set[str] = set()
+        self.after_install: Callable[[], None] = lambda: None
+
+    def run(self, line: str, code: int = 0) -> str:
+        found = run_petcd(line.split())
+        output = "".join(self.capsys.readouterr())
+        assert found == code, output
+        return output
+
+    def change(self, words: str) -> str:
+        return self.run(f"init {words}") + self.run("apply --yes")
+
+    def lose(self) -> None:
+        self.files, self.voters = {}, set()
+
+    def reach(self, login: Login) -> contextlib.nullcontext[Callable[[], bool]]:
+        if login.host in self.down:
+            raise Unreachable(f"cannot reach {login.host}")
+        return contextlib.nullcontext(lambda: True)
+
+    def status(self, login: Login, files: Files | None = None, timeout_s: float = 0) -> Status:
+        self.reach(login)
+        if not (own := self.files.get(login.host)):
+            return Status(Program.CURRENT)
+        values, votes = SettingsFile("", own["etcd.yaml"]).values, login.host in self.voters
+        stamp = Stamp.parse(own[STAMP]) if STAMP in own else None
+        listed = tuple(Listed(f"m{h[1:]}", (f"https://{h}:2380",)) for h in self.voters if votes)
+        name, token = values["name"], values["initial-cluster-token"]
+        return Status(Program.CURRENT, name, token, stamp, listed, "", votes, votes)
+
+    def preview(self, login: Login, files: Files) -> tuple[list[str], bool, list[str]]:
+        own = self.files.get(login.host, {})
+        changes = [name for name in files if own.get(name) != files[name]]
+        return changes, "etcd.yaml" in changes, []
+
+    def install(self, login: Login, files: Files, _: object, is_new_cluster: bool = False) -> None:
+        assert ("root-password" in files) == is_new_cluster
+        self.files[login.host] = dict(files)
+        if is_new_cluster or self.voters:
+            self.voters |= set(self.files) if is_new_cluster else {login.host}
+        self.after_install()
+
+    def export(self, login: Login) -> dict[str, bytes]:
+        return self.files[login.host]
+
+    def remove_member(self, login: Login, peer_url: str, _: object) -> None:
+        self.voters.remove(peer_url.removeprefix("https://").removesuffix(":2380"))
+
+    def retire(self, login: Login, name: str, _: object) -> None:
+        del self.files[login.host]
+
+
+@pytest.fixture
+def new(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Hosts:
+    hosts = Hosts(capsys)
+    monkeypatch.chdir(tmp_path)
+    for name in "status", "preview", "install", "export", "remove_member", "retire":
+        monkeypatch.setattr(remote, name, getattr(hosts, name))
+    monkeypatch.setattr(Login, "locked", lambda login: hosts.reach(login))
+    monkeypatch.delattr(Login, "run")
+    hosts.run("init --member m1=h1,m2=h2,m3=h3 --backup-dir /b --days 900")
+    shutil.copytree("petcd-tls", "copy", symlinks=True)
+    return hosts
+
+
+@pytest.fixture
+def hosts(new: Hosts) -> Hosts:
+    new.run("apply --yes")
+    assert len(new.voters) == 3
+    return new
+
+
+def test_nothing_changes_without_a_confirmation_or_a_difference(new: Hosts) -> None:
+    assert "create the cluster" in new.run("apply --dry-run --yes")
+    assert "no terminal" in new.run("apply", 1) and not new.files
+    new.run("apply --yes")
+    assert "nothing to change" in new.change("--client app")
+
+
+def test_neither_the_directory_nor_its_first_copy_recreates_a_lost_cluster(hosts: Hosts) -> None:
+    hosts.lose()
+    assert "petcd backup restore" in hosts.run("apply --yes --new-cluster", 1)
+    shutil.rmtree("petcd-tls")
+    shutil.copytree("copy", "petcd-tls", symlinks=True)
+    assert "petcd backup restore" in hosts.run("apply --yes", 1)
+    assert len(hosts.files) == 3 and not hosts.voters
+
+
+def test_an_old_directory_creates_its_cluster_only_on_request(
+    new: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    later = init.now() + datetime.timedelta(days=2)
+    monkeypatch.setattr(init, "now", lambda: later)
+    assert "--new-cluster" in new.run("apply --yes", 1) and not new.voters
+    new.run("apply --yes --new-cluster")
+
+
+def test_an_outdated_copy_is_refused_until_it_is_rebuilt(hosts: Hosts) -> None:
+    hosts.change("--set snapshot-count=77 --set backup-hook=/secret")
+    before, key = dict(hosts.files), Path("copy/ca.key").read_bytes()
+    assert "is outdated" in hosts.run("apply copy --yes", 1)
+    hosts.run("init copy --renew --all")
+    output = hosts.run("apply copy --yes", 1)
+    assert "has diverged" in output and "snapshot-count: 77 on the hosts, not set here" in output
+    assert "/secret" not in output
+    hosts.run("init copy --rebuild h2")
+    assert "nothing to change" in hosts.run("apply copy --yes")
+    assert hosts.files == before and Path("copy/ca.key").read_bytes() == key
+
+
+def test_an_edit_by_hand_becomes_a_version(hosts: Hosts) -> None:
+    path = Path("petcd-tls/members/m2/etcd.yaml")
+    path.write_text(path.read_text() + "leader-priority: 5\n")
+    hosts.run("apply --yes")
+    assert hosts.run("init --history").endswith("changed leader-priority\n")
+    assert "leader-priority: 5 on the hosts" in hosts.run("apply copy --yes", 1)
+    path.write_text(path.read_text() + "force-new-cluster: true\n")
+    assert "force-new-cluster" in hosts.run("apply --yes", 1)
+
+
+def test_only_the_current_directory_of_0_5_0_is_accepted(hosts: Hosts) -> None:
+    hosts.change("--set snapshot-count=77")
+    for path in [*Path().glob("*/cluster.json"), *Path().glob(f"*/members/*/{STAMP}")]:
+        path.unlink()
+    for files in hosts.files.values():
+        del files[STAMP]
+    hosts.run("init copy --renew --all")
+    assert "snapshot-count: 77 on the hosts" in hosts.run("apply copy --yes", 1)
+    hosts.change("--set snapshot-count=78")
+    assert json.loads(Path("petcd-tls/cluster.json").read_text())["days"] == 900
+
+
+def test_a_missing_file_is_named_and_changes_nothing(hosts: Hosts) -> None:
+    for name in "members/m2", "members/m2/root.pem", "backup.key", "cluster.json":
+        moved = Path("petcd-tls", name).rename("moved")
+        for line in "apply --yes", "init --renew --all":
+            assert name in (output := hosts.run(line, 1)) and "is missing" in output
+        moved.rename(Path("petcd-tls", name))
+    for name in "ca.key", "peer-ca.key", "root-password":  # These files may be kept offline.
+        Path("petcd-tls", name).unlink()
+    assert "nothing to change" in hosts.run("apply --yes")
+
+
+def test_a_dead_host_is_skipped_replaced_and_cleaned_on_its_return(hosts: Hosts) -> None:
+    hosts.down.add("h3")
+    hosts.run("init --new-ca")
+    assert "Skipped m3" in hosts.run("apply --yes", 1)
+    assert "run `petcd apply` first" in hosts.run("init --end-old-ca", 1)
+    assert "still has its keys" in hosts.change("--retire m3 --member m4=h4")
+    hosts.down.clear()
+    hosts.change("--end-old-ca")
+    assert hosts.voters == set(hosts.files) == {"h1", "h2", "h4"}
+
+
+def test_a_retirement_follows_in_the_run_that_brings_the_quorum_back(hosts: Hosts) -> None:
+    voters, hosts.voters = hosts.voters, set()
+    hosts.after_install = lambda: hosts.voters.update(voters)
+    hosts.change("--retire m3")
+    assert hosts.voters == set(hosts.files) == {"h1", "h2"}
+
+
+def test_members_trust_each_other_throughout_the_rebuild_of_a_lost_directory(hosts: Hosts) -> None:
+    def tls(host: str, identity: str, bundle: str) -> TlsSettings:
+        for name in identity, bundle:
+            Path(host + name).write_bytes(hosts.files[host][name])
+        pair = {"cert_file": host + identity, "key_file": host + identity}
+        return TlsSettings(trusted_ca_file=host + bundle, client_cert_auth=True, **pair)
+
+    def check() -> None:
+        for one, other in ("h1", "h2"), ("h2", "h3"), ("h3", "h1"):
+            peers = (tls(host, "peer.pem", "peer-ca.pem") for host in (one, other))
+            server, client = tls(one, "server.pem", "ca.pem"), tls(other, "root.pem", "ca.pem")
+            assert not handshake_failure(*peers, one) and not handshake_failure(server, client, one)
+
+    hosts.change("--set snapshot-count=77")
+    before, hosts.after_install, hosts.down = hosts.files["h3"], check, {"h3"}
+    shutil.rmtree("petcd-tls")
+    assert "new CAs" in hosts.run("init --rebuild h1")
+    hosts.down.clear()
+    for early in "--new-ca", "--end-old-ca", "--renew":
+        hosts.run(f"init {early}", 1)
+    hosts.run("apply --yes")
+    hosts.change("--new-ca")
+    hosts.change("--end-old-ca")
+    after = hosts.files["h3"]
+    assert all(after[name] == before[name] for name in ("etcd.yaml", "backup.key"))
+    assert before["ca.pem"] not in after["ca.pem"] and "899 days" in hosts.run("init --list")
+
+
+def test_another_cluster_s_directory_is_neither_applied_nor_overwritten(hosts: Hosts) -> None:
+    hosts.run("init other --member m1=h1,m2=h2,m3=h3 --backup-dir /b")
+    assert "--rebuild h1" in hosts.run("apply other --yes", 1)
+    assert "another cluster" in hosts.run("init other --rebuild h1", 1)
