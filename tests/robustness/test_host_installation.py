@@ -52,6 +52,8 @@ def test_a_member_is_protected_from_its_service_and_from_a_wrong_value(tmp_path:
         assert not host.run(f"cd /; {AS_SERVICE} find /etc/etcd -writable || :")
         assert host.run(install(host, "--dry-run")).startswith("nothing to change")
 
+        host.run("petcd backup prune /backup/etcd --retention 1d --key-file /mnt/tls/backup.key")
+
         text = refusal(host, f"{INIT} --set max-request-bytes=10; {install(host)}")
         assert "m1 rejects writes" in text and "m1 accepts writes again" in text, text
         assert "max-request-bytes" not in host.run("cat /etc/etcd/m1/etcd.yaml")
@@ -101,7 +103,11 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
         text = refusal(one, install(one))
         assert "m1 has exited" in text and "m1 accepts writes again" in text, text
 
-        one.run(f"{INIT} --set audit-log= --set max-request-bytes=10")
+        one.run(f"{INIT} --set audit-log= --set peer-cert-allowed-cn=nobody")
+        text = refusal(one, f"rm /etc/etcd/m1/{{etcd.yaml,peer.pem}}; {install(one)}")
+        assert "both directions" in text and "m1 accepts writes again" in text, text
+
+        one.run(f"{INIT} --set peer-cert-allowed-cn= --set max-request-bytes=10")
         one.run(
             f"{install(one)} > out & until grep -q ^restarting out; do sleep 0.05; done; kill -9 $!"
         )
@@ -118,6 +124,7 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
 
         assert "not m2" in refusal(three, "petcd install --retire m2")
         three.run("petcd install --retire m3; petcd install --retire m3")
+        assert "has been retired since" in refusal(three, install(three))
         one.run("petcd install --remove-member https://10.0.0.3:2380")
         found = status(one)
         assert len(found["members"]) == 2 and not found["write_error"] and not found["interrupted"]

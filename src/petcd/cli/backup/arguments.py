@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from petcd.base.durations import seconds_of
 from petcd.base.go_text.units import DurationFault, parse_duration
@@ -58,6 +58,20 @@ def directory_or_installed(session: Session) -> str:
     if member and use_installed_backup(session, member):
         become_owner(member)
     return directory_of(session)
+
+
+def as_owner_of_backup(directory: str) -> str:
+    """Continue as this host's member if `directory` is its backup, and return the path to use.
+
+    The running member could replace a subdirectory with a link while root deletes files.
+    """
+    with suppress(CommandError):
+        if (member := find_member()) and (backup := member.config.backup):
+            path = os.path.join(STATE_DIR, backup.directory)
+            if os.path.realpath(path) == os.path.realpath(directory):
+                become_owner(member)
+                return path
+    return directory
 
 
 def keys_of(session: Session) -> Keys | None:

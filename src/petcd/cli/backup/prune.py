@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from petcd.cli.backup.arguments import (
     KEY_FILE,
+    as_owner_of_backup,
     directory_of,
     explained_choices,
     keys_of,
@@ -29,6 +30,7 @@ def run(session: Session) -> None:
     dry_run = flags.boolean("dry-run")
     with reported_errors(), explained_choices(session):
         keys = keys_of(session)
+        directory = as_owner_of_backup(directory)
         lineage = choose_lineage(directory, keys, flags.string("timeline"))
         # An incomplete or damaged copy may still need its old files.
         for branch in lineage:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import time
 
@@ -90,6 +91,8 @@ def _save(session: Session, path: str) -> None:
 
 def _failed_on_disk(path: str, error: OSError) -> str:
     part, reason = path + ".part", (error.strerror or str(error)).lower()
+    if error.errno == errno.ELOOP:
+        return f"{error.filename}: {reason}"
     if error.filename2:
         return f"could not rename {part} to {path} (rename {part} {path}: {reason})"
     what = "open" if error.filename else "write"

@@ -36,6 +36,7 @@ from petcd.server.start.member_directory import Position, Tail, write_member_dir
 from petcd.storage.datadir import check_data
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.lmdb.reader import LmdbReader
+from petcd.storage.service_links import check_tree
 from petcd.storage.wal.reader import Replay, read_wal
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
@@ -75,6 +76,7 @@ def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report
 
     Raises BackupFailed, StorageError, OSError.
     """
+    check_tree(places.data_dir, places.wal_dir)
     check_data(places.data_dir)
     database = os.path.join(places.data_dir, "member", "snap", "db")
     wal_dir = places.wal_dir or os.path.join(places.data_dir, "member", "wal")

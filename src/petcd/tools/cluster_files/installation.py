@@ -140,7 +140,7 @@ def plan(source: str, environment_path: str = CONFIG_FILE) -> Plan:
         _check_unused(variables, new, environment_path)
         text = _naming(path, text, environment_path)
     is_known = is_update or _is_same_member(path, new, source)
-    file = SettingsFile(path, read(path) if is_known else new.text.encode())
+    file = SettingsFile(path, _host_settings(path) if is_known else new.text.encode())
     variables = parse_variables(text)
     before = member_from(checked_config(file, variables)) if is_update else None
     stamp = stamp_in(os.path.join(place, INSTALLED))
@@ -216,6 +216,13 @@ def protect(plan: Plan, owner: Owner) -> bool:
         host_files.protect(path, mode, owner)
         has_changed = True
     return has_changed
+
+
+def replace_lost_settings(plan: Plan, owner: Owner) -> None:
+    """Put a lost configuration file back, so that a rollback has settings to return to."""
+    if plan.before and not read_or_none(path := plan.config_path):
+        reader = Owner(os.geteuid(), owner.gid)
+        host_files.write(path, _host_settings(path), host_files.FOR_GROUP, reader)
 
 
 def write_files(plan: Plan, owner: Owner) -> None:
@@ -340,11 +347,17 @@ def read_source(source: str) -> SettingsFile:
     return new
 
 
+def _host_settings(path: str) -> bytes:
+    """Return the host's configuration file, or the last installed one if it is lost or empty."""
+    installed = os.path.join(os.path.dirname(path), INSTALLED, CONFIGURATION)
+    return read_or_none(path) or read_or_none(installed) or b""
+
+
 def _is_same_member(path: str, new: SettingsFile, source: str) -> bool:
     """Whether the file at `path` configures the member of `source`, in the same cluster."""
-    if not os.path.isfile(resolve(path)):
+    if not (path and (content := _host_settings(path))):
         return False
-    old = SettingsFile(path, read(path)).values
+    old = SettingsFile(path, content).values
     if old.get("name") != new.values["name"]:
         return False
     if old.get("initial-cluster-token", "") == new.values.get("initial-cluster-token"):

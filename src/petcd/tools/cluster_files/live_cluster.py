@@ -5,10 +5,12 @@ import socket
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
+from http.client import HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
 
+from petcd.api.doctor.pages import facts_in_state, state_target
 from petcd.client.blocking.client import Client
 from petcd.client.blocking.leases import Lease
 from petcd.client.errors import ClientError, FailedPrecondition, InvalidArgument, ResourceExhausted
@@ -20,6 +22,8 @@ from petcd.core.member.quota import Quota
 from petcd.server.config.settings import ServerConfig
 from petcd.tools.cluster_files.folder import ROOT_CERTIFICATE
 from petcd.tools.cluster_files.installation import InstallError
+from petcd.transport.tls.contexts import TlsError, TlsSettings, client_context
+from petcd.wire.doctor import StateFacts
 
 _REQUEST_TIMEOUT_S = 3.0
 _RETRY_S = 20.0
@@ -80,6 +84,31 @@ class LiveCluster:
                 is_final = isinstance(error, InvalidArgument) or _is_full(error)
                 if is_final or time.monotonic() > until_s:
                     return str(error)
+            time.sleep(_POLL_S)
+
+    def links(self, urls: Iterable[str]) -> dict[tuple[int, int], bool]:
+        """Return, for each pair of responding members, whether the first connects to the second."""
+        states = {state.member_id: state for state in map(self._state_at, urls) if state}
+        return {
+            (member_id, peer.ID): peer.is_dialed
+            for member_id, state in states.items()
+            for peer in state.peers
+            if peer.ID in states
+        }
+
+    def check_links(self, urls: Sequence[str], before: dict[tuple[int, int], bool]) -> None:
+        """Fail unless the `links` that worked before a restart work again.
+
+        A member that rejects its peers still serves through its own connections to them. Without
+        this check, the cluster would fail only when the other members had the same setting.
+        """
+        until_s = time.monotonic() + _RETRY_S
+        while any(before.get(pair) and not works for pair, works in self.links(urls).items()):
+            if time.monotonic() > until_s:
+                raise InstallError(
+                    f"{self.config.name} and its peers no longer connect in both directions; check "
+                    "the peer URLs and the peer TLS settings"
+                )
             time.sleep(_POLL_S)
 
     def check_quota(self, urls: Sequence[str], old_bytes: int | None) -> None:
@@ -212,6 +241,17 @@ class LiveCluster:
             with suppress(*_ERRORS), self._client([url]) as client:
                 return list(client.members.list())
         return []
+
+    def _state_at(self, url: str) -> StateFacts | None:
+        pair, ca = (os.path.join(self.directory, name) for name in (ROOT_CERTIFICATE, "ca.pem"))
+        with suppress(OSError, HTTPException, TlsError):
+            tls = client_context(TlsSettings(cert_file=pair, key_file=pair, trusted_ca_file=ca))
+            host = urlsplit(url).netloc
+            with closing(HTTPSConnection(host, timeout=_REQUEST_TIMEOUT_S, context=tls)) as http:
+                http.request("GET", state_target([host]))
+                facts = facts_in_state(http.getresponse().read().decode(errors="replace"))
+                return facts.state if facts else None
+        return None
 
     def _client(self, urls: Sequence[str]) -> _RootClient:
         pair = os.path.join(self.directory, ROOT_CERTIFICATE)

@@ -60,12 +60,13 @@ def last_stamp() -> Stamp | None:
 def check_not_retired(stamp: Stamp | None, token: str) -> None:
     """Refuse files from before the retirement, which would add the member again."""
     last = last_stamp()
-    if last and last.cluster == (stamp.cluster if stamp else token):
-        if not stamp or stamp.relation_to(last) != "newer":
-            raise InstallError(
-                "this copy of the petcd init directory is outdated, because this host's member has "
-                "been retired since; use the current directory, and add the host with --member"
-            )
+    if not last or last.cluster != (stamp.cluster if stamp else token):
+        return
+    if not stamp or stamp.relation_to(last) != "newer":
+        raise InstallError(
+            "this copy of the petcd init directory is outdated, because this host's member has "
+            "been retired since; use the current directory, and add the host with --member"
+        )
 
 
 def _delete_keys(place: str) -> None:

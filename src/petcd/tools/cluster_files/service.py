@@ -63,6 +63,7 @@ def preview(source: str, program: str) -> dict[str, Any]:
         ]
         changes += ["enable etcd.service"] * (host_system.state()["UnitFileState"] == "disabled")
     changes += [f"start {plan.member.config.name}"] * (not is_running)
+    changes += [f"delete {path}" for path in staging.copies() if path != source]
     if plan.records and not changes:
         changes.append("record the version")
     return {"changes": changes, "restarts": is_running and bool(plan.settings), "notes": plan.notes}
@@ -77,6 +78,7 @@ def install(source: str, program: str, report: Report, *, is_new_cluster: bool) 
     host_system.check_program(program, owner)
     if installation.protect(plan, owner):  # Until now, the service could change these files.
         plan = _checked_plan(source, program)
+    installation.replace_lost_settings(plan, owner)
     creates, is_running = is_new_cluster and not plan.member.has_data, host_system.is_running()
     backup_dir = host_system.check_volumes(plan, creates=creates)
     cluster, urls = _checked_cluster(plan)
@@ -85,6 +87,7 @@ def install(source: str, program: str, report: Report, *, is_new_cluster: bool) 
     with cluster.restart_turn(report) if starts and is_running else contextlib.nullcontext():
         urls = list(cluster.serving()) if starts and is_running else urls
         took_writes = any(not cluster.write_error(url) for url in urls)
+        links = cluster.links(urls) if starts and is_running else {}
         with _reversible(plan, report, starts=starts, took_writes=took_writes):
             _write(plan, owner, report)
             if creates:
@@ -95,6 +98,8 @@ def install(source: str, program: str, report: Report, *, is_new_cluster: bool) 
                 host_system.restart()
             installation.record(plan)
             result = _verify(plan, report, urls, creates=creates, must_write=took_writes or creates)
+            if links:
+                LiveCluster(plan.member.config, plan.place).check_links(urls, links)
         if plan.member.has_data:
             host_files.write(os.path.join(plan.place, INSTALLED, HAS_RUN), b"")
             host_files.delete(os.path.join(plan.place, ROOT_PASSWORD))
@@ -106,7 +111,8 @@ def install(source: str, program: str, report: Report, *, is_new_cluster: bool) 
 def _checked_plan(source: str, program: str) -> Plan:
     plan = installation.plan(source)
     if not plan.before:
-        if host_system.is_running():
+        plan.settings.append(plan.config_path)  # The member may run, but has lost its files.
+        if host_system.is_running() and not plan.member.has_data:
             raise InstallError(
                 "etcd.service runs another member; if that member is no longer needed, run "
                 "`systemctl stop etcd` first"
@@ -223,7 +229,7 @@ def _await_member(
         is_ready = state["SubState"] == "running"
         if state["StatusText"] not in ("", status) and not is_ready:
             report(f"  {(status := state['StatusText'])}")
-        if returns and (is_ready or "quorum" in status):
+        if returns and (is_ready or "no leader" in status):
             until_s = min(until_s, time.monotonic() + _RETURN_TIMEOUT_S)
         if not has_cluster and accepts_connections(own):
             if not cluster.serving([own]):
@@ -247,6 +253,7 @@ def _reversible(plan: Plan, report: Report, *, starts: bool, took_writes: bool) 
     if plan.before and plan.before.has_data and plan.before[1:] == plan.member[1:] and plan.files:
         # A new key file has all earlier keys, and the backup may already use the new key.
         paths = [p for p in (*plan.files, *plan.records) if os.path.basename(p) != BACKUP_KEY]
+        paths = [path for path in paths if os.path.exists(path) or not path.endswith(".pem")]
         rollback.begin(paths, restarts=starts, took_writes=took_writes)
     process = host_system.state()["InvocationID"]
     try:

@@ -1,6 +1,7 @@
 """Gives one `petcd install` at a time its member's directory, and leaves no exposed copy behind."""
 
 import fcntl
+import glob
 import io
 import os
 import shutil
@@ -12,8 +13,7 @@ from typing import BinaryIO
 
 from petcd.storage.service_links import opened_directory
 from petcd.tools.cluster_files import host_files
-from petcd.tools.cluster_files.folder import CONFIGURATION
-from petcd.tools.cluster_files.installation import RECEIVED_DIR, InstallError, read_source
+from petcd.tools.cluster_files.installation import FILES, RECEIVED_DIR, InstallError, read_source
 from petcd.tools.cluster_files.members import directory_of
 from petcd.tools.cluster_files.production import ROOT_PASSWORD
 
@@ -74,12 +74,16 @@ def copied(directory: str) -> Iterator[str]:
             delete_copies()
 
 
+def copies() -> list[str]:
+    """Return the members' directories that were copied to this host for an installation."""
+    patterns = (f"{_COPIES_DIR}/*/{name}" for name in (ROOT_PASSWORD, *FILES))
+    return sorted({os.path.dirname(path) for each in patterns for path in glob.glob(each)})
+
+
 def delete_copies() -> None:
-    """Delete the members' directories that were copied to this host for an installation."""
-    for name in os.listdir(_COPIES_DIR) if os.path.isdir(_COPIES_DIR) else ():
-        path = os.path.join(_COPIES_DIR, name)
-        if any(os.path.exists(f"{path}/{each}") for each in (ROOT_PASSWORD, CONFIGURATION)):
-            shutil.rmtree(path, ignore_errors=True)
+    """Delete the `copies`."""
+    for path in copies():
+        shutil.rmtree(path, ignore_errors=True)
 
 
 def _unpacked(archive: bytes) -> dict[str, bytes]:

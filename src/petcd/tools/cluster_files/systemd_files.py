@@ -100,7 +100,7 @@ def volume_units(mounts: Sequence[str]) -> tuple[str, str]:
 
     local-fs.target does not order a `nofail` volume. `After=` in etcd.service would also delay the
     start, without a status, and for a backup volume that the member can do without. A second unit
-    therefore has the order, and starts without waiting. A mount unit that does not exist is ignored.
+    therefore has the order, and starts without waiting. systemd ignores a missing mount unit.
     """
     after = "\n".join(f"After={name}" for name in mounts)
     order = f"""# Written by petcd install.

@@ -13,6 +13,7 @@ from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.authority import Authority
 from petcd.tools.cluster_files.installation import Plan
 from petcd.tools.cluster_files.installed import Owner
+from petcd.tools.cluster_files.stamp import STAMP
 from petcd.tools.cluster_files.systemd_files import environment_file
 
 BACKUP = "--backup-dir=/b/etcd"
@@ -156,3 +157,49 @@ def test_the_package_s_environment_file_is_taken_over_unless_it_is_in_use(tmp_pa
     site.store_data("default")
     with pytest.raises(ValueError, match="runs the member default, which has data"):
         site.plan()
+
+
+def test_an_outdated_copy_is_refused_with_its_differences(site: Site) -> None:
+    shutil.copytree(site.root / "tls", site.root / "copy")
+    site.init("--set=snapshot-count=7")
+    site.install()
+    with pytest.raises(ValueError, match=r"(?s)is outdated.*snapshot-count: 7 -> .not set"):
+        site.plan(folder="copy")
+    site.init("--renew", "--all", folder="copy")
+    with pytest.raises(ValueError, match=r"(?s)has diverged.*snapshot-count.*peer.pem differs"):
+        site.plan(folder="copy")
+    for folder in "tls", "copy":  # as from petcd 0.5.0
+        (site.root / folder / "members/m1" / STAMP).unlink()
+    assert not site.plan().files
+    with pytest.raises(ValueError, match="is outdated"):
+        site.plan(folder="copy")
+
+
+@pytest.mark.parametrize("name", ["peer.pem", "server.pem", "peer-ca.pem", "root.pem"])
+def test_a_truncated_certificate_is_refused(site: Site, name: str) -> None:
+    os.truncate(site.root / "tls/members/m1" / name, 300)
+    with pytest.raises(ValueError, match=f"could not use the new {name}"):
+        site.plan()
+
+
+def test_a_lost_configuration_file_is_replaced_without_a_restart(site: Site) -> None:
+    site.yaml.unlink()
+    plan = site.install()
+    assert plan.before and not plan.settings and site.yaml.exists()
+
+
+@pytest.mark.parametrize("text", ["no", "0123", "1:30", "1.10", "2027-13-01", "=", "a\t"])
+def test_a_value_reaches_the_host_as_the_server_reads_it(site: Site, text: str) -> None:
+    path = site.root / "tls/members/m1/etcd.yaml"
+    path.write_text(path.read_text() + f"audit-log: {text}\n")
+    assert site.install().member.config.audit_log == text.strip()
+
+
+def test_a_link_in_the_data_directory_is_replaced_and_not_followed(site: Site) -> None:
+    other, label = site.root / "other", site.root / "data/m1.etcd/.installed"
+    other.write_text("kept")
+    label.unlink()
+    for path in label, label.with_name(".installed.part"):
+        path.symlink_to(other)
+    site.install()
+    assert other.read_text() == "kept" and label.read_text().startswith("m1 of")
