@@ -3,6 +3,7 @@ and configuration files, and builds the text that the command prints."""
 
 import datetime
 import os
+import re
 import shlex
 import sys
 from collections.abc import Sequence
@@ -115,16 +116,28 @@ def _rebuild(folder: Folder, flags: FlagSet) -> str:
 def _check_creation(folder: Folder, action: str, flags: FlagSet) -> None:
     """Refuse to create new CAs for a command that was meant for an existing directory."""
     problem = f"{folder.path} is not a petcd init directory; pass the cluster's directory"
-    if action := action or "retire" * ("retire" in flags.given):
-        raise FolderError(
-            f"{problem}, restore a lost one with {REBUILD}, or omit --{action} to create it"
-        )
-    is_addition = "set" in flags.given or CLIENT not in (flags.strings("client") or [CLIENT])
-    if is_addition and not flags.given & {"member", "backup-dir"}:
-        raise FolderError(f"{problem}, or describe a new cluster with --member {MEMBER}")
-    for above in () if flags.args else Path(folder.path).parents:
-        if (above / "peer-ca.key").exists() and (above / "members").is_dir():
-            raise FolderError(f"{problem}, as in `petcd init {shlex.quote(str(above))} ...`")
+    if action or "retire" in flags.given or flags.given & {"set", "backup-dir"} == {"set"}:
+        if "set" in flags.given and "member" in flags.given:
+            _reject_production_flags(flags)
+        raise FolderError(f"{problem}, or restore a lost one with {REBUILD}")
+    if "backup-dir" in flags.given or CLIENT in flags.strings("client"):
+        return
+    members = members_from(flags.strings("member"))
+    if _are_additions(members, folder, flags) if members else "client" in flags.given:
+        raise FolderError(f"{problem}. For a new cluster with new CAs, add --client {CLIENT}")
+
+
+def _are_additions(members: Sequence[PlannedMember], folder: Folder, flags: FlagSet) -> bool:
+    """--member both creates and extends a cluster, so only the circumstances can tell."""
+    if len(members) > 2:
+        return False
+    numbers = [re.search(r"(?<![0-9])0*([2-9]|1[0-9])$", member.name) for member in members]
+    if all(numbers):  # such as m4, without an m1
+        return True
+    nearby = list(Path(folder.path).parents)
+    if not members[0].is_local:
+        nearby += [each / FOLDER for each in (*nearby, Path(os.path.expanduser("~")))]
+    return not flags.args and any(os.path.exists(each / "peer-ca.key") for each in nearby)
 
 
 def _reject_production_flags(flags: FlagSet) -> None:

@@ -1,5 +1,6 @@
 """The output of `petcd init`: commands that are ready to paste, and the certificate table."""
 
+import filecmp
 import os
 import shlex
 import shutil
@@ -151,7 +152,7 @@ def program_called(name: str) -> str:
     if COMMAND_PREFIX_VARIABLE in os.environ:
         return os.environ[COMMAND_PREFIX_VARIABLE] + name
     sibling, found = os.path.join(os.path.dirname(sys.executable), name), shutil.which(name)
-    if not os.path.exists(sibling) or (found and os.path.samefile(found, sibling)):
+    if not os.path.exists(sibling) or (found and filecmp.cmp(found, sibling)):
         return name
     return shlex.quote(sibling)
 

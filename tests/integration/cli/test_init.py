@@ -302,7 +302,9 @@ def test_the_list_shows_subjects_and_expiry(made: Path, capsys: pytest.CaptureFi
         (["--renew", "--new-ca"], "--renew cannot be combined with --new-ca"),
         (["--renew", "--client=a"], "--client cannot be combined with --renew"),
         (["--all"], "--all requires --renew"),
-        (["--renew"], "omit --renew to create it"),
+        (["--renew"], "pass the cluster's directory, or restore a lost one"),
+        (["--member=m4=10.0.0.4"], "is not a petcd init directory"),
+        (["typo", "--member=etcd-04=a,etcd-05=b"], "is not a petcd init directory"),
         (["a", "b"], "expected one directory, got a b"),
         (["--bits=1"], "unknown flag: --bits"),
     ],
@@ -352,7 +354,7 @@ def test_a_run_inside_the_directory_creates_no_second_cluster(
 ) -> None:
     before = contents(made)
     monkeypatch.chdir(made / "members")
-    assert run(["--member=m4=10.0.0.4"]) == 1 and contents(made) == before
+    assert run(["--member=web=10.0.0.4"]) == 1 and contents(made) == before
 
 
 def test_root_adds_a_member(made: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,11 +1,13 @@
 """`petcd init --backup-dir`: the production setup, and the operations that edit its files."""
 
 import datetime
+import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from external_tools import require_tool
 from petcd_commands import run_init
 
 from petcd.server.config.settings import ServerConfig, load_config
@@ -191,3 +193,11 @@ def test_renewing_a_tls_directory_copies_no_configuration(
     assert run(tmp_path, "--renew", "--all") == 0
     commands = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  ")]
     assert commands == [f"  scp {tmp_path}/members/m1/*.pem root@10.0.0.1:/etc/etcd/m1/"]
+
+
+def test_the_shell_file_follows_a_moved_directory(folder: Path) -> None:
+    require_tool("bash")
+    moved = folder.rename(folder.with_name("new place"))
+    words = ["bash", "-euc", ". 'new place/etcdctl.env'; printenv ETCDCTL_KEY"]
+    output = subprocess.check_output(words, cwd=folder.parent, text=True)
+    assert output == f"{moved}/clients/root.pem\n"

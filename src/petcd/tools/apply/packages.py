@@ -3,6 +3,8 @@
 The host's own tools read the package, so the admin machine can have any operating system.
 """
 
+import shlex
+import threading
 from typing import NamedTuple
 
 from petcd.tools import ToolError
@@ -12,9 +14,10 @@ from petcd.tools.cluster_files.folder import read
 
 
 class _Format(NamedTuple):
-    """`query` sets $name and $new from $file, and $old if a version is completely installed."""
+    """Scripts that identify $file, print a completely installed version, and install $file."""
 
     magic: bytes
+    identify: str
     query: str
     install: str
 
@@ -23,22 +26,20 @@ _FORMATS = {
     "deb": _Format(
         b"!<arch>\ndebian-binary",
         """dpkg-deb --fsys-tarfile "$file" >/dev/null
-name=$(dpkg-deb -f "$file" Package) new=$(dpkg-deb -f "$file" Version)
-old=$(dpkg-query -Wf '${db:Status-Status} ${Version}' petcd | sed -n 's/^installed //p')""",
+dpkg-deb --show --showformat '${Package} ${Version}' "$file" """,
+        "dpkg-query -Wf '${db:Status-Status} ${Version}' petcd | sed -n 's/^installed //p'",
         """export DEBIAN_FRONTEND=noninteractive
 dpkg --configure -a || true  # completes an installation that a power cut has interrupted
 apt-get install -y --reinstall --allow-downgrades -o DPkg::Lock::Timeout=120 "$file" """,
     ),
     "rpm": _Format(
         b"\xed\xab\xee\xdb",
-        """name=$(rpm -qp --qf '%{NAME}' "$file")
-new=$(rpm -qp --qf '%{VERSION}-%{RELEASE}' "$file")
-old=$(rpm -q --qf '%{VERSION}-%{RELEASE}' petcd) || old=""",
+        """rpm -qp --qf '%{NAME} %{VERSION}-%{RELEASE}' "$file" """,
+        "! rpm -q --quiet petcd || rpm -q --qf '%{VERSION}-%{RELEASE}' petcd",
         'dnf install -y --allowerasing "$file"',
     ),
 }
-_COMPARE = """first=$(printf '%s\\n' "$old" "$new" | sort -V | head -1)
-echo "$name,$old,$new,$first" """
+_COMPARE = """echo "$old,$(printf '%s\\n' "$old" "$new" | sort -V | head -1)" """
 
 
 class Comparison(NamedTuple):
@@ -58,6 +59,7 @@ class Package:
         if not kinds:
             raise ToolError(f"{path} is neither a .deb nor an .rpm package")
         self._format = _FORMATS[kinds[0]]
+        self._version, self._lock = "", threading.Lock()
         self._receive = f"""work=$(mktemp -d /var/tmp/petcd-package.XXXXXX)
 trap 'rm -rf "$work"' EXIT
 file=$work/petcd.{kinds[0]}
@@ -67,11 +69,21 @@ cat >"$file"
 
     def compare(self, login: Login) -> Comparison:
         """Compare the package with the one that the host has."""
-        output = login.run(f"{self._receive}{self._format.query}\n{_COMPARE}", self._content)
-        name, old, new, lower = output.split(",")
-        if name != "petcd":
-            raise ToolError(f"{self.path} is the package {name}, not petcd")
+        new = self._identify(login)
+        script = f"new={shlex.quote(new)}; old=$({self._format.query})\n{_COMPARE}"
+        old, _, lower = login.run(script).partition(",")
         return Comparison(old, new, lower != old)
+
+    def _identify(self, login: Login) -> str:
+        """Return the package's version. Only the first call sends the file."""
+        with self._lock:
+            if not self._version:
+                output = login.run(self._receive + self._format.identify, self._content)
+                name, _, version = output.partition(" ")
+                if name != "petcd":
+                    raise ToolError(f"{self.path} is the package {name}, not petcd")
+                self._version = version
+            return self._version
 
     def install(self, login: Login) -> None:
         """Install the package, which begins a restart of a running member.

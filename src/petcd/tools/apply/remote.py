@@ -117,7 +117,8 @@ def preview(login: Login, files: Files) -> tuple[list[str], bool, list[str]]:
 
 def install(login: Login, files: Files, report: Report, *, is_new_cluster: bool = False) -> None:
     """Install a member's files. The host checks the result, and reverts a failure."""
-    login.run("petcd install -" + " --new-cluster" * is_new_cluster, _archive(files), report)
+    flag = " --new-cluster" if is_new_cluster else ""
+    login.run(f"petcd install -{flag}", _archive(files), report)
 
 
 def export(login: Login) -> dict[str, bytes]:

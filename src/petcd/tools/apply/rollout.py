@@ -183,7 +183,6 @@ class _Rollout:
             case Action.PACKAGE:
                 assert self.options.package, step
                 self.options.package.install(login)
-                del site.versions[target.host]
             case Action.INSTALL:
                 remote.install(login, site.files[target], self._progress)
             case Action.CREATE:

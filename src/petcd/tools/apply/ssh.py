@@ -98,7 +98,8 @@ class Login:
 
     @contextlib.contextmanager
     def _started(self, script: str) -> Iterator["subprocess.Popen[bytes]"]:
-        options = [*_OPTIONS, "RemoteCommand=none", *["BatchMode=yes"] * (not self.may_prompt)]
+        options = [*_OPTIONS, "RemoteCommand=none"]
+        options += [] if self.may_prompt else ["BatchMode=yes"]
         words = ["ssh", "-T", *(f"-o{each}" for each in options)]
         words += ["-l", self.user] if self.user else []
         words += ["--", self.host, shlex.join(["sh", "-c", _AS_ROOT, _PREAMBLE + script])]

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from petcd.tools import ToolError
 from petcd.tools.apply import remote
 from petcd.tools.apply.ordering import Action, Listed, Program, State, Step, Target
-from petcd.tools.apply.packages import Comparison, Package
+from petcd.tools.apply.packages import Package
 from petcd.tools.apply.remote import Status
 from petcd.tools.apply.ssh import Login, Unreachable
 from petcd.tools.cluster_files.description import Description, member_files
@@ -44,7 +44,6 @@ class Site:
         files: What each member's host gets. A later edit of the directory does not change it.
         statuses: What `read` has found.
         unreachable: The reason for each host that the rollout skips.
-        versions: The hosts whose package has been compared.
     """
 
     def __init__(self, folder: Folder, description: Description, login: Login) -> None:
@@ -58,7 +57,6 @@ class Site:
         self.files = {each: member_files(folder, each.name) | stamp for each in self.members}
         self.statuses: dict[Target, Status] = {}
         self.unreachable: dict[str, str] = {}
-        self.versions: dict[str, Comparison] = {}
         self._locks: dict[str, Callable[[], bool]] = {}
 
     def login(self, target: Target) -> Login:
@@ -159,9 +157,7 @@ class Site:
         return replace(state, differs=bool(changes) or not is_current, restarts=restarts)
 
     def _needs(self, package: Package, target: Target, result: Survey) -> bool:
-        if target.host not in self.versions:
-            self.versions[target.host] = package.compare(self.login(target))
-        old, new, is_downgrade = self.versions[target.host]
+        old, new, is_downgrade = package.compare(self.login(target))
         if is_downgrade and self.statuses[target].is_serving:
             raise ToolError(
                 f"{target.host} runs petcd {old}, which is newer than {package.path}; pass the "

@@ -44,6 +44,16 @@ from petcd.tools.cluster_files.settings_file import SettingsFile, listed
 
 ROOT_PASSWORD = "root-password"
 SHELL_FILE = "etcdctl.env"
+_RELOCATION = b"""# In Bash and Zsh, follow the directory if it has been moved or copied.
+case ${BASH_SOURCE:-$0} in *etcdctl.env)
+    petcd_dir=$(cd -- "$(dirname -- "${BASH_SOURCE:-$0}")" >/dev/null && pwd)
+    if [ -e "$petcd_dir/clients/root.pem" ]; then
+        ETCDCTL_CACERT=$petcd_dir/ca.pem ETCDCTL_CERT=$petcd_dir/clients/root.pem
+        ETCDCTL_KEY=$ETCDCTL_CERT
+    fi
+    unset petcd_dir
+esac
+"""
 _BOOTSTRAP = ("initial-cluster", "initial-cluster-state", "bootstrap-expect")
 _NOT_SHARED = (
     *("name", "data-dir", "wal-dir", "advertise-client-urls", "initial-advertise-peer-urls"),
@@ -192,7 +202,7 @@ def update_copies(folder: Folder) -> None:
                 folder.write(f"members/{name}/{secret}", read(folder.at(secret)))
     urls = [url for values in known.values() for url in listed(values["advertise-client-urls"])]
     text = shell_file(urls, folder.at("ca.pem"), folder.at("clients/root.pem"))
-    replace(folder, written=[]).write(SHELL_FILE, text)
+    replace(folder, written=[]).write(SHELL_FILE, text + _RELOCATION)
 
 
 def check_keeps_keys(new: str, old: str) -> None:

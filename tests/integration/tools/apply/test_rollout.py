@@ -187,6 +187,15 @@ def test_a_dead_host_is_skipped_replaced_and_cleaned_on_its_return(hosts: Hosts)
     assert hosts.voters == set(hosts.files) == {"h1", "h2", "h4"}
 
 
+@pytest.mark.parametrize("words", ["--rebuild h1", "--member m2=h2"])
+def test_a_refused_retirement_can_be_taken_back(hosts: Hosts, words: str) -> None:
+    hosts.down.add("h3")
+    hosts.run("init --retire m2")
+    assert "would cost the cluster its quorum" in hosts.run("apply --yes", 1)
+    hosts.down.clear()
+    assert "remove" not in hosts.change(words) and len(hosts.voters) == 3
+
+
 def test_a_retirement_follows_in_the_run_that_brings_the_quorum_back(hosts: Hosts) -> None:
     voters, hosts.voters = hosts.voters, set()
     hosts.after_install = lambda: hosts.voters.update(voters)
