@@ -96,7 +96,7 @@ def comparison(found: list[Difference]) -> str:
 
 
 def _flattened(values: Mapping[str, Any], prefix: str = "") -> dict[str, str]:
-    found = {}
+    found: dict[str, str] = {}
     for key, value in values.items():
         if isinstance(value, dict):
             found |= _flattened(value, f"{prefix}{key}.")
