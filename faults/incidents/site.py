@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from testkit.hosts.host import Host
-from testkit.hosts.manual import printed_commands
 from testkit.hosts.production import ProductionCluster
 from testkit.polling import wait_until
 from testkit.servers import ROOT
@@ -83,9 +82,7 @@ class Site:
         """Create the cluster, and save its state."""
         for node in self.nodes:
             node.run("create_volume data; create_volume backup; mkdir /backup/daily")
-        for command in printed_commands(self.admin.run(_INIT)):
-            if "petcd doctor" not in command:  # Only a trial judges doctor.
-                self._cluster.operator.run(command)
+        self._cluster.install(_INIT)
         self._cluster.wait_until_healthy()
         self.admin.run("retry etcdctl put marker $MARKER; cp -r petcd-tls /mnt/original")
         at_once(lambda node: node.run("save"), [*self.nodes, self.admin])

@@ -3,7 +3,7 @@
 import re
 import time
 
-from faults.lifecycle import operations, verdict
+from faults.lifecycle import admin, operations, verdict
 from faults.lifecycle.site import BACKUP_VOLUME, DATA_VOLUME, LOAD_INTERVAL_S, Site, substituted
 from testkit.hosts import manual
 from testkit.hosts.host import Host
@@ -59,10 +59,11 @@ def replace_machine(site: Site) -> None:
 
 
 def _reinstall(site: Site, name: str) -> None:
-    """The operator first pastes the command that once created the cluster, which must fail."""
-    line = site.install_line(name)
-    site.expect_refusal(site.operator, f"{line} --new-cluster", "without --new-cluster")
-    site.run(site.operator, line)
+    """The operator first tries to create a cluster on the empty host, which must fail."""
+    if site.has_package(site.members[name]):
+        line = f"{site.install_line(name)} --new-cluster"
+        site.expect_refusal(site.operator, line, "without --new-cluster")
+    admin.follow(site, "Replace a host", limit=1)
 
 
 def move_to_another_address(site: Site) -> None:
@@ -73,10 +74,10 @@ def move_to_another_address(site: Site) -> None:
     [name] = site.pick()
     dead = site.members.pop(name)
     dead.power_off()
-    [block] = manual.blocks("Retire a host")
-    output = site.run(site.operator, substituted(block.script, {"m4": name}))
-    site.run_printed(manual.printed_commands(output.partition("if the host of")[0]))
-    operations.add_member(site, new)
+    [describe] = re.findall(r"`(petcd init .*?)`", manual.section("Replace a host"))
+    names = {"m4=10.0.0.4": operations.new_member(site, new), "--retire m3": f"--retire {name}"}
+    site.run(site.operator, substituted(describe, names))
+    admin.follow(site, "Replace a host", limit=1)
     site.replace_machine(dead)
 
 
@@ -88,7 +89,7 @@ def lose_quorum(site: Site, *, replaces_first: bool = False) -> None:
         site.members[name].power_off()
     survivors = [name for name in site.members if name not in lost]
     if replaces_first:
-        _replace_all(site, lost)
+        admin.expect_failure(site, _replace_all(site, lost), "has no quorum", "petcd recover")
     recover, join = manual.blocks("Recover from a lost quorum")
     chosen = site.rng.choice(survivors)
     ended = site.attempt(site.members[chosen], recover.script)
@@ -97,7 +98,7 @@ def lose_quorum(site: Site, *, replaces_first: bool = False) -> None:
         assert better, ended.stdout
         site.run_block(recover, chosen=(chosen := better[1]))
     if not replaces_first:
-        _replace_all(site, lost)
+        admin.apply(site, _replace_all(site, lost))
     site.run_block(join, chosen=chosen)
 
 
@@ -111,15 +112,38 @@ def lose_all_machines(site: Site) -> None:
     assert not verdict.backup_problems(site, site.members[site.pick()[0]])
     for host in site.members.values():
         host.power_off()
-    _replace_all(site, list(site.members))
+    _expect_no_new_cluster(site, _replace_all(site, list(site.members)))
     operations.restore(site)
     site.cluster.start_load("app", LOAD_INTERVAL_S)
 
 
-def _replace_all(site: Site, names: list[str]) -> None:
+def lose_all_machines_and_backups(site: Site) -> None:
+    """Only a backup at another site survives, so no host shows that a cluster has existed."""
+    site.cluster.stop_load()
+    source, backup_dir = site.members[site.pick()[0]], site.layout.backup_dir
+    assert not verdict.backup_problems(site, source)
+    source.run(f"systemctl stop etcd; rm -rf /mnt/other-site; cp -a {backup_dir} /mnt/other-site")
+    for host in site.members.values():
+        host.power_off()
+    command = _replace_all(site, list(site.members))
+    for directory in "first-copy", "petcd-tls":
+        _expect_no_new_cluster(site, f"{command} {directory}")
+    source.run(f"cp -a /mnt/other-site/. {backup_dir}")
+    operations.restore(site)
+    site.cluster.start_load("app", LOAD_INTERVAL_S)
+
+
+def _expect_no_new_cluster(site: Site, command: str) -> None:
+    admin.expect_failure(site, command, "not creating an empty cluster", "petcd backup restore")
+    for name in site.members:
+        assert site.unit(name, "ActiveState") != "active", f"{name} serves without its data"
+
+
+def _replace_all(site: Site, names: list[str]) -> str:
+    """Provides new machines, and returns the manual's command that installs them."""
     for name in names:
         site.replace_machine(site.members[name])
-        site.run(site.operator, site.install_line(name))
+    return admin.commands("Replace a host", limit=1)[0]
 
 
 # -- volumes ---------------------------------------------------------------------------------------
@@ -143,6 +167,7 @@ def unlist_volumes(site: Site) -> None:
     for host in site.members.values():
         _unlist(site, host)
     site.wait_for_status(list(site.members), "^joining: ")
+    admin.expect_failure(site, admin.APPLY)
     time.sleep(_NO_CLUSTER_S)
     for name in site.members:
         assert site.unit(name, "ActiveState") == "activating", f"{name} serves without its data"
@@ -191,8 +216,7 @@ def boot_without_quorum(site: Site) -> None:
 
 def set_bad_value(site: Site) -> None:
     """`petcd init` rejects the value. On a host, the value makes the unit fail with the cause."""
-    [block], [name] = manual.blocks("Change a setting"), site.pick()
-    script = substituted(block.script, {"backup-retention=7d": "quota-backend-bytes=8GB"})
+    [name], script = site.pick(), admin.setting_command("quota-backend-bytes=8GB")
     site.expect_refusal(site.operator, script, "the member would not start")
     host, path = site.members[name], f"/etc/etcd/{name}/etcd.yaml"
     site.run(host, f"echo quota-backend-bytes: 8GB >> {path}")

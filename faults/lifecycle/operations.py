@@ -1,11 +1,10 @@
 """The planned operations of "Run in production". Each step begins with a healthy cluster."""
 
 from devtools.packaging.development import next_deb
+from faults.lifecycle import admin, exposure
 from faults.lifecycle.site import Site
 from testkit.hosts import manual
 from testkit.hosts.host import Host
-
-_CURL = "curl -fsS -o /dev/null --cacert petcd-tls/ca.pem --cert"
 
 
 def connect(site: Site) -> None:
@@ -13,21 +12,10 @@ def connect(site: Site) -> None:
 
 
 def change_setting(site: Site) -> None:
-    """Changes a setting of all members. While a member is down, no other member restarts."""
-    value, before = f"{site.rng.randrange(8, 10_000)}d", _starts(site)
-    [block] = manual.blocks("Change a setting")
-    commands = manual.printed_commands(site.run(site.operator, block.script.replace("7d", value)))
-    stopped, other = site.pick(2)
-    site.run(site.members[stopped], "systemctl stop etcd")
-    site.expect_refusal(site.operator, site.install_line(other), "cost the cluster its quorum")
-    site.members[other].filter_packets("input tcp dport 2379 reject with tcp reset")
-    site.expect_refusal(site.operator, site.install_line(other), "cost the cluster its quorum")
-    site.members[other].filter_packets()
-    assert _starts(site)[other] == before[other], f"{other} has restarted without a quorum"
-    site.run(site.members[stopped], "systemctl start etcd")
-    site.run_printed(commands)
+    value, before = f"{site.rng.randrange(8, 10_000)}d", site.starts()
+    admin.follow(site, "Change a setting", {"7d": value})
     site.shared_settings["backup-retention"] = value
-    assert not before.items() & _starts(site).items(), "a member has not restarted"
+    assert not before.items() & site.starts().items(), "a member has not restarted"
 
 
 def edit_settings(site: Site) -> None:
@@ -36,38 +24,88 @@ def edit_settings(site: Site) -> None:
     host, lines = site.members[name], ["backup-snapshot-interval: 6h", "snapshot-count: 5000"]
     site.run(host, f"echo {lines[0]} >> /etc/etcd/{name}/etcd.yaml")
     site.run(site.operator, f"echo {lines[1]} >> petcd-tls/members/{name}/etcd.yaml")
-    site.run(site.operator, site.install_line(name))
+    admin.apply(site)
     site.settings[host.name] = lines
 
 
 def renew_certificates(site: Site) -> None:
-    before, old = _starts(site), site.operator.run("cat petcd-tls/members/*/server.pem")
-    site.follow("Renew certificates")
+    before, old = site.starts(), site.operator.run("cat petcd-tls/members/*/server.pem")
+    admin.follow(site, "Renew certificates")
     assert old != site.operator.run("cat petcd-tls/members/*/server.pem"), "nothing was renewed"
-    _check_certificates(site)
-    assert site.interruptions or before == _starts(site), "a member has restarted"
+    check_certificates(site)
+    assert site.interruptions or before == site.starts(), "a member has restarted"
 
 
 def rotate_ca(site: Site) -> None:
     site.operator.run("rm -rf old; cp -a petcd-tls old")
-    for block in manual.blocks("Rotate the CA"):
-        site.run_block(block)
-        _check_certificates(site)
+    _replace_ca(site, admin.commands("Rotate the CA", limit=4))
+    _expect_rejection(site, "old/clients/app.pem")
+    site.expect_refusal(site.operator, site.install_line(site.pick()[0], "old"), "outdated")
+
+
+def _replace_ca(site: Site, commands: list[str]) -> None:
+    for command in commands:
+        admin.run(site, command)
+        if command.startswith(admin.APPLY):
+            check_certificates(site)
+
+
+def _expect_rejection(site: Site, pair: str) -> None:
+    site.operator.run(f"test -s {pair}")
     for host in site.members.values():
-        site.operator.wait_for(f"! {_CURL} old/clients/app.pem https://{host.address}:2379/version")
-    outdated = site.install_line(*site.pick()).replace("/petcd-tls/", "/old/")
-    site.expect_refusal(site.operator, outdated, "would reject the certificates")
+        site.operator.run(site.curl(host, "version"))
+        site.operator.wait_for(f"! {site.curl(host, 'version', pair)}")
 
 
-def _check_certificates(site: Site) -> None:
+def rebuild_commands(site: Site) -> list[str]:
+    address = site.members[site.pick()[0]].address
+    return admin.commands("Rebuild a lost directory", {"10.0.0.1": address}, limit=6)
+
+
+def rebuild_lost_directory(site: Site) -> None:
+    """The new directory has new CAs, and the same members, settings and backup key."""
+    site.run(site.operator, "rm -rf old; mv petcd-tls old")
+    _replace_ca(site, rebuild_commands(site))
+    site.run(site.operator, "cmp {old,petcd-tls}/backup.key")
+    _expect_rejection(site, "old/clients/root.pem")
+    admin.expect_refusal(site, f"{admin.APPLY} old", "is outdated|has diverged")
+    _replace_password(site, site.operator.run("cat old/root-password").strip())
+
+
+def respond_to_stolen_host(site: Site) -> None:
+    """Afterwards, the host's keys open neither port of any member, nor the latest backup."""
+    [name] = site.pick()
+    stolen = site.members.pop(name)
+    stolen.run(f"rm -rf /mnt/stolen; cp -r /etc/etcd/{name} /mnt/stolen")
+    stolen.power_off()
+    requests = [
+        f"curl -sSk -m 30 --cert /mnt/stolen/{pair} https://{host.address}:{port}/version"
+        for host in site.members.values()
+        for pair, port in (("root.pem", 2379), ("peer.pem", 2380))
+    ]
+    site.run(site.operator, "\n".join(requests))
+    before = site.starts()
+    _replace_ca(site, admin.commands("Respond to a stolen host", {"m3": name}, limit=6))
+    assert not before.items() & site.starts().items(), "a member has kept its connections"
+    for request in requests:
+        site.expect_refusal(site.operator, request, "curl: ")
+    restore_file = "rm -f new.db; petcd backup restore --snapshot new.db"
+    host = site.members[site.pick()[0]]
+    host.wait_for(f"if {restore_file} --key-file /mnt/stolen/backup.key; then sleep 3; false; fi")
+    site.run(host, restore_file)
+    site.replace_machine(stolen)
+    add_host(site)
+    reset_root_password(site)
+
+
+def check_certificates(site: Site) -> None:
     """Waits until every member presents its certificate from the admin machine."""
     for name, host in site.members.items():
         site.operator.wait_for(
             f"line=$(grep -m1 -A1 'BEGIN CERT' petcd-tls/members/{name}/server.pem | tail -1)\n"
-            f"{_CURL} petcd-tls/clients/app.pem -w '%{{certs}}' https://{host.address}:2379/version"
-            ' | grep -F -- "$line"'
+            + site.curl(host, "version", "petcd-tls/clients/app.pem")
+            + """ -w '%{certs}' | grep -F -- "$line\""""
         )
-    site.restart_load()
 
 
 def add_host(site: Site) -> None:
@@ -75,14 +113,15 @@ def add_host(site: Site) -> None:
     if len(site.members) == len(site.cluster.hosts):
         retire_host(site)
     free = [host for host in site.cluster.hosts.values() if host not in site.members.values()]
-    add_member(site, site.rng.choice(free))
+    admin.follow(site, "Add a host", {"m4=10.0.0.4": new_member(site, site.rng.choice(free))})
 
 
-def add_member(site: Site, host: Host) -> None:
+def new_member(site: Site, host: Host) -> str:
+    """Prepares a host for the next member, and returns its NAME=ADDRESS."""
     site.last_number += 1
     site.prepare(host)
-    site.follow("Add a host", {"m4=10.0.0.4": f"m{site.last_number}={host.address}"})
     site.members[f"m{site.last_number}"] = host
+    return f"m{site.last_number}={host.address}"
 
 
 def retire_host(site: Site) -> None:
@@ -90,22 +129,23 @@ def retire_host(site: Site) -> None:
     if len(site.members) == 3:
         add_host(site)
     [name] = site.pick()
-    host = site.members.pop(name)
+    host = site.retired[name] = site.members.pop(name)
     site.settings.pop(host.name, None)
-    site.follow("Retire a host", {"m4": name})
+    admin.follow(site, "Retire a host", {"m4": name})
+    assert not (found := exposure.problems(site)), found  # The reboot would empty /run.
     host.reboot()
     assert host.run("systemctl show -P ActiveState etcd") == "inactive\n", f"{name} runs again"
-    site.expect_refusal(host, "systemctl start etcd || systemctl status etcd", "has removed")
+    host.attempt("timeout 20 systemctl start etcd")
+    assert host.attempt("systemctl is-active etcd").returncode, f"{name} can be started again"
+    host.run("systemctl stop etcd")
 
 
 def upgrade(site: Site) -> None:
     """Installs a package with a higher version on every machine."""
-    site.package, before = next_deb(site.package), _starts(site)
-    for host in site.members.values():
-        site.deliver(host)
-    site.follow("Upgrade")
-    site.install_package(site.operator)
-    assert not before.items() & _starts(site).items(), "a member has not restarted"
+    site.package, before = next_deb(site.package), site.starts()
+    site.deliver(site.operator)
+    admin.follow(site, "Upgrade")
+    assert not before.items() & site.starts().items(), "a member has not restarted"
 
 
 def restore(site: Site) -> None:
@@ -125,12 +165,11 @@ def _last_revision(site: Site, host: Host) -> int:
 
 def reset_root_password(site: Site) -> None:
     old = site.operator.run("cat petcd-tls/root-password; rm petcd-tls/root-password").strip()
-    site.follow("Reset the root password")
+    _replace_password(site, old)
+
+
+def _replace_password(site: Site, old: str) -> None:
+    site.run_block(manual.blocks("Reset the root password")[0])
     log_in = ". petcd-tls/etcdctl.env; etcdctl user list --user root:"
     site.run(site.operator, f"{log_in}$(cat petcd-tls/root-password)")
     site.expect_refusal(site.operator, log_in + old, "authentication failed")
-
-
-def _starts(site: Site) -> dict[str, str]:
-    """Returns an ID of each member's current start."""
-    return {name: site.unit(name, "InvocationID") for name in site.members}

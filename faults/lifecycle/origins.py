@@ -3,43 +3,77 @@
 import re
 from pathlib import Path
 
+from faults.lifecycle import admin, exposure
 from faults.lifecycle.site import DATA_VOLUME, LOAD_INTERVAL_S, Site
 from testkit.hosts import manual
 from testkit.hosts.image import DEBIAN_ETCD
 
 SETTINGS = "/etc/etcd/etcd.conf"
+_MEMBERS = "--member m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3"
+_KEEP_COPY = "cp -a petcd-tls first-copy"
 
 
 def install(site: Site) -> None:
-    """Leads from empty hosts to the production cluster."""
-    site.install_package(site.operator)
-    for host in site.members.values():
-        site.prepare(host)
+    """Leads from empty hosts to the production cluster, with two commands."""
+    site.prepare_all()
+    has_petcd = not site.operator.attempt("command -v petcd").returncode
+    (site.deliver if has_petcd else site.install_package)(site.operator)
     flags = site.layout.backup_dir + f" --data-dir {DATA_VOLUME}" * site.layout.has_data_volume
-    site.run_block(manual.blocks("Install a cluster")[1], {"/var/backups/etcd": flags})
+    describe, apply = admin.commands("Install a cluster", {"/var/backups/etcd": flags})
+    site.run(site.operator, describe)
+    site.run(site.operator, _KEEP_COPY)
+    admin.apply(site, apply)
+    _start_application(site)
+
+
+def _start_application(site: Site) -> None:
     site.run_block(manual.blocks("Connect")[1])
     site.cluster.start_load("app", LOAD_INTERVAL_S)
 
 
-def upgrade_release(site: Site) -> None:
+def upgrade_from_0_5(site: Site) -> None:
+    """Upgrades a production cluster that 0.5.0's own printed commands have created."""
+    site.prepare_all()
+    site.quota = 2**30
+    flags = f"--backup-dir {site.layout.backup_dir} --set quota-backend-bytes={site.quota}"
+    output = site.run(site.operator, f"petcd init {_MEMBERS} {flags}")
+    _paste(site, output, "petcd install")
+    _start_application(site)
+    site.run(site.operator, _KEEP_COPY)
+    exposure.remember_secrets(site)
+    site.deliver(site.operator)
+    admin.follow(site, "Upgrade")
+
+
+def _paste(site: Site, output: str, word: str) -> None:
+    """Runs those printed commands of an earlier release that contain `word`."""
+    with site.root_login(*site.members.values()):
+        for command in manual.printed_commands(output):
+            if word in command:
+                site.run(site.operator, command)
+
+
+def upgrade_from_0_4(site: Site) -> None:
     """Upgrades the TLS cluster of 0.4.0's manual, and adds the production setup."""
-    members = ",".join(f"{name}={host.address}" for name, host in site.members.items())
-    output = site.run(site.operator, f"petcd init --member {members}")
-    site.run_printed([line for line in manual.printed_commands(output) if "scp " in line])
+    site.prepare_all()
+    _paste(site, site.run(site.operator, f"petcd init {_MEMBERS}"), "scp ")
     for name, host in site.members.items():
         host.write(SETTINGS, f'ETCD_CONFIG_FILE="/etc/etcd/{name}/etcd.yaml"\n')
         site.run(host, "chown -R etcd: /etc/etcd; systemctl enable --now --no-block etcd")
     site.cluster.start_load("root", LOAD_INTERVAL_S)
     for host in site.members.values():
         host.wait_for("systemctl is-active etcd")
-        site.deliver(host)
-
-    upgrade, setup, authentication = manual.blocks("Add the production setup to a TLS cluster")
-    site.run_block(upgrade)
+    for host in site.members.values():
+        site.install_package(host)
+        site.run(host, "systemctl start etcd")
     site.install_package(site.operator)
-    site.run_block(setup)
+
+    heading = "Add the production setup to a TLS cluster"
+    describe, apply, *authentication = admin.commands(heading, limit=6)
+    site.run(site.operator, describe)
+    admin.apply(site, apply)
     site.run_block(manual.blocks("Connect")[1])
-    site.run_block(authentication)
+    site.run(site.operator, "\n".join(authentication))
     site.cluster.stop_load()
     site.cluster.start_load("app", LOAD_INTERVAL_S)
 

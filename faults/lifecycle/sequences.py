@@ -4,20 +4,22 @@ import contextlib
 import random
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from devtools.packaging.development import released_deb
-from faults.lifecycle import failures, operations, origins, verdict
-from faults.lifecycle.site import Layout, Site
+from faults.lifecycle import admin, failures, mistakes, operations, origins, verdict, without_apply
+from faults.lifecycle.site import Layout, Site, Step
 from testkit.hosts.image import CommandFailed
 from testkit.hosts.production import production_hosts
 
-Step = Callable[[Site], None]
-RELEASE = ("0.4.0", "c797d4ab")
-RANDOM_STEPS = 3
-INTERRUPTIONS = 0.15
+RELEASES: dict[Step, tuple[str, str]] = {
+    origins.upgrade_from_0_4: ("0.4.0", "c797d4ab"),
+    origins.upgrade_from_0_5: ("0.5.0", "bd948adc"),
+}
+RANDOM_STEPS = 2
+INTERRUPTIONS = 0.1
 
 
 class Sequence(NamedTuple):
@@ -34,6 +36,7 @@ class Sequence(NamedTuple):
 
 
 _PLAIN, _VOLUMES = Layout(), Layout(has_data_volume=True, has_shared_backup=True)
+_ROLLOUTS = (origins.install, operations.retire_host, operations.rotate_ca, operations.upgrade)
 NAMED = {
     "operations": Sequence(
         _PLAIN,
@@ -55,7 +58,7 @@ NAMED = {
         _PLAIN,
         (
             *(origins.install, failures.lose_quorum, operations.restore),
-            failures.lose_quorum_and_replace_first,
+            *(failures.lose_quorum_and_replace_first, failures.lose_all_machines_and_backups),
         ),
     ),
     "unit": Sequence(
@@ -73,10 +76,32 @@ NAMED = {
             failures.lose_all_machines,
         ),
     ),
-    "release": Sequence(
+    "mistakes": Sequence(
         _PLAIN,
         (
-            *(origins.upgrade_release, operations.renew_certificates, failures.replace_machine),
+            *(origins.install, mistakes.omit_confirmation, mistakes.set_every_wrong_value),
+            *(without_apply.install_while_member_is_down, without_apply.install_in_parallel),
+        ),
+    ),
+    "interruptions": Sequence(_PLAIN, tuple(map(mistakes.interrupted, _ROLLOUTS)), is_bare=True),
+    "keys": Sequence(
+        _PLAIN,
+        (
+            *(origins.install, operations.edit_settings, operations.rebuild_lost_directory),
+            operations.respond_to_stolen_host,
+        ),
+    ),
+    "from-0.5": Sequence(
+        _PLAIN,
+        (
+            *(origins.upgrade_from_0_5, mistakes.apply_stale_copy),
+            *(without_apply.paste_lines_of_0_5, failures.replace_machine, operations.retire_host),
+        ),
+    ),
+    "from-0.4": Sequence(
+        _PLAIN,
+        (
+            *(origins.upgrade_from_0_4, operations.renew_certificates, failures.replace_machine),
             *(failures.cut_power, operations.add_host, operations.rotate_ca, operations.restore),
         ),
     ),
@@ -88,20 +113,30 @@ _ANYWHERE = (
     *(operations.restore, operations.reset_root_password, failures.delete_data),
     *(failures.replace_machine, failures.move_to_another_address, failures.lose_quorum),
     *(failures.lose_quorum_and_replace_first, failures.boot_without_quorum, failures.set_bad_value),
-    failures.harden_without_backup_directory,
+    *(failures.harden_without_backup_directory, without_apply.install_while_member_is_down),
+)
+_MISTAKES = (
+    *(mistakes.apply_at_once, mistakes.apply_stale_copy, mistakes.apply_during_rollout),
+    *(mistakes.set_wrong_value, mistakes.lose_file, mistakes.apply_while_host_is_down),
+    mistakes.interrupt_change,
 )
 _ON_DATA_VOLUME = (failures.lose_data_volume, failures.delay_volumes, failures.unlist_volumes)
 _BETWEEN = (failures.reboot, failures.kill, failures.cut_power)
 
 
 def draw(seed: int) -> Sequence:
-    """Returns random steps, each followed by a reboot, a kill or a power cut."""
+    """Returns a mistake and random steps, each followed by a reboot, a kill or a power cut.
+
+    Consecutive seeds have different mistakes, so that a short range has all of them.
+    """
     rng = random.Random(seed)
     layout = Layout(rng.random() < 0.5, rng.random() < 0.5)
     choices: list[Step] = [*_ANYWHERE, *_ON_DATA_VOLUME * layout.has_data_volume]
     choices += [failures.lose_all_machines] * layout.has_shared_backup
     steps: list[Step] = [origins.install]
-    for step in rng.sample(choices, RANDOM_STEPS):
+    drawn = rng.sample(choices, RANDOM_STEPS)
+    drawn.insert(rng.randint(0, RANDOM_STEPS), _MISTAKES[seed % len(_MISTAKES)])
+    for step in drawn:
         steps += [step, rng.choice(_BETWEEN)]
     return Sequence(layout, tuple(steps), interruptions=INTERRUPTIONS)
 
@@ -110,8 +145,8 @@ def draw(seed: int) -> Sequence:
 def running_site(name: str, sequence: Sequence, deb: Path, logs: Path) -> Iterator[Site]:
     """Boots a sequence's hosts. `logs` gets the transcript, and finally each host's journal."""
     preinstalled = None if sequence.is_bare else deb
-    if origins.upgrade_release in sequence.steps:
-        preinstalled = released_deb(*RELEASE)
+    if release := RELEASES.get(sequence.steps[0]):
+        preinstalled = released_deb(*release)
     logs.mkdir(parents=True, exist_ok=True)
     with (
         tempfile.TemporaryDirectory(prefix="petcd-lifecycle-") as directory,
@@ -119,7 +154,7 @@ def running_site(name: str, sequence: Sequence, deb: Path, logs: Path) -> Iterat
         (logs / "transcript").open("w") as transcript,
     ):
         try:
-            yield Site(cluster, sequence.layout, deb, preinstalled, random.Random(name), transcript)
+            yield Site(cluster, sequence.layout, deb, random.Random(name), transcript)
         finally:
             for host in (*cluster.hosts.values(), cluster.operator):
                 with contextlib.suppress(CommandFailed):
@@ -130,7 +165,7 @@ def running_site(name: str, sequence: Sequence, deb: Path, logs: Path) -> Iterat
 def run_steps(site: Site, sequence: Sequence) -> list[str]:
     """Runs the steps and stops the load. Returns the problems, up to the first step with any."""
     for step in sequence.steps:
-        site.note(f"==== {step.__name__}")
+        site.note(f"==== {step.__name__} (CPU time so far: {site.cluster.cpu_s():.0f} s)")
         try:
             step(site)
             site.cluster.wait_until_healthy()
@@ -141,5 +176,7 @@ def run_steps(site: Site, sequence: Sequence) -> list[str]:
         if found:
             return [f"{step.__name__}: {text}" for text in found]
         site.interruptions = sequence.interruptions
+    if site.is_production:
+        admin.expect_no_change(site)
     site.cluster.stop_load()
     return verdict.problems(site)

@@ -1,10 +1,11 @@
-"""The hosts of one sequence, and an operator who follows the manual on them."""
+"""The hosts of one sequence, and the state that they should have."""
 
+import contextlib
 import random
 import re
 import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, TextIO
@@ -19,6 +20,16 @@ DATA_VOLUME = "/data/etcd"
 BACKUP_VOLUME = "/backup"
 LOAD_INTERVAL_S = 1.0
 _LONG_TIMEOUTS = "export ETCDCTL_{COMMAND,DIAL}_TIMEOUT=30s\n"  # for a busy machine
+SSH_ONLY_GID = 2222
+"""The admin machine's firewall lets the processes of this group connect only to port 22."""
+_ROOT_KEYS, _ADMIN_KEYS = "/root/.ssh/authorized_keys", "/home/admin/.ssh/authorized_keys"
+_SUDO_LOGIN_ONLY = f"""
+useradd --create-home admin; echo 'admin ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/admin
+install -D -m 644 {_ROOT_KEYS} {_ADMIN_KEYS}; rm -r /root/.ssh/*
+"""
+_NO_APT_LISTS = "rm -rf /var/lib/apt/lists/*"  # apt would parse them for seconds.
+
+Step = Callable[["Site"], None]
 
 
 class Layout(NamedTuple):
@@ -38,25 +49,28 @@ class Site:
 
     Attributes:
         package: The package that the hosts should have.
-        preinstalled: The package that a new machine has, if any.
-        interruptions: The probability of a reboot or a kill before a printed command.
+        interruptions: The probability of an interruption at each step of a rollout.
         volumes: The volumes of each prepared host, by hostname and mount point.
-        settings: The lines that each member's etcd.yaml must have, as regular expressions.
+        settings: The lines that each member's etcd.yaml must have.
+        quota: The quota that each member must run with, if one was set.
+        retired: The former host of each retired member.
+        secrets: A part of each key and password that the directory has ever had.
     """
 
     cluster: ProductionCluster
     layout: Layout
     package: Path
-    preinstalled: Path | None
     rng: random.Random
     transcript: TextIO
     interruptions: float = 0.0
     is_production: bool = True
     last_number: int = 3
-    packages: dict[str, Path] = field(default_factory=dict)
     volumes: dict[str, dict[str, Volume]] = field(default_factory=dict)
     settings: dict[str, list[str]] = field(default_factory=dict)
     shared_settings: dict[str, str] = field(default_factory=dict)
+    quota: int | None = None
+    retired: dict[str, Host] = field(default_factory=dict)
+    secrets: set[str] = field(default_factory=set)
 
     @property
     def members(self) -> dict[str, Host]:
@@ -69,6 +83,15 @@ class Site:
     def pick(self, count: int = 1) -> list[str]:
         """Returns the names of random members."""
         return self.rng.sample(sorted(self.members), count)
+
+    def shuffled(self, texts: Iterable[str]) -> list[str]:
+        return sorted(texts, key=lambda _: self.rng.random())
+
+    @contextlib.contextmanager
+    def interrupting(self, probability: float) -> Iterator[None]:
+        previous, self.interruptions = self.interruptions, probability
+        yield
+        self.interruptions = previous
 
     def note(self, text: str) -> None:
         print(f"{time.strftime('%T')} {text}", file=self.transcript, flush=True)
@@ -86,16 +109,14 @@ class Site:
     def run(self, host: Host, script: str) -> str:
         """Runs a script, and returns its output. Raises CommandFailed.
 
-        As the manual says, `unhealthy cluster` needs a retry. On a busy machine, `petcd doctor` may
-        warn, which is accepted, or time out, which is retried.
+        On a busy machine, `petcd doctor` may warn, which is accepted, or time out, which is
+        retried.
         """
         is_doctor = script.rstrip().endswith("petcd doctor")
 
         def final() -> subprocess.CompletedProcess[str] | None:
             ended = self.attempt(host, script)
-            is_busy = is_doctor and ended.returncode == 2
-            is_early = ended.returncode and "unhealthy cluster" in ended.stdout
-            return None if is_busy or is_early else ended
+            return None if is_doctor and ended.returncode == 2 else ended
 
         ended = wait_until(final, f"this keeps failing: {script}", interval_s=2)
         if ended.returncode and not (
@@ -110,22 +131,13 @@ class Site:
 
     # -- the manual --------------------------------------------------------------------------------
 
-    def follow(self, heading: str, names: Mapping[str, str] = {}, *, chosen: str = "") -> None:
-        """Runs all blocks of a section of "Run in production". See `run_block`."""
-        for block in manual.blocks(heading):
-            self.run_block(block, names, chosen=chosen)
+    def run_block(self, block: manual.Block, *, chosen: str = "") -> None:
+        """Runs a block on the machines that it names.
 
-    def run_block(
-        self, block: manual.Block, names: Mapping[str, str] = {}, *, chosen: str = ""
-    ) -> None:
-        """Runs a block on the machines that it names, and then the commands that it prints.
-
-        `names` replaces the example's names and values. `chosen` is the member whose host the
-        manual singles out.
+        `chosen` is the member whose host the manual singles out.
         """
-        script = substituted(block.script, names)
         if block.where == "On the admin machine":
-            self.run_printed(manual.printed_commands(self.run(self.operator, script)))
+            self.run(self.operator, block.script)
             return
         for name in {
             "On any host": self.pick(),
@@ -133,54 +145,68 @@ class Site:
             "On the surviving host": [chosen],
             "On each other host": [name for name in self.members if name != chosen],
             "On each host": list(self.members),
-            "On each host, one at a time": list(self.members),
         }[block.where]:
-            self.run(self.members[name], script)
+            self.run(self.members[name], block.script)
 
-    def run_printed(self, commands: list[str]) -> None:
-        for command in commands:
-            if self.rng.random() < self.interruptions:
-                self.rng.choice([self.reboot, self.cut_power, self.kill])(self.pick())
-            self.run(self.operator, command)
+    def install_line(self, name: str, directory: str = "petcd-tls") -> str:
+        """Returns the admin machine's command that installs a member without `petcd apply`."""
+        address = self.members[name].address
+        return f"tar -C {directory}/members/{name} -c . | ssh {address} sudo petcd install -"
 
-    def install_line(self, name: str) -> str:
-        """Returns a member's line of `petcd init --commands`."""
-        [block] = manual.blocks("Replace a host")
-        commands = manual.printed_commands(self.run(self.operator, block.script))
-        [line] = [command for command in commands if command.endswith(f"/{name}")]
-        return line
+    def curl(self, host: Host, path: str, pair: str = "petcd-tls/clients/root.pem") -> str:
+        """Returns the admin machine's command for one request, which costs less than etcdctl."""
+        url = f"https://{host.address}:2379/{path}"
+        return f"curl -sS --fail-with-body -m 30 --cacert petcd-tls/ca.pem --cert {pair} {url}"
 
     # -- the environment ---------------------------------------------------------------------------
 
     def deliver(self, host: Host) -> None:
         """Puts the package into root's home directory, where the manual expects it."""
-        host.run("rm -rf petcd_*.deb /var/lib/apt/lists/*")  # apt would parse them for seconds.
+        host.run(f"rm -f petcd_*.deb; {_NO_APT_LISTS}")
         host.copy(self.package, "/root")
-        self.packages[host.name] = self.package
+
+    def has_package(self, host: Host) -> bool:
+        version = self.operator.run("dpkg-deb --show petcd_*.deb")
+        return host.attempt("dpkg-query --show petcd").stdout == version
 
     def install_package(self, host: Host) -> str:
-        """Installs the package unless the host has it, and returns apt's output."""
-        if self.packages.get(host.name, self.preinstalled) == self.package:
-            return ""
+        """Installs the package by hand, and returns apt's output."""
         self.deliver(host)
-        return self.run(host, manual.blocks("Install a cluster")[0].script)
+        return self.run(host, manual.blocks("Upgrade")[0].script.splitlines()[1])
+
+    def prepare_all(self) -> None:
+        """Prepares the members' hosts, and the admin machine's SSH configuration and firewall."""
+        self.operator.run("echo User admin >> .ssh/config")
+        self.operator.filter_packets(f"output meta skgid {SSH_ONLY_GID} tcp dport != 22 reject")
+        for host in self.members.values():
+            self.prepare(host)
+        self.expect_refusal(self.operator, "ssh root@10.0.0.1 true", "Permission denied")
+
+    @contextlib.contextmanager
+    def root_login(self, *hosts: Host) -> Iterator[None]:
+        """Permits `ssh root@HOST`, which the printed commands of earlier releases need."""
+        for host in hosts:
+            host.run(f"cp {_ADMIN_KEYS} {_ROOT_KEYS}")
+        yield
+        for host in hosts:
+            host.run(f"rm {_ROOT_KEYS}")
 
     def prepare(self, host: Host) -> None:
-        """Gives a host its volumes and the package."""
+        """Gives a host its volumes, and replaces root's SSH login with that of a sudo user."""
         if host.name not in self.volumes:
+            host.run(_SUDO_LOGIN_ONLY + _NO_APT_LISTS)
             volumes = self.volumes[host.name] = {}
             if self.layout.has_data_volume:
                 volumes[DATA_VOLUME] = host.add_volume(DATA_VOLUME)
             if self.layout.has_shared_backup:
                 volumes[BACKUP_VOLUME] = host.add_volume(BACKUP_VOLUME, shared=True)
-        self.install_package(host)
 
     def replace_machine(self, host: Host) -> None:
         self.note(f"{host.name} is a new machine")
         host.replace()
         [forget_key] = re.findall(r"`(ssh-keygen .*?)`", manual.section("Replace a host"))
         self.run(self.operator, substituted(forget_key, {"HOST": host.address}))
-        for known in self.packages, self.volumes, self.settings:
+        for known in self.volumes, self.settings:
             known.pop(host.name, None)
         self.prepare(host)
 
@@ -216,10 +242,9 @@ class Site:
             script = f"systemctl show -P StatusText etcd | tee >(cat >&2) | grep -E '{pattern}'"
             self.note(f"{name}: {self.members[name].wait_for(script).strip()}")
 
-    def restart_load(self) -> None:
-        """Makes the application connect again, with its current files."""
-        self.operator.run("systemctl restart load")
-        self.cluster.wait_for_write()
+    def starts(self) -> dict[str, str]:
+        """Returns an ID of each member's current start."""
+        return {name: self.unit(name, "InvocationID") for name in self.members}
 
 
 def substituted(script: str, names: Mapping[str, str]) -> str:

@@ -4,6 +4,7 @@ import json
 import re
 import time
 
+from faults.lifecycle import exposure
 from faults.lifecycle.site import Site
 from testkit.hosts.host import Host
 from testkit.hosts.production import LOAD_PREFIX
@@ -24,13 +25,12 @@ def problems(site: Site, *, lag_s: float = BACKUP_LAG_S) -> list[str]:
     return [
         *cluster_problems(site),
         *_health_problems(site),
-        *(text for name in site.members for text in _host_problems(site, name)),
         *(text for host in hosts for text in backup_problems(site, host, lag_s)),
     ]
 
 
 def cluster_problems(site: Site) -> list[str]:
-    """Compares the keys and the members with the expected ones."""
+    """Compares the keys, the members and their hosts with the expected ones."""
     found = []
     if lost := site.cluster.lost_writes():
         found.append(f"lost writes: {len(lost)}, from {lost[0]} to {lost[-1]}")
@@ -38,6 +38,11 @@ def cluster_problems(site: Site) -> list[str]:
     names = sorted(each.get("name", "") + " (learner)" * ("isLearner" in each) for each in listed)
     if names != sorted(site.members):
         found.append(f"wrong members: {names} instead of {sorted(site.members)}")
+    for name in site.members:
+        found += _host_problems(site, name)
+    if site.is_production:
+        found += [text for name in site.members for text in _rollout_problems(site, name)]
+        found += exposure.problems(site)
     return found
 
 
@@ -62,6 +67,23 @@ def _host_problems(site: Site, name: str) -> list[str]:
     for line in [*wanted, *site.settings.get(host.name, ())]:
         if line not in re.sub("['\"]", "", host.run(f"cat /etc/etcd/{name}/etcd.yaml")):
             found.append(f"lost setting: {name} lacks {line}")
+    return found
+
+
+def _rollout_problems(site: Site, name: str) -> list[str]:
+    """Compares a host with the admin machine, without asking petcd for the differences."""
+    host, found = site.members[name], []
+    digests = "sha256sum *.pem backup.key"
+    wanted = site.operator.run(f"cd petcd-tls/members/{name}; {digests}")
+    if host.attempt(f"cd /etc/etcd/{name}; {digests}").stdout != wanted:
+        found.append(f"wrong files: {name} has other keys or certificates than the directory")
+    if not site.has_package(host):
+        found.append(f"wrong package: {name} has another version than the admin machine")
+    if site.quota:
+        metrics = site.operator.attempt(site.curl(host, "metrics")).stdout
+        quotas = re.findall(r"(?m)^etcd_server_quota_backend_bytes (\S+)", metrics)
+        if list(map(float, quotas)) != [site.quota]:
+            found.append(f"wrong quota: {name} runs with {quotas} instead of {site.quota}")
     return found
 
 

@@ -8,7 +8,7 @@ Host `hN` has the address 10.0.0.N, and `operator` has 10.0.0.250. Root can log 
 any other. The hosts change nothing on the machine, and reach no address outside their network.
 
 * `network` starts and stops a set of hosts, and `host` controls one host and its volumes.
-* `production` builds the production cluster, with the commands that `manual` finds.
+* `production` builds the production cluster, and `manual` finds the commands of the manual.
 * `image` builds the file system that every host starts from.
 * `keeper` and `boot.sh` create the namespaces, and remove the hosts when their owner exits.
 

@@ -32,6 +32,10 @@ class Host:
             return ""
         return next((pid for pid, text in statuses.items() if "\t1\nNSpgid:" in text), "")
 
+    @property
+    def is_up(self) -> bool:
+        return bool(self._systemd_pid())
+
     def command(self, script: str) -> list[str]:
         """Returns the command line that runs a bash script on the host, as root in /root."""
         pid = self._systemd_pid()

@@ -1,7 +1,7 @@
-"""The cluster of docs/operating/production.md on real hosts, built with that page's commands.
+"""The cluster of docs/operating/production.md on real hosts.
 
     with production_hosts(directory, current_deb()) as cluster:
-        cluster.install("--set snapshot-count=100")
+        cluster.install("petcd init --member m1=h1,m2=h2,m3=h3 --backup-dir /var/backups/etcd")
         cluster.start_load()
         cluster.members["m1"].reboot()
         cluster.wait_until_healthy()
@@ -17,7 +17,6 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from testkit.hosts import manual
 from testkit.hosts.host import TIMEOUT_S, Host
 from testkit.hosts.image import package_layer
 from testkit.hosts.network import OPERATOR, running_hosts
@@ -25,6 +24,8 @@ from testkit.polling import wait_until
 
 LOAD_PREFIX = "/app/load/"
 _CONNECT = ". petcd-tls/etcdctl.env\n"
+_DELIVER = "rm -rf application; cp -r petcd-tls application\n"
+_IS_DELIVERED = "for f in ca.pem clients etcdctl.env; do diff -r {petcd-tls,application}/$f; done"
 
 
 class ProductionCluster:
@@ -35,6 +36,7 @@ class ProductionCluster:
         operator: The admin machine. It has the directory /root/petcd-tls.
         members: The host of each member. A caller that adds or retires members updates this map.
         shared: The directory that every host sees at /mnt.
+        has_load: Whether the application of `start_load` runs.
     """
 
     def __init__(self, hosts: Mapping[str, Host], shared: Path) -> None:
@@ -42,16 +44,11 @@ class ProductionCluster:
         self.operator = hosts[OPERATOR]
         self.members = {f"m{n}": hosts[f"h{n}"] for n in (1, 2, 3)}
         self.shared = shared
+        self.has_load = False
 
-    def install(self, flags: str = "") -> str:
-        """Creates the cluster, with additional `flags` for `petcd init`. Returns all output."""
-        _, describe = manual.blocks("Install a cluster")
-        return self.apply(f"{describe.script.rstrip()} {flags}")
-
-    def apply(self, script: str) -> str:
-        """Runs `petcd init` on the admin machine, and then each command that it prints."""
-        output = self.operator.run(script)
-        return output + "".join(map(self.operator.run, manual.printed_commands(output)))
+    def install(self, init_command: str) -> None:
+        """Creates the cluster that a `petcd init` command describes."""
+        self.operator.run(f"{init_command}; petcd apply --yes")
 
     def admin(self, script: str) -> str:
         """Runs a script on the admin machine, connected as root. Raises CommandFailed."""
@@ -77,15 +74,23 @@ class ProductionCluster:
         """Writes new keys below LOAD_PREFIX until `stop_load`, and waits for the first write."""
         shutil.copy(Path(__file__).with_name("writer.py"), self.shared)
         self.operator.run(
-            "systemd-run --quiet --collect --unit=load --property=Restart=always "
+            f"{_DELIVER}systemd-run --quiet --collect --unit=load --property=Restart=always "
             f"/usr/lib/petcd/bin/python -I /mnt/writer.py {client} {LOAD_PREFIX} {interval_s} "
             "/mnt/acknowledged"
         )
+        self.has_load = True
         self.wait_for_write()
+
+    def update_application(self) -> None:
+        """Gives the application the current endpoints and certificates, if they have changed."""
+        if self.has_load and self.operator.attempt(_IS_DELIVERED).returncode:
+            self.operator.run(f"{_DELIVER}systemctl restart load")
+            self.wait_for_write()
 
     def stop_load(self) -> None:
         """Stops the writes. `acknowledged` keeps its record."""
         self.operator.run("systemctl stop load")
+        self.has_load = False
 
     def wait_for_write(self) -> None:
         """Waits until the cluster acknowledges a write that the load sends after this call."""

@@ -1,7 +1,7 @@
 """The write load of a `ProductionCluster`. This script runs on the admin machine.
 
 Arguments: the client's name, the key prefix, the seconds between writes, and the file that gets a
-line for each acknowledged write. Each connection uses the current files of `petcd init`.
+line for each acknowledged write. Each connection reads the application's copy of `petcd-tls`.
 """
 
 import re
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import petcd
 
-DIRECTORY = Path("/root/petcd-tls")
+DIRECTORY = Path("/root/application")
 
 
 def connect(name: str) -> petcd.Client[str]:
