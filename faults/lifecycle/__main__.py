@@ -1,5 +1,5 @@
 """Runs the operations of "Run in production" and the failures of hosts, under write load, with the
-commands of the manual. Needs root and `debootstrap`."""
+commands of the manual. Needs root, `debootstrap` and `nft`."""
 
 import argparse
 import os

@@ -4,10 +4,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from external_tools import require_tool
 from real_hosts import real_hosts, require_hosts
 
 from devtools.packaging.development import current_deb
-from faults.lifecycle import failures, origins, sequences, verdict
+from faults.lifecycle import admin, failures, origins, sequences, verdict
 from faults.lifecycle.site import Layout, Site
 from testkit.hosts import manual
 
@@ -23,6 +24,7 @@ UNIT = "/etc/systemd/system/etcd.service"
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
     require_hosts()
+    require_tool("nft")
     with sequences.running_site("ci", SEQUENCE, current_deb(), tmp_path) as found:
         yield found
 
@@ -35,13 +37,19 @@ def test_the_cluster_survives_a_lost_disk_and_a_reboot_and_the_verdict_sees_dama
     site.cluster.admin(f"etcdctl del {site.cluster.acknowledged()[0]}")
     site.members["m3"].run("systemctl disable --now etcd")
     site.run(site.operator, "petcd init --set backup-retention=9d")
+    site.quota = admin.change_quota(site)
     site.expect_refusal(site.operator, site.install_line("m1"), "cost the cluster its quorum")
 
     site.shared_settings["backup-retention"] = "9d"
     del site.members["m2"]
     site.members["m1"].run("find /backup/etcd -name '*.backup' -exec truncate -s -1 {} +")
+    site.members["m3"].run(
+        "cd /etc/etcd/m3; chmod a+rx .. . peer.pem; chown etcd etcd.yaml; echo >> ca.pem"
+    )
     assert {text.partition(":")[0] for text in verdict.problems(site, lag_s=0)} == {
-        *("lost writes", "wrong members", "unhealthy", "not enabled", "lost setting", "bad backup")
+        *("lost writes", "wrong members", "unhealthy", "not enabled", "lost setting", "bad backup"),
+        *("wrong files", "wrong quota", "needless secret", "readable secret"),
+        "writable configuration",
     }
 
 
