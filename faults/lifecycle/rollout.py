@@ -10,8 +10,8 @@ from faults.lifecycle.site import SSH_ONLY_GID, Site
 from testkit.hosts.host import Host
 
 _TIMEOUT_S = 600.0
-_STEP = re.compile(r"m\d+: \w+ing\b")
-"""Matches a progress line that announces an action."""
+_STEP = re.compile(r"==> | {4}(starting|restarting|created|removed) ")
+"""Matches the line that begins a step, and the lines that divide a step on its host."""
 _KILL_INSTALLATION = """
 pids=$(find /proc/[0-9]*/fd -lname /run/petcd-install.lock 2>/dev/null | cut -d/ -f3) || :
 kill -KILL $pids
@@ -40,12 +40,14 @@ class Rollout:
         self._timer.start()
 
     def steps(self) -> Iterator[str]:
-        """Yields each step's progress line when it is printed."""
+        """Yields each step's title and progress line when the line is printed."""
+        title = ""
         for line in self._lines:
+            title = line if line.startswith("==> ") else title
             self.output += line
             self._site.note(f"  {line.rstrip()}")
             if _STEP.match(line):
-                yield line.strip()
+                yield title + line
 
     def wait(self) -> int:
         """Reads the remaining output, and returns the exit code."""
