@@ -27,6 +27,12 @@ _SUDO_LOGIN_ONLY = f"""
 useradd --create-home admin; echo 'admin ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/admin
 install -D -m 644 {_ROOT_KEYS} {_ADMIN_KEYS}; rm -r /root/.ssh/*
 """
+_SSH_CONFIGURATION = """
+User admin
+# The default algorithms take ten times as much CPU time for each connection.
+KexAlgorithms curve25519-sha256
+Ciphers aes128-gcm@openssh.com
+"""
 _NO_APT_LISTS = "rm -rf /var/lib/apt/lists/*"  # apt would parse them for seconds.
 
 Step = Callable[["Site"], None]
@@ -176,7 +182,7 @@ class Site:
 
     def prepare_all(self) -> None:
         """Prepares the members' hosts, and the admin machine's SSH configuration and firewall."""
-        self.operator.run("echo User admin >> .ssh/config")
+        self.operator.run("cat >> .ssh/config", stdin=_SSH_CONFIGURATION)
         self.operator.filter_packets(f"output meta skgid {SSH_ONLY_GID} tcp dport != 22 reject")
         for host in self.members.values():
             self.prepare(host)
