@@ -113,7 +113,8 @@ def _try_wrong_value(site: Site, setting: str) -> None:
     flag = setting.partition("=")[0]
     for name, host in site.members.items():
         assert site.unit(name, "ActiveState") == "active", f"{setting} has left {name} down"
-        site.run(site.operator, site.curl(host, "v3/kv/put") + """ -d '{"key": "eA=="}'""")
+        endpoint = f"ETCDCTL_ENDPOINTS=https://{host.address}:2379"
+        site.run(site.operator, f". petcd-tls/etcdctl.env; {endpoint} etcdctl put probe {name}")
         if host.address not in setting:
             settings = host.run(f"tr -d \\'\\\" < /etc/etcd/{name}/etcd.yaml").splitlines()
             assert setting.replace("=", ": ") not in settings, f"{name} has kept {setting}"
