@@ -1,5 +1,7 @@
 """The planned operations of "Run in production". Each step begins with a healthy cluster."""
 
+import re
+
 from devtools.packaging.development import next_deb
 from faults.lifecycle import admin, exposure
 from faults.lifecycle.site import Site
@@ -65,7 +67,9 @@ def rebuild_commands(site: Site) -> list[str]:
 def rebuild_lost_directory(site: Site) -> None:
     """The new directory has new CAs, and the same members, settings and backup key."""
     site.run(site.operator, "rm -rf old; mv petcd-tls old")
-    _replace_ca(site, rebuild_commands(site))
+    rebuild, *rotation = rebuild_commands(site)
+    [issue] = re.findall(r"`(petcd init --client) NAME`", site.run(site.operator, rebuild))
+    _replace_ca(site, [f"{issue} app", *rotation])
     site.run(site.operator, "cmp {old,petcd-tls}/backup.key")
     _expect_rejection(site, "old/clients/root.pem")
     admin.expect_refusal(site, f"{admin.APPLY} old", "is outdated|has diverged")
