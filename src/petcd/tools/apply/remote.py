@@ -117,7 +117,8 @@ def preview(login: Login, files: Files) -> tuple[list[str], bool, list[str]]:
 
 def install(login: Login, files: Files, report: Report, *, is_new_cluster: bool = False) -> None:
     """Install a member's files. The host checks the result, and reverts a failure."""
-    login.run("petcd install -" + " --new-cluster" * is_new_cluster, _archive(files), report)
+    flag = " --new-cluster" if is_new_cluster else ""
+    login.run(f"petcd install -{flag}", _archive(files), report)
 
 
 def export(login: Login) -> dict[str, bytes]:
@@ -138,8 +139,8 @@ def readmit_member(login: Login, name: str, peer_url: str) -> None:
 
 
 def retire(login: Login, name: str, report: Report) -> None:
-    """Disable the host's member, set its data aside, and delete its keys."""
-    login.run(f"petcd install --retire={shlex.quote(name)}", report=report)
+    """Disable a member that the cluster does not list, set its data aside, and delete its keys."""
+    login.run(f"systemctl stop etcd; petcd install --retire={shlex.quote(name)}", report=report)
 
 
 def restart(login: Login) -> None:
