@@ -89,7 +89,9 @@ MAKE_USER = """\
         useradd --system --gid etcd --comment "etcd member" --home-dir /var/lib/etcd \\
             --no-create-home --shell /usr/sbin/nologin ${DPKG_ROOT:+--prefix "$DPKG_ROOT"} etcd
     fi"""
-WELCOME = '    echo "petcd: configure /etc/etcd/etcd.conf, then run: systemctl enable --now etcd"'
+WELCOME = """\
+    echo "petcd: for a production cluster, run petcd init and petcd apply on an admin machine"
+    echo "petcd: or configure /etc/etcd/etcd.conf, then run: systemctl enable --now etcd\""""
 
 
 def _systemctl(words: str) -> str:

@@ -59,10 +59,10 @@ def replace_machine(site: Site) -> None:
 
 
 def _reinstall(site: Site, name: str) -> None:
-    """The operator first tries to create a cluster on the empty host, which must fail."""
+    """The operator first tries to create a cluster on the empty host, which must only join."""
     if site.has_package(site.members[name]):
         line = f"{site.install_line(name)} --new-cluster"
-        site.expect_refusal(site.operator, line, "without --new-cluster")
+        assert "created the cluster" not in site.run(site.operator, line)
     admin.follow(site, "Replace a host", limit=1)
 
 

@@ -122,6 +122,9 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
         files = json.loads(one.run("petcd install --export"))
         assert files["peer.pem"] == one.run("cat /mnt/tls/members/m1/peer.pem")
 
+        three.replace()
+        assert "the member joins it" in three.run(install(three, "--new-cluster"), timeout_s=400)
+
         assert "not m2" in refusal(three, "petcd install --retire m2")
         three.run("petcd install --retire m3; petcd install --retire m3")
         assert "has been retired since" in refusal(three, install(three))

@@ -380,9 +380,14 @@ def _check_unused(variables: Mapping[str, str], new: SettingsFile, environment_p
         ) from None
     if other.has_data:
         name = other.config.name
-        whose = f"{name} of another cluster" if name == new.values["name"] else name
+        if name == new.values["name"]:
+            raise InstallError(
+                f"this host runs the member {name} of another cluster; use that cluster's petcd "
+                "init directory, or restore a lost one with `petcd init --rebuild HOST`; to give "
+                f"that member up, run `petcd install --retire {name}`"
+            )
         raise InstallError(
-            f"this host runs the member {whose}, which has data in {other.data_dir}; if that "
+            f"this host runs the member {name}, which has data in {other.data_dir}; if that "
             "member is no longer needed, run `systemctl stop etcd && etcdutl set-aside` first"
         )
 

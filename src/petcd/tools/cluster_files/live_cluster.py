@@ -141,14 +141,15 @@ class LiveCluster:
                     client.maintenance.disarm(alarm)
 
     @contextmanager
-    def restart_turn(self, report: Callable[[str], None]) -> Iterator[None]:
+    def restart_turn(self, report: Callable[[str], None], *, has_served: bool) -> Iterator[None]:
         """Wait until no other host restarts its member, and check that the others have a quorum.
 
         The lock is a lease with a fixed ID, which only one host can be granted, and which expires
         if its holder is killed. The check follows the lock, so it sees a member that an earlier
-        holder has left stopped.
+        holder has left stopped. A cluster without a quorum has none to lose. If the member
+        `has_served`, the silence must last, because it may be only an election or a slow moment.
         """
-        members = self._members()
+        members = self._members(_RETRY_S if has_served else 0)
         if len(members) < 2:
             yield
             return
@@ -232,9 +233,11 @@ class LiveCluster:
         urls = {self.own_url, *self.config.initial_advertise_peer_urls}
         return not urls.isdisjoint((*member.client_urls, *member.peer_urls))
 
-    def _members(self) -> list[Member]:
-        """Ask twice, because the restart of another member can cause an election."""
-        return next(iter((self.serving() or self.serving()).values()), [])
+    def _members(self, wait_s: float = 0) -> list[Member]:
+        until_s = time.monotonic() + wait_s
+        while not (found := self.serving()) and time.monotonic() < until_s:
+            time.sleep(_POLL_S)
+        return next(iter(found.values()), [])
 
     def _members_at(self, url: str) -> list[Member]:
         if accepts_connections(url):

@@ -38,6 +38,9 @@ _SETTLE_S = 6.0
 """For five seconds after a start, the cluster rejects membership changes, and some clients avoid
 the member. The operator's next command must not run before that."""
 _POLL_S = 0.25
+_WITHOUT_DATA = (
+    " (a lost cluster needs `petcd backup restore`, and the last member of a new one --new-cluster)"
+)
 
 Report = Callable[[str], None]
 
@@ -79,13 +82,16 @@ def install(source: str, program: str, report: Report, *, is_new_cluster: bool) 
     if installation.protect(plan, owner):  # Until now, the service could change these files.
         plan = _checked_plan(source, program)
     installation.replace_lost_settings(plan, owner)
-    creates, is_running = is_new_cluster and not plan.member.has_data, host_system.is_running()
-    backup_dir = host_system.check_volumes(plan, creates=creates)
     cluster, urls = _checked_cluster(plan)
+    creates = is_new_cluster and not (plan.member.has_data or urls)
+    if is_new_cluster and urls and not plan.member.has_data:
+        report("the cluster exists already, so the member joins it")
+    is_running = host_system.is_running()
+    backup_dir = host_system.check_volumes(plan, creates=creates)
     host_system.make_directories(plan, backup_dir, owner)
     starts = not is_running or bool(plan.settings or creates)
-    with cluster.restart_turn(report) if starts and is_running else contextlib.nullcontext():
-        urls = list(cluster.serving()) if starts and is_running else urls
+    with _turn(cluster, report, restarts=starts):
+        urls = list(cluster.serving() or urls) if starts and is_running else urls
         took_writes = any(not cluster.write_error(url) for url in urls)
         links = cluster.links(urls) if starts and is_running else {}
         with _reversible(plan, report, starts=starts, took_writes=took_writes):
@@ -136,9 +142,9 @@ def _checked_cluster(plan: Plan) -> tuple[LiveCluster, list[str]]:
         # A member that was restarting a moment ago does not count.
         if rejecting := sorted(set(silent) - {cluster.own_url, *cluster.serving(silent)}):
             raise InstallError(
-                f"{', '.join(rejecting)} would reject the new certificates, which are outdated or "
-                "skip a step of a CA rotation; use the current petcd init directory, or stop all "
-                "members before you install the files"
+                f"{', '.join(rejecting)} would reject the new certificates; if that member has "
+                "missed a step of a CA rotation, install it first, and repeat this command; "
+                "otherwise use the current petcd init directory, or stop all members first"
             )
         if silent and not urls:
             cluster, urls = installed, list(silent)
@@ -146,6 +152,15 @@ def _checked_cluster(plan: Plan) -> tuple[LiveCluster, list[str]]:
         old_bytes = old.quota_backend_bytes if plan.before else None
         replace(cluster, config=config).check_quota(urls, old_bytes)
     return cluster, urls
+
+
+def _turn(
+    cluster: LiveCluster, report: Report, *, restarts: bool
+) -> contextlib.AbstractContextManager[None]:
+    state = host_system.state()
+    if not restarts or state["MainPID"] == "0":
+        return contextlib.nullcontext()
+    return cluster.restart_turn(report, has_served=state["SubState"] == "running")
 
 
 def _write(plan: Plan, owner: Owner, report: Report) -> None:
@@ -204,7 +219,7 @@ def _verify(
     if not _await_member(
         cluster, wanted, report, has_cluster=bool(served) or creates, returns=returns
     ):
-        hint = "" if plan.member.has_data else " (the last member of a new one needs --new-cluster)"
+        hint = "" if plan.member.has_data else _WITHOUT_DATA
         return f"{config.name} is running, and waits for its cluster{hint}"
     if not (error := cluster.write_error(cluster.own_url)):
         return f"{config.name} is healthy; to connect this shell, run: . {plan.shell_path}"
@@ -276,8 +291,7 @@ def _undo_interrupted(report: Report) -> None:
         rollback.end()
         return
     cluster = LiveCluster(found[0].config, found[1])
-    needs_turn = record.restarts and host_system.is_running()
-    with cluster.restart_turn(report) if needs_turn else contextlib.nullcontext():
+    with _turn(cluster, report, restarts=record.restarts):
         report(f"undid an interrupted installation; {_resume(record, report)}")
 
 
