@@ -34,9 +34,9 @@ class RaftLog:
     __slots__ = (
         "applied",
         "applying",
-        "applying_paused",
         "applying_size",
         "committed",
+        "is_batch_incomplete",
         "logger",
         "max_applying_size",
         "storage",
@@ -50,7 +50,7 @@ class RaftLog:
         self.unstable = Unstable(storage.last_index() + 1, logger)
         self.max_applying_size = max_applying_size
         self.applying_size = 0
-        self.applying_paused = False
+        self.is_batch_incomplete = False
         self.committed = first - 1
         self.applying = first - 1
         self.applied = first - 1
@@ -146,24 +146,7 @@ class RaftLog:
         entries = self.storage.entries(lo, stable_end, max_size)
         if hi <= stable_end or len(entries) < stable_end - lo:
             return entries
-        return self._extend(entries, hi, max_size)
-
-    def _extend(self, entries: list[Entry], hi: int, max_size: int) -> list[Entry]:
-        """Return `entries` followed by the unstable (not yet persisted) entries before index `hi`.
-
-        `entries` must end just before the first unstable entry. Unstable entries are added only
-        while the total size stays within `max_size` bytes.
-        """
-        unstable = self.unstable.slice(self.unstable.offset, hi)
-        if max_size >= NO_LIMIT:
-            return entries + unstable
-        size = entries_size(entries)
-        if size >= max_size:
-            return entries
-        more = limit_size(unstable, max_size - size)
-        if len(more) == 1 and size + entries_size(more) > max_size:
-            return entries
-        return entries + more
+        return limit_size(entries + unstable.slice(stable_end, hi), max_size)
 
     def has_conf_change(self, lo: int, hi: int) -> bool:
         """Return whether entries [lo, hi) contain a configuration change. The entries are read in
@@ -209,31 +192,24 @@ class RaftLog:
         if not self.match_term(index, term):
             return -1
         last_new = index + len(entries)
-        conflict = self._find_conflict(entries)
-        if conflict:
-            if conflict <= self.committed:
-                broken(
-                    f"the leader's entry {conflict} differs, within commit index {self.committed}"
-                )
-            self.append(entries[conflict - index - 1 :] if conflict > index + 1 else entries)
+        known = self._count_known(entries)
+        self.append(entries[known:] if known else entries)
         self.commit_to(min(committed, last_new))
         return last_new
 
-    def _find_conflict(self, entries: list[Entry]) -> int:
-        """Return the index of the first of `entries` that this log lacks or holds with a different
-        term. Return 0 if the log already contains all of them."""
-        last = self.last_index()
-        for entry in entries:
-            if entry.index > last:
-                return entry.index
-            if not self.match_term(entry.index, entry.term):
-                if self.logger.level <= INFO:
-                    self.logger.info(
-                        f"found conflict at index {entry.index} [existing term: "
-                        f"{self.term_or_zero(entry.index)}, conflicting term: {entry.term}]"
-                    )
-                return entry.index
-        return 0
+    def _count_known(self, entries: list[Entry]) -> int:
+        """Return the length of the longest prefix of `entries` that this log already has."""
+        overlap = min(len(entries), self.last_index() + 1 - entries[0].index) if entries else 0
+        known = 0
+        while known < overlap and self.match_term(entries[known].index, entries[known].term):
+            known += 1
+        if known < overlap and self.logger.level <= INFO:
+            entry = entries[known]
+            self.logger.info(
+                f"found conflict at index {entry.index} [existing term: "
+                f"{self.term_or_zero(entry.index)}, conflicting term: {entry.term}]"
+            )
+        return known
 
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
         """Return the index and term of this log's last entry whose index is at most `index` and
@@ -243,14 +219,17 @@ class RaftLog:
         entry (index, term). If the search reaches an index that the log does not hold, for example
         a compacted index, that index counts as a possible match and is returned with term 0.
         """
-        while index > 0:
-            ours = self.maybe_term(index)
-            if ours < 0:
-                return index, 0
-            if ours <= term:
-                return index, ours
-            index -= 1
-        return 0, 0
+        if self.maybe_term(index) <= term:
+            return index, self.term_or_zero(index)
+        # Terms never decrease along a log, and `maybe_term` is lowest for compacted entries.
+        allowed, too_new = 0, index
+        while too_new - allowed > 1:
+            middle = (allowed + too_new) // 2
+            if self.maybe_term(middle) <= term:
+                allowed = middle
+            else:
+                too_new = middle
+        return allowed, self.term_or_zero(allowed)
 
     def restore(self, snapshot: Snapshot) -> None:
         """Replace the log with a snapshot."""
@@ -289,6 +268,11 @@ class RaftLog:
             return self.committed
         return self.unstable.offset - 1
 
+    @property
+    def applying_paused(self) -> bool:
+        """Whether the next committed entry must wait for `applied_to`, because it does not fit."""
+        return self.is_batch_incomplete or self.applying_size >= self.max_applying_size
+
     def has_next_committed(self, allow_unstable: bool) -> bool:
         """Return whether there are committed entries to pass to the application. Always False while
         a received snapshot is waiting to be applied, or while the size limit has paused applying.
@@ -307,11 +291,6 @@ class RaftLog:
         budget = self.max_applying_size
         if budget < NO_LIMIT:
             budget -= self.applying_size
-            if budget <= 0:
-                broken(
-                    f"applying is not paused, although {self.applying_size} bytes are in progress "
-                    f"and the limit is {self.max_applying_size}"
-                )
         return self.slice(self.applying + 1, self.max_appliable_index(allow_unstable) + 1, budget)
 
     def accept_applying(self, index: int, size: int, allow_unstable: bool) -> None:
@@ -327,10 +306,7 @@ class RaftLog:
             )
         self.applying = index
         self.applying_size += size
-        self.applying_paused = (
-            self.applying_size >= self.max_applying_size
-            or index < self.max_appliable_index(allow_unstable)
-        )
+        self.is_batch_incomplete = index < self.max_appliable_index(allow_unstable)
 
     def applied_to(self, index: int, size: int) -> None:
         """Record that entries up to `index`, totalling `size` bytes, have been applied."""
@@ -343,7 +319,7 @@ class RaftLog:
         if self.applying < index:
             self.applying = index
         self.applying_size = self.applying_size - size if self.applying_size > size else 0
-        self.applying_paused = self.applying_size >= self.max_applying_size
+        self.is_batch_incomplete = False
 
     def applying_bytes(self, entries: list[Entry]) -> int:
         """Return how many bytes `entries` count toward `max_applying_size`: their encoded size, or

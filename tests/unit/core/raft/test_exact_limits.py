@@ -1,5 +1,7 @@
 """The log, the flow control and joint configurations at their boundaries."""
 
+import itertools
+
 import pytest
 
 from petcd.core.raft import (
@@ -37,6 +39,19 @@ def half_stable_log(applying_bytes=NO_LIMIT):
 def test_a_slice_has_exactly_the_entries_that_fit():
     for limit in range(5 * SIZE):
         assert half_stable_log().slice(1, 5, limit) == ENTRIES[: max(1, limit // SIZE)]
+
+
+@pytest.mark.parametrize("compacted", range(4))
+def test_the_conflict_search_agrees_with_a_linear_search(compacted):
+    for terms in itertools.combinations_with_replacement((1, 3, 4), 6):
+        storage = MemoryStorage()
+        storage.append([Entry(term=term, index=at) for at, term in enumerate(terms, 1)])
+        if compacted:
+            storage.compact(compacted)
+        log = RaftLog(storage, half_stable_log().logger)
+        for index, term in itertools.product(range(9), range(6)):
+            last = max(at for at in range(index + 1) if log.maybe_term(at) <= term)
+            assert log.find_conflict_by_term(index, term) == (last, log.term_or_zero(last))
 
 
 @pytest.mark.parametrize(("spare_bytes", "is_paused"), [(0, True), (1, False)])
