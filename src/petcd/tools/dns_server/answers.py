@@ -30,7 +30,7 @@ from dns.rcode import NOERROR, NXDOMAIN, REFUSED, Rcode
 from dns.rdatatype import AAAA, CNAME, MX, NS, PTR, SOA, SRV, TXT, A, RdataType
 
 from petcd.tools.dns_server.directory import Directory, Labels, labels_of
-from petcd.tools.dns_server.records import Record, value_of
+from petcd.tools.dns_server.records import Record, value_of, wire_of
 
 CHAIN_MAX: Final = 100
 """The maximum length of a CNAME chain. CoreDNS follows at most ten aliases."""
@@ -103,11 +103,6 @@ class Values:
             ResourceRecord(name, self.kind, self.ttl_s, data, target)
             for (data, _), target in self.values.items()
         ]
-
-
-def wire_of(name: Name) -> bytes:
-    """Return an absolute name in wire format."""
-    return name.to_wire() or b""
 
 
 class Answers:
@@ -232,7 +227,7 @@ class Answers:
         while left:
             for record in left.pop():
                 if record.value is not None and record.value.rdtype == kind:
-                    values.add(record.ttl_s, record.value.to_digestable())
+                    values.add(record.ttl_s, record.data)
                 elif record.host is not None:
                     labels = labels_of(record.host)
                     if labels not in seen and self._zone_of(record.host) is not None:
@@ -295,11 +290,11 @@ def _targets(records: Iterable[Record]) -> dict[Record, bytes]:
     Registered instances that share an IP address get names that include their ports, because
     HAProxy gives the address of a name to only one server.
     """
-    targets = {each: wire_of(each.target) for each in records}
+    targets = {each: each.target_wire for each in records}
     users = Counter(targets.values())
     for each, target in targets.items():
         if users[target] > 1 and each.is_registered and each.has_address:
-            targets[each] = wire_of(each.name)
+            targets[each] = each.name_wire
     return targets
 
 

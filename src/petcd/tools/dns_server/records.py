@@ -16,7 +16,7 @@ import json
 import zlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
@@ -79,11 +79,26 @@ class Record:
     """Whether the key belongs to the service registry instead of the SkyDNS layout."""
     warnings: Sequence[str] = ()
     """Describes the parts of the key's value that are not served."""
+    data: bytes = field(init=False)
+    name_wire: bytes = field(init=False)
+    target_wire: bytes = field(init=False)
+    """`value`, `name` and `target` in wire format. They are encoded once, because a query for a
+    whole zone reads every record after each change of a key."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "data", b"" if self.value is None else self.value.to_digestable())
+        object.__setattr__(self, "name_wire", wire_of(self.name))
+        object.__setattr__(self, "target_wire", wire_of(self.target))
 
     @property
     def has_address(self) -> bool:
         """Whether the value is an A or AAAA record."""
         return self.value is not None and self.value.rdtype in (A, AAAA)
+
+
+def wire_of(name: Name) -> bytes:
+    """Return an absolute name in wire format."""
+    return name.to_wire() or b""
 
 
 def name_of(text: str) -> Name:

@@ -12,7 +12,8 @@
 A response that is too long has as many records as fit, and the TC flag, so that the client can
 retry over TCP. A UDP response may be as long as the client's EDNS payload size.
 
-Answers are cached until a key changes. Each response has its own order of the records.
+Answers are cached until a key changes. Each response is encoded anew, with its own order of the
+records: a few cached orders would send all clients of a large service to the same few instances.
 """
 
 from __future__ import annotations
@@ -33,9 +34,10 @@ from dns.rcode import BADVERS, FORMERR, NOTIMP, REFUSED, SERVFAIL, Rcode
 from dns.rdataclass import ANY, IN
 from dns.rdatatype import OPT, RdataType
 
-from petcd.tools.dns_server.answers import Answer, Answers, wire_of
+from petcd.tools.dns_server.answers import Answer, Answers
 from petcd.tools.dns_server.encoding import FIELDS, HEADER_BYTES, Sections, encode
 from petcd.tools.dns_server.ordering import Ordering, Positions
+from petcd.tools.dns_server.records import wire_of
 
 QUERY_BYTES_MAX: Final = 1232
 """No real query is longer, and a longer query would be slow to parse."""
