@@ -33,6 +33,10 @@ class LeaseHolder:
         self._connection: Connection | None = None
         self._stream: ServerCall | None = None
         self._is_stopped = False
+        # The v2 model assumes that no client has the lease ID that a TTL derives from its revision.
+        # Only the revision 2^62 - 1 gives the largest ID. A unit test covers that collision.
+        may_collide = sim.origin.revision.bit_length() == 62
+        self._ids = [each for each in TTLS_S if not (may_collide and each == (1 << 63) - 1)]
         sim.triggers.append(self._race)
         self._act()
 
@@ -50,7 +54,7 @@ class LeaseHolder:
                 connection.close()
             self._connection, self._stream = self._sim.connect(random), None
             return
-        lease_id, share = random.choice(list(TTLS_S)), random.random()
+        lease_id, share = random.choice(self._ids), random.random()
         if share < 0.08:
             self._call(h.Revoke(REVOKED))
         elif share < 0.16:
