@@ -27,12 +27,12 @@ SCRIPT_TIMEOUT_S = 60
 
 CLIENTS = (
     ETCD3,
-    Client("aetcd", ("aetcd==1.0.0",)),
+    Client("aetcd", ("aetcd",)),
     # through the JSON gateway; tooz makes locks and groups with it
-    Client("etcd3gw", ("etcd3gw==2.8.0", "tooz==9.2.0")),
+    Client("etcd3gw", ("etcd3gw", "tooz")),
 )
 # its own tests are in the package; 0.4.5 is the last
-PYTHON_ETCD = Client("python-etcd", ("python-etcd==0.4.5",))
+PYTHON_ETCD = Client("python-etcd", ("python-etcd",))
 MEMBERS = 3  # of the clusters that they start
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(400)]

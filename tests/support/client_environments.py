@@ -15,21 +15,31 @@ class Client(NamedTuple):
 
 
 # 0.12.0 of 2020: generated code for protobuf 3, a wait function as tenacity 6 calls it
-ETCD3 = Client("etcd3", ("etcd3==0.12.0", "protobuf<4", "tenacity<7", "grpcio", "six"))
+ETCD3 = Client("etcd3", ("etcd3==0.12.0", "protobuf==3.20.3", "tenacity==6.3.1", "grpcio", "six"))
+
+
+def constraints_for(client: Client) -> str:
+    """The lock file, without the packages for which the client needs a version of its own."""
+    own = {each.partition("==")[0] for each in client.requirements if "==" in each}
+    lines = (ROOT / "constraints.txt").read_text().splitlines(keepends=True)
+    return "".join(line for line in lines if line.partition("==")[0] not in own)
 
 
 def python_with(client: Client) -> Path:
     """The Python of an environment that holds the client; made when it is not there."""
     folder = ROOT / ".cache" / "clients" / client.name
     stamp = folder / "installed"
-    wanted = " ".join(client.requirements)
+    constraints = constraints_for(client)
+    wanted = " ".join([*client.requirements, constraints])
     folder.parent.mkdir(parents=True, exist_ok=True)
     with open(folder.parent / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not stamp.exists() or stamp.read_text() != wanted:
             run([sys.executable, "-m", "venv", "--clear", "--without-pip", str(folder)])
             pip = [sys.executable, "-m", "pip", "--python", str(folder / "bin" / "python")]
-            run([*pip, "install", "--quiet", "--no-compile", *client.requirements])
+            (folder / "constraints.txt").write_text(constraints)
+            options = ["--quiet", "--no-compile", f"--constraint={folder / 'constraints.txt'}"]
+            run([*pip, "install", *options, *client.requirements])
             stamp.write_text(wanted)
     return folder / "bin" / "python"
 
