@@ -1,9 +1,10 @@
 """The Lock and Election services of petcd and etcd return the same responses."""
 
-import time
+import urllib.request
 from collections.abc import Iterator
 
 import pytest
+from peers import Peer
 from server_pair import Pair
 
 from petcd.wire import election as e
@@ -23,9 +24,9 @@ from petcd.wire.lease import (
     LeaseRevokeResponse,
 )
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest, UnlockResponse
+from testkit.polling import wait_until
 
 pytestmark = pytest.mark.real_etcd
-SETTLED_S = 0.3  # for a call that is to wait behind another one
 
 ANSWERS = {
     LockRequest: ("v3lockpb.Lock/Lock", LockResponse),
@@ -91,15 +92,30 @@ def plain(answer: tuple[int, str, Message | None]) -> object:
     return code, text, message
 
 
+def wait_until_queued(peer: Peer, request: LockRequest | e.CampaignRequest) -> None:
+    read = RangeRequest(key=b"%s/%x" % (request.name, request.lease))
+    wait_until(lambda: peer.call("/etcdserverpb.KV/Range", read, RangeResponse).message.count)
+
+
+def wait_until_watching(peer: Peer, count: int) -> None:
+    """Waits until the server has `count` watchers. An election observer has one."""
+
+    def has_count() -> bool:
+        with urllib.request.urlopen(f"http://127.0.0.1:{peer.server.port}/metrics") as response:
+            return b"\netcd_debugging_mvcc_watcher_total %d\n" % count in response.read()
+
+    wait_until(has_count, f"{peer.kind} does not have {count} watchers")
+
+
 def test_lock_and_election_calls_get_the_same_responses_as_on_etcd(pair: Pair) -> None:
     for calls in CALLS:
         calls = calls if isinstance(calls, tuple) else (calls,)
         waits: dict[str, list] = {"petcd": [], "etcd": []}
         for number, request in enumerate(calls):
-            if number:
-                time.sleep(SETTLED_S)
             path, response = ANSWERS[type(request)]
             for peer in (pair.petcd, pair.etcd):
+                if number:
+                    wait_until_queued(peer, calls[0])
                 waits[peer.kind].append(peer.begin(f"/{path}", request, response))
         answers = {kind: [plain(wait()) for wait in begun] for kind, begun in waits.items()}
         assert answers["petcd"] == answers["etcd"], calls
@@ -114,10 +130,11 @@ def test_election_observers_get_the_same_updates_as_on_etcd(pair: Pair) -> None:
             return peer.call(f"/{path}", request, response).message
 
         call(LeaseGrantRequest(ID=8, TTL=600))
+        wait_until_watching(peer, 0)
         observer = peer.stream("/v3electionpb.Election/Observe", e.LeaderResponse)
         observer.send(e.LeaderRequest(name=b"o"))
         observer.half_close()  # current grpc-go waits for the end of the single request
-        time.sleep(SETTLED_S)
+        wait_until_watching(peer, 1)
         heard = iter(observer)
         first = call(e.CampaignRequest(name=b"o", lease=8, value=b"1"))
         told[peer.kind] = [next(heard)]

@@ -117,15 +117,17 @@ def test_a_wall_clock_step_does_not_change_the_remaining_ttl_of_a_lease(clock_s:
     async def scenario() -> None:
         async with running("--log-level", "info") as member:
             connection = await member.connect()
+            before_s = time.monotonic()
             answer = await connection.call(GRANT, LeaseGrantRequest(TTL=60).encode())
             lease_id = LeaseGrantResponse.decode(answer).ID
             granted_s = time.monotonic()
             member.set_faults(clock_s=clock_s)
             await asyncio.sleep(1.5)
             request = LeaseTimeToLiveRequest(ID=lease_id)
+            least_age_s = time.monotonic() - granted_s
             answer = await connection.call(TIME_TO_LIVE, request.encode())
             left_s = LeaseTimeToLiveResponse.decode(answer).TTL
-            assert 0 <= 60 - (time.monotonic() - granted_s) - left_s < 2
+            assert least_age_s <= 60 - left_s <= time.monotonic() - before_s + 1.1  # rounded down
             connection.close()
             assert day_of_the_log(member) != time.strftime("%Y-%m-%d", time.gmtime())
 

@@ -157,12 +157,11 @@ def test_dead_services_are_gone_a_second_after_their_time_to_live(
     with petcd.Client(endpoint) as client, client.registry().balancer("web") as balancer:
         assert len(balancer.services) == SERVICES
         workers.kill(victim)
-        killed_at = time.monotonic()
-        while len(balancer.services) > SERVICES - dying:
-            time.sleep(0.02)
-        took_s = time.monotonic() - killed_at
+        # The member's own clock measures the time, so a busy machine delays both expiries.
+        client.put("timer", "", ttl=TTL_S + 1)
+        wait_until(lambda: client.get("timer") is None)
+        assert len(client.registry().services("web")) == SERVICES - dying
+        wait_until(lambda: len(balancer.services) == SERVICES - dying)
         assert {balancer.pick().address for _ in range(SERVICES)} == {
             f"10.0.0.1:{port}" for port in range(1000, 1000 + SERVICES - dying)
         }
-    assert took_s < TTL_S + 1
-    print(f"{dying} of {SERVICES} services died and were gone after {took_s:.2f} s")

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from petcd.wire.watch import WatchResponse
 from testkit.connection import Connection, static_block
+from testkit.polling import async_wait_until
 from testkit.requests import PUT, RANGE, WATCH, watch_create
 from testkit.servers import Server
 
@@ -28,6 +29,7 @@ class Watcher:
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
         self.revisions: list[int] = []
+        self.is_created = False
         stream = connection.open_stream(WATCH, self.take, lambda status, message: None)
         stream.send(watch_create(KEY))
         connection.flush()
@@ -35,6 +37,7 @@ class Watcher:
     def take(self, message: bytes) -> None:
         response = WatchResponse.decode(message)
         assert not response.canceled, response.cancel_reason
+        self.is_created = True
         self.revisions += [event.kv.mod_revision for event in response.events if event.kv]
 
     async def has(self, count: int) -> None:
@@ -66,7 +69,7 @@ def test_watchers_that_do_not_read_cost_little_and_get_everything_later() -> Non
             writer = await server.connect()
             slow = [Watcher(await server.connect()) for _ in range(WATCHERS)]
             fast = Watcher(await server.connect())
-            await asyncio.sleep(0.2)  # until they watch
+            await async_wait_until(lambda: all(each.is_created for each in (*slow, fast)))
             for watcher in slow:
                 watcher.connection.transport.pause_reading()
             before = server.usage().anonymous_bytes

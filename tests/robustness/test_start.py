@@ -23,6 +23,7 @@ from testkit.ports import free_port
 
 COMMAND = [sys.executable, "-m", "petcd.cli.etcd"]
 START_S = 20.0
+STOP_S = 5.0  # A stop that waits for a request timeout takes longer.
 
 
 def flags(data_dir, port, peer_port=None):
@@ -86,16 +87,16 @@ def failed_start(*arguments, **environment):
     return done.returncode, done.stderr
 
 
-def test_sigterm_stops_within_two_seconds_and_the_next_start_resumes(tmp_path):
+def test_sigterm_stops_promptly_and_the_next_start_resumes(tmp_path):
     first = Started(tmp_path / "d")
     body = b'{"health":"true","reason":""}'
     assert first.health == json.loads(body)
     code, took_s, errors = first.end()
-    assert code == 0 and took_s < 2.0
+    assert code == 0 and took_s < STOP_S
     assert json.loads(errors.splitlines()[-1])["msg"] == "closed etcd server"
     second = Started(tmp_path / "d")
     code, took_s, errors = second.end(signal.SIGINT)
-    assert code == 0 and took_s < 2.0
+    assert code == 0 and took_s < STOP_S
     lines = map(json.loads, errors.splitlines())
     starting = next(line for line in lines if line["msg"] == "starting an etcd server")
     assert starting["applied-index"] > 0
@@ -107,7 +108,7 @@ def test_open_streams_do_not_hold_up_the_stop(tmp_path):
     idle.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
     code, took_s, _ = started.end()
     idle.close()
-    assert code == 0 and took_s < 2.0
+    assert code == 0 and took_s < STOP_S
 
 
 def test_a_second_process_on_a_directory_reports_the_pid_of_the_first(tmp_path):

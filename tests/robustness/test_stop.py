@@ -7,10 +7,10 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from bench.million import load
-from petcd.wire.kv import PutRequest
+from petcd.wire.kv import PutRequest, RangeRequest
 from petcd.wire.lease import LeaseGrantRequest
 from petcd.wire.maintenance import DefragmentRequest, HashRequest
-from petcd.wire.watch import WatchCreateRequest, WatchRequest
+from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from testkit.connection import Connection
 from testkit.requests import (
     COMPACT,
@@ -32,7 +32,6 @@ MAINTENANCE = "/etcdserverpb.Maintenance"
 KEYS = 20_000
 WAIT_S = 20.0
 LEASES = 1_000
-LEASE_S = 2.2  # the minimum TTL plus the delay of the expiry check
 
 
 def begin(connection: Connection, path: str, body: bytes = b"") -> None:
@@ -66,16 +65,26 @@ async def reading(connection: Connection) -> None:
 
 async def ending_leases(connection: Connection) -> None:
     """They expire while the member stops, each with a key."""
+    expiry = asyncio.Event()
+
+    def take(message: bytes) -> None:
+        if any(event.kv.version == 0 for event in WatchResponse.decode(message).events):
+            expiry.set()
+
+    leased = WatchCreateRequest(key=b"leased", range_end=prefix_end(b"leased"))
+    stream = connection.open_stream(WATCH, take, lambda status, reply: None)
+    stream.send(WatchRequest(create_request=leased).encode())
     for number in range(1, LEASES):
         begin(connection, LEASE_GRANT, LeaseGrantRequest(ID=number, TTL=1).encode())
         begin(connection, PUT, PutRequest(key=b"leased %d" % number, lease=number).encode())
-    await asyncio.sleep(LEASE_S)
+    await asyncio.wait_for(expiry.wait(), WAIT_S)
 
 
 async def stop_during(server: Server, work: Callable[[Connection], Awaitable[None]]) -> None:
     connection = await server.connect()
     await work(connection)
-    await asyncio.sleep(0.005)
+    # The member starts a connection's requests in order, so the work has begun after this read.
+    await connection.call(RANGE, RangeRequest(key=b"none").encode())
     process = server.process
     assert process is not None
     server.terminate()
