@@ -5,15 +5,12 @@ import re
 import pytest
 from sim_runs import TIMEOUT_S, simulate
 
-from sim.faults import FAULTS, STAGED_FAULTS
 from sim.suites import SUITES
 
+# test_long_campaign.py runs the suite `cluster`.
+SHORT_SUITES = [name for name, suite in SUITES.items() if suite.ci and name != "cluster"]
 # Patterns in a suite's totals which show that its runs had something to check.
 EVIDENCE = {
-    "cluster": (
-        r"\(([4-9]|\d\d+) per simulated second\)",
-        *(rf"{fault} [1-9]" for fault in FAULTS | STAGED_FAULTS),
-    ),
     "raft": (r"entries \d{4}", r"elections \d{3}", r"reads \d{4}", r"compacted logs \d\d"),
     "apply": (
         r"accepted entries \d{4}",
@@ -32,13 +29,8 @@ EVIDENCE = {
 
 
 @pytest.mark.timeout(TIMEOUT_S + 60)
-@pytest.mark.parametrize("suite", [name for name, suite in SUITES.items() if suite.ci])
+@pytest.mark.parametrize("suite", SHORT_SUITES)
 def test_simulation_runs_violate_no_invariant(suite: str) -> None:
-    # This test occupies a worker, so it has priority over the seeded bugs in the background.
-    niceness = 15 if suite == "cluster" else 0
-    totals, runs = simulate(suite, "--ci", niceness=niceness), SUITES[suite].ci
+    totals, runs = simulate(suite, "--ci", niceness=0), SUITES[suite].ci
     for pattern in (rf"^runs +{len(runs)}$", r"^violations +0$", *EVIDENCE.get(suite, ())):
         assert re.search(pattern, totals, re.MULTILINE), totals
-    if suite == "cluster":
-        hours = re.search(r"^simulated +([\d.]+) h$", totals, re.MULTILINE)
-        assert hours and float(hours[1]) > sum(run.duration_s for run in runs) / 3600, totals

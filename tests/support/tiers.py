@@ -10,8 +10,8 @@
 In the first row, a test that is marked `slow` or uses Hypothesis moves from `fast` to `slow`, and a
 file with `pytestmark = pytest.mark.wheel_only` runs only in `wheel`.
 
-The phase `robustness` runs robustness/, except test_kill.py. The phase `seeded-bugs` runs only
-simulation/test_seeded_bugs.py. `.ci/run` assigns the phases to tiers.
+The phase `robustness` runs robustness/, except test_kill.py, and TOO_LONG_FOR_WHEEL. The phase
+`seeded-bugs` runs only simulation/test_seeded_bugs.py. `.ci/run` assigns the phases to tiers.
 `fast`, `slow` and `seeded-bugs` run from the source. The other phases run on the installed
 compiled wheel, where tests cannot patch or subclass what a compiled module defines.
 """
@@ -33,9 +33,18 @@ PUBLIC_PACKAGES = (
     "tools/dns_server/",
 )
 
+# These files run in `robustness` instead of `wheel`, to keep the gate short.
+TOO_LONG_FOR_WHEEL = (
+    "simulation/test_long_campaign.py",
+    "conformance/test_bench.py",
+    "conformance/test_doctor_conditions.py",
+    "conformance/test_runbooks.py",
+)
+
 # These files start first, so that no long file is left over at the end of a phase. The simulation
 # leads because it runs at low priority and uses the CPU time that the other tests leave.
 LONG_FIRST = (
+    "simulation/test_long_campaign.py",
     "simulation/test_campaign.py",
     "integration/server/test_step_bounds.py",  # also counts objects faster in a small heap
     "tooling/sim/test_cluster_runs.py",
@@ -100,8 +109,9 @@ def phases_of(path: str, markers: Set[str] = frozenset()) -> set[str]:
     if kind in ("unit", "integration", "tooling") and "wheel_only" not in markers:
         from_source = SLOW if "slow" in markers else FAST
         return {from_source, WHEEL} if rest.startswith(PUBLIC_PACKAGES) else {from_source}
-    by_kind = {"smoke": {FAST, WHEEL}, "fuzz": {SLOW}, "conformance": {WHEEL, ETCD_3_7}}
-    return by_kind.get(kind, {WHEEL})
+    on_wheel = ROBUSTNESS if path in TOO_LONG_FOR_WHEEL else WHEEL
+    by_kind = {"smoke": {FAST, WHEEL}, "fuzz": {SLOW}, "conformance": {on_wheel, ETCD_3_7}}
+    return by_kind.get(kind, {on_wheel})
 
 
 def file_markers(source: str) -> set[str]:

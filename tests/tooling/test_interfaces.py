@@ -9,7 +9,6 @@ from devtools.interfaces.names import Names
 LISTS = {file.stem: file.read_text().splitlines() for file in STORED.glob("*.txt")}
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_no_released_name_parameter_command_flag_or_route_is_gone():
     assert LISTS.keys() >= {"abdf734", *RELEASES.values()}

@@ -38,6 +38,7 @@ def pytest_output(*arguments: str, **variables: str) -> str:
         ("simulation/test_seeded_bugs.py", "seeded-bugs"),
         ("robustness/test_new.py", "robustness"),
         ("robustness/test_kill.py", "wheel"),
+        ("conformance/test_bench.py", "robustness etcd-3.7"),
         ("new_directory/test_new.py", "wheel"),
         ("conformance/test_new.py", "wheel etcd-3.7"),
     ],
@@ -65,7 +66,7 @@ def test_a_phase_omits_only_files_that_the_wheel_phase_runs_completely() -> None
 
 
 def test_every_entry_in_the_tier_lists_matches_a_file() -> None:
-    assert set(tiers.LONG_FIRST) <= set(FILES)
+    assert {*tiers.LONG_FIRST, *tiers.TOO_LONG_FOR_WHEEL} <= set(FILES)
     assert all((TESTS / "integration" / each).is_dir() for each in tiers.PUBLIC_PACKAGES)
 
 
