@@ -160,7 +160,7 @@ def test_dead_services_are_gone_a_second_after_their_time_to_live(
         # The member's own clock measures the time, so a busy machine delays both expiries.
         client.put("timer", "", ttl=TTL_S + 1)
         wait_until(lambda: client.get("timer") is None)
-        assert len(client.registry().services("web")) == SERVICES - dying
+        assert len(client.registry().discover("web")) == SERVICES - dying
         wait_until(lambda: len(balancer.services) == SERVICES - dying)
         assert {balancer.pick().address for _ in range(SERVICES)} == {
             f"10.0.0.1:{port}" for port in range(1000, 1000 + SERVICES - dying)
