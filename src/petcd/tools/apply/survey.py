@@ -76,7 +76,10 @@ class Site:
             # Two rollouts that each lock more than half of the hosts would share a host.
             if len(self._locks) <= len(self.unreachable):
                 reasons = "\n".join(self.unreachable.values())
-                raise ToolError(f"{reasons}\nNothing was changed: most hosts must be reachable.")
+                text = f"{reasons}\nNothing was changed: most members' hosts must be reachable."
+                if self._description.to_clean:
+                    text += " To take back a retirement, run `petcd init --rebuild HOST`."
+                raise ToolError(text)
             yield
 
     def check_locks(self) -> None:

@@ -191,7 +191,7 @@ def test_a_dead_host_is_skipped_replaced_and_cleaned_on_its_return(hosts: Hosts)
 def test_a_refused_retirement_can_be_taken_back(hosts: Hosts, words: str) -> None:
     hosts.down.add("h3")
     hosts.run("init --retire m2")
-    assert "would cost the cluster its quorum" in hosts.run("apply --yes", 1)
+    assert "take back a retirement" in hosts.run("apply --yes", 1)
     hosts.down.clear()
     assert "remove" not in hosts.change(words) and len(hosts.voters) == 3
 
