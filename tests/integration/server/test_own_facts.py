@@ -1,16 +1,23 @@
 """What a member reports to `petcd doctor` about its data, its settings and its backup."""
 
+import json
+import subprocess
+import sys
 from base64 import b64decode
-from contextlib import closing
+from contextlib import closing, suppress
+from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
+from petcd_commands import run_init
 
 from petcd.client import methods
 from petcd.server.config.settings import load_config
 from petcd.server.health.backup_directory import BackupDirectoryCheck
 from petcd.wire import auth, lease
 from petcd.wire.doctor import MemberFacts
+from testkit.polling import wait_until
+from testkit.ports import free_port
 from tests.support.server_cluster import ServerCluster
 
 
@@ -78,3 +85,24 @@ def test_a_backup_directory_may_be_empty_only_until_the_first_backup(tmp_path, o
     config = load_config([f"--backup-dir={tmp_path}"], {}).backup
     assert not BackupDirectoryCheck(config, lambda: None).sample().problem
     assert BackupDirectoryCheck(config, lambda: "a").sample().problem == "incomplete"
+
+
+@pytest.mark.slow
+def test_an_empty_production_member_hides_its_settings_from_anonymous_callers(tmp_path):
+    url = f"http://127.0.0.1:{free_port()}"
+    words = [f"--member=m1=127.0.0.1:{free_port()}", f"--backup-dir={tmp_path}/backup"]
+    words += [f"--set=listen-metrics-urls={url}"]
+    words += [f"--set=listen-peer-urls=https://127.0.0.1:{free_port()}"]
+    assert run_init([f"{tmp_path}/tls", *words]) == 0
+
+    def facts_while_joining():
+        with suppress(OSError), urlopen(f"{url}/petcd/state?facts", timeout=30) as response:
+            facts = b64decode(json.load(response)["facts"])
+            return MemberFacts.decode(facts).state.phase == "joining" and facts
+
+    program, path = Path(sys.executable).with_name("etcd"), tmp_path / "tls/members/m1/etcd.yaml"
+    with subprocess.Popen([program, f"--config-file={path}"]) as member:
+        try:
+            assert bytes(tmp_path) not in wait_until(facts_while_joining, timeout_s=120)
+        finally:
+            member.kill()

@@ -201,7 +201,9 @@ class OwnFacts:
         if state.member is not None and state.member.timeline_id:
             return state.member.applier.users.enabled
         is_new = state.is_empty or (state.member and not state.member.applier.users.enabled)
-        return not is_new or bool(config.initial_root_password or config.join.user)
+        defaults = ("", config.client_tls.cert_file, config.peer_client_tls.cert_file)
+        joins_as_user = config.join.urls and config.join.tls.cert_file not in defaults
+        return not is_new or bool(config.initial_root_password or config.join.user or joins_as_user)
 
     def user_of(self, common_name: str, token: str) -> str:
         """Return the user of a token or a verified certificate, or "". Without the data, only the
