@@ -48,6 +48,7 @@ FLAGS = (
         guard=None,
     ),
     Flag("retire", STRING, "", "name of a member to take out of the cluster", guard=None),
+    Flag("lost", BOOL, False, "with --retire: the host is destroyed or stolen", guard=None),
     Flag("days", INT, 365, "certificate lifetime in days; renewals keep it", guard=None),
     Flag(
         "config-dir",
@@ -155,11 +156,13 @@ def selected_action(flags: FlagSet) -> str:
     action = selected[0] if selected else ""
     if flags.boolean("all") and action != "renew":
         raise UsageError("--all requires --renew")
+    if "lost" in flags.given and "retire" not in flags.given:
+        raise UsageError("--lost requires --retire")
     conflicting = sorted(flags.given & ({flag.name for flag in FLAGS} - {"days"}))
     if action and conflicting:
         raise UsageError(f"--{conflicting[0]} cannot be combined with --{action}")
     reject_empty(flags, "backup-dir", "retire", "rebuild", "ssh")
-    if "retire" in flags.given and (others := sorted(flags.given - {"retire", "member"})):
+    if "retire" in flags.given and (others := sorted(flags.given - {"retire", "member", "lost"})):
         raise UsageError(f"--{others[0]} cannot be combined with --retire")
     return action
 

@@ -122,17 +122,24 @@ def _check_creation(folder: Folder, action: str, flags: FlagSet) -> None:
         raise FolderError(f"{problem}, or restore a lost one with {REBUILD}")
     if "backup-dir" in flags.given or CLIENT in flags.strings("client"):
         return
+    if flags.args and os.path.isdir(folder.path) and not os.listdir(folder.path):
+        return  # The directory was made for this command, as with `mktemp -d`.
     members = members_from(flags.strings("member"))
     if _are_additions(members, folder, flags) if members else "client" in flags.given:
         raise FolderError(f"{problem}. For a new cluster with new CAs, add --client {CLIENT}")
 
 
 def _are_additions(members: Sequence[PlannedMember], folder: Folder, flags: FlagSet) -> bool:
-    """--member both creates and extends a cluster, so only the circumstances can tell."""
+    """--member both creates and extends a cluster, so only the circumstances can tell.
+
+    One or two remote members are an addition by default. Scripts for 0.5.0 create small clusters
+    with the same words, so a first member, such as m1 or node-0, is an exception.
+    """
     if len(members) > 2:
         return False
-    numbers = [re.search(r"(?<![0-9])0*([2-9]|1[0-9])$", member.name) for member in members]
-    if all(numbers):  # such as m4, without an m1
+    has_first = any(re.search(r"(?<![0-9])0*[01]$", member.name) for member in members)
+    is_trial = any(member.is_local and not member.name[-1].isdigit() for member in members)
+    if not (has_first or is_trial):
         return True
     nearby = list(Path(folder.path).parents)
     if not members[0].is_local:
@@ -205,7 +212,7 @@ def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
     if members:
         folder.entries()  # fails before any change if a CA's key is missing
     if "retire" in flags.given:
-        text = _retire(folder, description, flags.string("retire"))
+        text = _retire(folder, description, flags.string("retire"), is_lost=flags.boolean("lost"))
     if "backup-dir" in flags.given:
         text = "" if folder.is_production else _key_advice(folder) + _AUTH_ADVICE
         production.enable(folder, _backup_dir(flags, [*known, *members]))
@@ -237,7 +244,7 @@ def _update_lines(folder: Folder) -> str:
     return "\nThe members read their new settings at their next start.\n"
 
 
-def _retire(folder: Folder, description: Description, name: str) -> str:
+def _retire(folder: Folder, description: Description, name: str, *, is_lost: bool) -> str:
     values = production.retiring(folder, name)
     member = member_of(values)
     if set(description.applied) & set(description.members) == {name}:
@@ -249,9 +256,12 @@ def _retire(folder: Folder, description: Description, name: str) -> str:
         description.members.remove(name)
         description.retired.append([name, member.place.peer_url])
         description.to_clean.append([name, member.place.peer_url])
+        description.must_clean.append(name)
         descriptions.revise(folder, description, f"retired {name}")
         descriptions.save(folder, description)
         production.move_to_retired(folder, name)
+    if is_lost:
+        description.must_clean = [each for each in description.must_clean if each != name]
     if member.is_local:
         return f"retired {name}\n\nremove {name} from the cluster:\n{remove_line(folder, values)}"
     return f"retired {name}\n"

@@ -304,6 +304,9 @@ def test_the_list_shows_subjects_and_expiry(made: Path, capsys: pytest.CaptureFi
         (["--all"], "--all requires --renew"),
         (["--renew"], "pass the cluster's directory, or restore a lost one"),
         (["--member=m4=10.0.0.4"], "is not a petcd init directory"),
+        (["--member=web=10.0.0.4"], "is not a petcd init directory"),
+        (["--member=node21=a,db-east=b"], "is not a petcd init directory"),
+        (["--lost"], "--lost requires --retire"),
         (["typo", "--member=etcd-04=a,etcd-05=b"], "is not a petcd init directory"),
         (["a", "b"], "expected one directory, got a b"),
         (["--bits=1"], "unknown flag: --bits"),
@@ -354,7 +357,12 @@ def test_a_run_inside_the_directory_creates_no_second_cluster(
 ) -> None:
     before = contents(made)
     monkeypatch.chdir(made / "members")
-    assert run(["--member=web=10.0.0.4"]) == 1 and contents(made) == before
+    assert run(["--member=web1=10.0.0.4"]) == 1 and contents(made) == before
+
+
+@pytest.mark.parametrize("word", ["--client=app", "--member=web=10.0.0.4"])
+def test_an_empty_directory_gets_a_new_cluster(tmp_path: Path, word: str) -> None:
+    assert run([str(tmp_path), word]) == 0
 
 
 def test_root_adds_a_member(made: Path, capsys: pytest.CaptureFixture[str]) -> None:

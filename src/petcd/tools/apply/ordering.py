@@ -141,6 +141,7 @@ class _RunningCluster:
     def plan(self, members: Sequence[State]) -> list[Step]:
         serving = [each for each in members if each.is_serving]
         others = [each for each in members if not each.is_serving]
+        others.sort(key=lambda each: each.needs_package)  # The package may be why one is down.
         if any(each.program is Program.OUTDATED for each in members):
             for each in others:
                 if each.program is Program.OUTDATED:

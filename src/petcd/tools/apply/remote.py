@@ -21,7 +21,8 @@ Files = Mapping[str, bytes]
 Report = Callable[[str], None]
 
 INSTALL_LOCK = "/run/petcd-install.lock"
-_CONNECT = ". /etc/etcd/etcdctl.env"
+_SHELL_FILE = "/etc/etcd/etcdctl.env"
+_CONNECT = f". {_SHELL_FILE}"
 _STATUS = f"""[ ! -e {INSTALL_LOCK} ] || flock {INSTALL_LOCK} true
 command -v petcd >/dev/null || {{ echo missing; exit; }}
 if status=$(petcd install $source --status); then echo current; echo "$status"; exit; fi
@@ -30,7 +31,7 @@ echo outdated"""
 _OLD_CONFIGURATION = """file=$(sed -n 's/^ETCD_CONFIG_FILE=//p' /etc/etcd/etcd.conf | tr -d '"')
 [ ! -f "$file" ] || cat "$file" """
 _OLD_MEMBERS = f"""systemctl -q is-active etcd || exit 0
-[ -e /etc/etcd/etcdctl.env ] || {{ echo unmanaged; exit; }}
+[ -e {_SHELL_FILE} ] || {{ echo unmanaged; exit; }}
 {_CONNECT}; ETCDCTL_ENDPOINTS=${{ETCDCTL_ENDPOINTS%%,*}}
 if etcdctl get health >/dev/null; then etcdctl member list -w json; fi"""
 _AWAIT_START = """while [ -n "$(systemctl list-jobs --no-legend etcd.service)" ]; do
@@ -107,6 +108,11 @@ def _old_status(login: Login) -> Status:
     )
     name, token = (str(values.get(key, "")) for key in ("name", "initial-cluster-token"))
     return Status(Program.OUTDATED, name, token, members=members)
+
+
+def has_keys(login: Login) -> bool:
+    """Whether a member was installed and never retired. Removing the package deletes no key."""
+    return bool(login.run(f"[ ! -e {_SHELL_FILE} ] || echo yes", timeout_s=60))
 
 
 def preview(login: Login, files: Files) -> tuple[list[str], bool, list[str]]:

@@ -86,7 +86,7 @@ class _Rollout:
                 if self.options.confirm:
                     self.options.confirm()
                     survey, steps = self._plan()  # The answer may have taken long.
-            elif self._run_some(steps) and self._is_complete(survey, steps):
+            elif self._run_some(survey, steps) and self._is_complete(survey, steps):
                 break
             else:
                 survey, steps = self._plan()
@@ -153,7 +153,7 @@ class _Rollout:
         if restarts and survey.listed and len(self.site.members) <= 2:
             self.report("With fewer than three members, writes pause during a restart.")
 
-    def _run_some(self, steps: Sequence[Step]) -> bool:
+    def _run_some(self, survey: Survey, steps: Sequence[Step]) -> bool:
         """Run steps until the hosts must be read again. Return whether no step remains."""
         self._save()
         has_new_package = False
@@ -161,6 +161,8 @@ class _Rollout:
             interrupts = step.action in _UNCHECKED and self.site.statuses[step.target].is_serving
             if (interrupts and index) or (has_new_package and step.action is not Action.PACKAGE):
                 return False
+            if step.action is Action.PACKAGE and step.target in survey.upgrades:
+                self._check_package(survey, step.target)
             self.site.check_locks()
             self.report(f"==> {_title(step)}")
             try:
@@ -176,6 +178,28 @@ class _Rollout:
             self.done.append(step)
             has_new_package |= step.action is Action.PACKAGE
         return not has_new_package
+
+    def _check_package(self, survey: Survey, target: Target) -> None:
+        """Refuse to upgrade a member while another one fails with the package of an earlier run.
+
+        The package is not rolled back, because the host lacks the previous file, and the new
+        release may have changed the data. The upgrades of this run are exempt: each was checked,
+        unless the cluster had no quorum before, and then a fix may need several members.
+        """
+        if not self.site.statuses[target].name:
+            return
+        for state in survey.states:
+            other, status = state.target, self.site.statuses[state.target]
+            has_package = state.is_installed and not (state.is_retired or state.needs_package)
+            if not (has_package and status.has_data) or Step(Action.PACKAGE, other) in self.done:
+                continue
+            try:
+                self._await_write(other, accepts_old_error=False)
+            except ToolError as error:
+                raise ToolError(
+                    f"not upgrading {target.name}: {other.name} has this package, and {error}. "
+                    "Repair that first, or pass the previous package or a corrected one"
+                ) from None
 
     def _run(self, step: Step) -> None:
         site, target, login = self.site, step.target, self.site.login(step.target)
@@ -208,9 +232,10 @@ class _Rollout:
     def _progress(self, line: str) -> None:
         self.report(f"    {line}")
 
-    def _await_write(self, target: Target) -> None:
-        """Accept a write error that is not new, because a later step may be its cure."""
-        before, until_s = self.site.statuses[target].write_error, time.monotonic() + _SETTLE_S
+    def _await_write(self, target: Target, *, accepts_old_error: bool = True) -> None:
+        """By default, accept a write error that is not new, because a later step may fix it."""
+        before = self.site.statuses[target].write_error if accepts_old_error else ""
+        until_s = time.monotonic() + _SETTLE_S
         while True:
             status = remote.status(self.site.login(target))
             if status.is_serving and status.write_error in ("", before):
@@ -231,14 +256,21 @@ class _Rollout:
         for each in left:
             reason = site.unreachable.get(each.host, "run petcd apply with --package")
             self.report(
-                f"the host of the retired {each.name} still has its keys ({reason}); unless its "
-                "disk is destroyed, treat it as stolen, or run petcd apply when it is back"
+                f"the host of the retired {each.name} may still have its keys ({reason}); unless "
+                "its disk is destroyed, treat it as stolen, or run petcd apply when it is back"
             )
         description.to_clean = [[each.name, each.peer_url] for each in left]
+        description.must_clean = [each.name for each in left if each.name in description.must_clean]
         description.applied, description.awaits_apply = list(description.members), False
         description.has_run, description.new_link, description.origin = True, "", {}
         self._save()
         result = f"the hosts match version {len(description.history)}, and the cluster takes writes"
+        if description.must_clean:
+            raise ToolError(
+                f"the keys of the retired {', '.join(description.must_clean)} were not deleted; "
+                f"otherwise, {result}. Run petcd apply again when they can be deleted. For a host "
+                "that is destroyed or stolen, run `petcd init --retire NAME --lost`"
+            )
         self.report(result if self.done else f"nothing to change: {result}")
 
     def _problem(self) -> str:

@@ -16,7 +16,13 @@ from typing import IO
 from petcd.tools import ToolError
 
 _SSH_FAILED = 255
-_OPTIONS = ("ConnectTimeout=10", "ServerAliveInterval=5", "ServerAliveCountMax=6")
+_OPTIONS = (
+    "ConnectTimeout=10",
+    "ServerAliveInterval=5",
+    "ServerAliveCountMax=6",
+    "ClearAllForwardings=yes",  # A second connection could not bind the same ports.
+    "ForwardAgent=no",  # A stolen host could log in to the others with the admin's agent.
+)
 _BEGIN = "petcd-output-begins"
 """Separates a script's output from what the login shell prints."""
 _AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec bash -c "$0"; else exec sudo -n bash -c "$0"; fi'
@@ -36,6 +42,14 @@ while read -r -t 30 _; do echo $$ $SECONDS >"$lock"; done"""
 
 class Unreachable(ToolError):
     """`ssh` could not log in, or has lost its connection."""
+
+
+class LoginDenied(Unreachable):
+    """The host responds, but rejects the user."""
+
+
+class SudoDenied(ToolError):
+    """The user can log in, but cannot become root."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,13 +132,15 @@ class Login:
         text = errors.decode(errors="replace").strip() or f"exit code {code}"
         last = text.splitlines()[-1].rstrip(".")
         if code == _SSH_FAILED or code < 0:
-            if "Permission denied" in last:
-                last += "; choose the user with --ssh USER"
-            elif "Host key verification failed" in last:
+            if "Permission denied" in last or "Too many authentication failures" in text:
+                advice = "choose the user with --ssh USER"
+                return LoginDenied(f"cannot reach {self.host}: {last}; {advice}")
+            if "Host key verification failed" in last:
                 last += f"; check the key with `ssh {self.host}`"
             return Unreachable(f"cannot reach {self.host}: {'no response' if code < 0 else last}")
-        if "sudo: " in last:
-            text = f"{last}; pass --ssh root, or a user who may run sudo without a password"
+        if any(sign in last for sign in ("sudo: ", "sudo-rs: ", "sudoers")):
+            advice = "pass --ssh root, or a user who may run sudo without a password"
+            return SudoDenied(f"{self.host}: {last}; {advice}")
         return ToolError(f"{self.host}: {text.partition('Error: ')[2] or text}")
 
 

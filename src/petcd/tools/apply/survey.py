@@ -1,13 +1,14 @@
 """Reads the hosts of a description, and refuses a directory that would undo their changes.
 
 A retired host may be dead, stolen or in other use. It gets no secret and no lock, and its failure
-never blocks a rollout.
+never keeps the other hosts from their changes.
 """
 
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TypeVar
 from urllib.parse import urlsplit
 
@@ -16,7 +17,7 @@ from petcd.tools.apply import remote
 from petcd.tools.apply.ordering import Action, Listed, Program, State, Step, Target
 from petcd.tools.apply.packages import Package
 from petcd.tools.apply.remote import Status
-from petcd.tools.apply.ssh import Login, Unreachable
+from petcd.tools.apply.ssh import Login, LoginDenied, SudoDenied, Unreachable
 from petcd.tools.cluster_files.description import Description, member_files
 from petcd.tools.cluster_files.folder import Folder
 from petcd.tools.cluster_files.members import member_of
@@ -29,12 +30,16 @@ _RETIRED_TIMEOUT_S = 60.0
 
 @dataclass(slots=True)
 class Survey:
-    """The input of `ordering.plan`, with the lines that explain a step, and the hosts' notes."""
+    """The input of `ordering.plan`, with the lines that explain a step, and the hosts' notes.
+
+    `upgrades` has the targets whose host has a complete, older package.
+    """
 
     states: list[State] = field(default_factory=list)
     listed: tuple[Listed, ...] = ()
     details: dict[Step, list[str]] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    upgrades: set[Target] = field(default_factory=set)
 
 
 class Site:
@@ -58,19 +63,35 @@ class Site:
         self.statuses: dict[Target, Status] = {}
         self.unreachable: dict[str, str] = {}
         self._locks: dict[str, Callable[[], bool]] = {}
+        self._root_hosts: set[str] = set()
 
     def login(self, target: Target) -> Login:
         """Return the login on a member's host."""
-        return replace(self._login, host=target.host)
+        user = "root" if target.host in self._root_hosts else self._login.user
+        return replace(self._login, host=target.host, user=user)
+
+    def _connect(self, target: Target, use: Callable[[Login], T]) -> T:
+        """Without --ssh, fall back to root, the only login that scripts for 0.5.0 have set up."""
+        login = self.login(target)
+        try:
+            return use(login)
+        except (LoginDenied, SudoDenied):
+            if not login.user:
+                with contextlib.suppress(Unreachable):
+                    result = use(replace(login, user="root"))
+                    self._root_hosts.add(target.host)
+                    return result
+            raise
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
         """Lock the members' hosts. With one order for all, one of two rollouts gets every lock."""
         with contextlib.ExitStack() as stack:
-            for host in sorted({each.host for each in self.members}):
+            for host, target in sorted({each.host: each for each in self.members}.items()):
                 try:
-                    lock = replace(self._login, host=host).locked()
-                    self._locks[host] = stack.enter_context(lock)
+                    self._locks[host] = self._connect(
+                        target, lambda login: stack.enter_context(login.locked())
+                    )
                 except Unreachable as error:
                     self.unreachable[host] = str(error)
             # Two rollouts that each lock more than half of the hosts would share a host.
@@ -100,7 +121,10 @@ class Site:
         if [target.name, target.peer_url] not in self._description.to_clean:
             return Status(Program.MISSING)
         try:
-            found = remote.status(self.login(target), timeout_s=_RETIRED_TIMEOUT_S)
+            found = self._connect(target, partial(remote.status, timeout_s=_RETIRED_TIMEOUT_S))
+            is_unmanaged = found.program is Program.MISSING and target.host not in self._locks
+            if is_unmanaged and remote.has_keys(self.login(target)):
+                raise ToolError(f"{target.host} no longer has petcd; install it there")
         except ToolError as error:
             self.unreachable[target.host] = str(error)
             return Status(Program.UNREACHABLE)
@@ -161,12 +185,16 @@ class Site:
 
     def _needs(self, package: Package, target: Target, result: Survey) -> bool:
         old, new, is_downgrade = package.compare(self.login(target))
-        if is_downgrade and self.statuses[target].is_serving:
+        accepting = [each for each in self.serving() if not self.statuses[each].write_error]
+        fails_alone = bool(accepting and self.statuses[target].write_error)
+        if is_downgrade and self.statuses[target].is_serving and not fails_alone:
             raise ToolError(
                 f"{target.host} runs petcd {old}, which is newer than {package.path}; pass the "
                 "current package, or roll back by hand, as the upgrade guide describes"
             )
         result.details[Step(Action.PACKAGE, target)] = [f"{old or 'none'} -> {new}"]
+        if old not in ("", new) and not is_downgrade:
+            result.upgrades.add(target)
         return old != new
 
     def _check_stamp(self, target: Target) -> None:

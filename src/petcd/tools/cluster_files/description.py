@@ -60,6 +60,7 @@ class Description:
         applied: The members after the last complete `petcd apply`.
         awaits_apply: A step of a CA rotation has not reached all hosts yet.
         to_clean: The retired members whose hosts may still have keys.
+        must_clean: Those among them that were retired without --lost. `petcd apply` fails for them.
     """
 
     cluster: str = ""
@@ -76,6 +77,7 @@ class Description:
     applied: list[str] = field(default_factory=list)
     awaits_apply: bool = False
     to_clean: list[list[str]] = field(default_factory=list)
+    must_clean: list[str] = field(default_factory=list)
 
     @property
     def stamp(self) -> Stamp:

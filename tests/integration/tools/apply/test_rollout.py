@@ -8,16 +8,18 @@ import datetime
 import json
 import shutil
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from petcd_commands import run_petcd
 
 from petcd.cli import init
-from petcd.tools.apply import remote
+from petcd.tools.apply import remote, rollout
 from petcd.tools.apply.ordering import Listed, Program
+from petcd.tools.apply.packages import Comparison, Package
 from petcd.tools.apply.remote import Files, Status
-from petcd.tools.apply.ssh import Login, Unreachable
+from petcd.tools.apply.ssh import Login, LoginDenied, SudoDenied, Unreachable
 from petcd.tools.cluster_files.settings_file import SettingsFile
 from petcd.tools.cluster_files.stamp import STAMP, Stamp
 from petcd.transport.tls.contexts import TlsSettings
@@ -181,7 +183,11 @@ def test_a_dead_host_is_skipped_replaced_and_cleaned_on_its_return(hosts: Hosts)
     hosts.run("init --new-ca")
     assert "Skipped m3" in hosts.run("apply --yes", 1)
     assert "run `petcd apply` first" in hosts.run("init --end-old-ca", 1)
-    assert "still has its keys" in hosts.change("--retire m3 --member m4=h4")
+    hosts.run("init --retire m3 --member m4=h4")
+    for _ in range(2):
+        assert "m3 were not deleted" in hosts.run("apply --yes", 1)
+        assert hosts.voters == {"h1", "h2", "h4"}
+    assert "may still have its keys" in hosts.change("--retire m3 --lost")
     hosts.down.clear()
     hosts.change("--end-old-ca")
     assert hosts.voters == set(hosts.files) == {"h1", "h2", "h4"}
@@ -235,3 +241,64 @@ def test_another_cluster_s_directory_is_neither_applied_nor_overwritten(hosts: H
     hosts.run("init other --member m1=h1,m2=h2,m3=h3 --backup-dir /b")
     assert "--rebuild h1" in hosts.run("apply other --yes", 1)
     assert "another cluster" in hosts.run("init other --rebuild h1", 1)
+
+
+@pytest.mark.parametrize("denial", [LoginDenied, SudoDenied])
+def test_the_printed_commands_need_only_the_login_of_root(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch, denial: type[Exception]
+) -> None:
+    def reach(login: Login) -> contextlib.nullcontext[Callable[[], bool]]:
+        if login.user != "root":
+            raise denial("denied")
+        return Hosts.reach(hosts, login)
+
+    monkeypatch.setattr(hosts, "reach", reach)
+    line = "apply " + hosts.run("init --retire m3").rpartition(" apply ")[2]
+    assert "denied" in hosts.run(f"{line} --ssh admin", 1)
+    hosts.run(line)
+    assert set(hosts.files) == {"h1", "h2"}
+
+
+def test_a_retired_host_without_the_package_does_not_count_as_clean(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def status(login: Login, files: Files | None = None, timeout_s: float = 0) -> Status:
+        return Status(Program.MISSING) if login.host == "h3" else hosts.status(login)
+
+    monkeypatch.setattr(remote, "status", status)
+    monkeypatch.setattr(remote, "has_keys", lambda login: login.host in hosts.files)
+    hosts.run("init --retire m3")
+    assert "h3 no longer has petcd" in hosts.run("apply --yes", 1)
+    del hosts.files["h3"]
+    hosts.run("apply --yes")
+
+
+@pytest.mark.parametrize("keeps_quorum", [True, False])
+@pytest.mark.parametrize("working", ["1", "3"])
+def test_a_failing_package_stays_on_one_host(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch, keeps_quorum: bool, working: str
+) -> None:
+    versions = dict.fromkeys(hosts.files, "1")
+
+    def status(login: Login, files: Files | None = None) -> Status:
+        if not keeps_quorum and "2" in versions.values():
+            return replace(hosts.status(login), members=(), write_error="no leader")
+        return replace(
+            hosts.status(login), write_error="bug" if versions[login.host] == "2" else ""
+        )
+
+    def compare(package: Package, login: Login) -> Comparison:
+        return Comparison(versions[login.host], package.path, package.path < versions[login.host])
+
+    monkeypatch.setattr(remote, "status", status)
+    monkeypatch.setattr(remote, "await_start", lambda login: None)
+    monkeypatch.setattr(rollout, "_SETTLE_S", 0)
+    monkeypatch.setattr(Package, "compare", compare)
+    monkeypatch.setattr(Package, "install", lambda own, to: versions.update({to.host: own.path}))
+    for name in "2", working:
+        Path(name).write_bytes(b"!<arch>\ndebian-binary")
+    for _ in range(2):
+        hosts.run("apply --yes --package 2", 1)
+        assert list(versions.values()) == ["2", "1", "1"]
+    hosts.run(f"apply --yes --package {working}")
+    assert set(versions.values()) == {working}

@@ -8,7 +8,7 @@ from external_tools import require_tool
 
 from petcd.tools import ToolError
 from petcd.tools.apply import ssh
-from petcd.tools.apply.ssh import Login, Unreachable
+from petcd.tools.apply.ssh import Login, LoginDenied, SudoDenied, Unreachable
 
 PROGRAMS = {
     "ssh": """while [ "$1" != -- ]; do shift; done
@@ -38,6 +38,10 @@ def test_a_failed_command_differs_from_a_failed_connection() -> None:
         Login("h").run("echo 'Error: refused' >&2; false; true", b"unread" * 100_000)
     with pytest.raises(Unreachable, match="cannot reach down: ssh: No route"):
         Login("down").run("true")
+    with pytest.raises(LoginDenied):
+        Login("h").run("echo 'me@h: Permission denied (publickey).' >&2; exit 255")
+    with pytest.raises(SudoDenied):
+        Login("h").run("echo 'sudo: a password is required' >&2; false")
 
 
 def test_the_lock_refuses_a_second_rollout_until_its_connection_ends() -> None:
