@@ -301,7 +301,10 @@ class _Rollout:
         if self.description.has_run:
             return text.format("has run before")
         if has_traces:
-            advice = " For a really new cluster, move the hosts' backups and old data away."
+            advice = (
+                " For a really new cluster, move the hosts' backups and old data away, and delete "
+                "/etc/etcd/NAME/.installed/has-run."
+            )
             return text.format("or an earlier one has left a backup or other files") + advice
         advice = " If the cluster has never existed, pass --new-cluster."
         return text.format("may have run, because this directory is a copy or not new") + advice

@@ -122,9 +122,12 @@ class Site:
             return Status(Program.MISSING)
         try:
             found = self._connect(target, partial(remote.status, timeout_s=_RETIRED_TIMEOUT_S))
-            is_unmanaged = found.program is Program.MISSING and target.host not in self._locks
+            is_unmanaged = not found.name and target.host not in self._locks
             if is_unmanaged and remote.has_keys(self.login(target)):
-                raise ToolError(f"{target.host} no longer has petcd; install it there")
+                raise ToolError(
+                    f"{target.host} no longer has petcd or its configuration; delete the member's "
+                    "files and etcdctl.env in /etc/etcd there"
+                )
         except ToolError as error:
             self.unreachable[target.host] = str(error)
             return Status(Program.UNREACHABLE)

@@ -94,6 +94,7 @@ def new(
     for name in "status", "preview", "install", "export", "remove_member", "retire":
         monkeypatch.setattr(remote, name, getattr(hosts, name))
     monkeypatch.setattr(Login, "locked", lambda login: hosts.reach(login))
+    monkeypatch.setattr(remote, "has_keys", lambda login: login.host in hosts.files)
     monkeypatch.delattr(Login, "run")
     hosts.run("init --member m1=h1,m2=h2,m3=h3 --backup-dir /b --days 900")
     shutil.copytree("petcd-tls", "copy", symlinks=True)
@@ -259,14 +260,14 @@ def test_the_printed_commands_need_only_the_login_of_root(
     assert set(hosts.files) == {"h1", "h2"}
 
 
-def test_a_retired_host_without_the_package_does_not_count_as_clean(
-    hosts: Hosts, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("program", [Program.MISSING, Program.CURRENT])
+def test_a_retired_host_whose_package_was_removed_does_not_count_as_clean(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch, program: Program
 ) -> None:
     def status(login: Login, files: Files | None = None, timeout_s: float = 0) -> Status:
-        return Status(Program.MISSING) if login.host == "h3" else hosts.status(login)
+        return Status(program) if login.host == "h3" else hosts.status(login)
 
     monkeypatch.setattr(remote, "status", status)
-    monkeypatch.setattr(remote, "has_keys", lambda login: login.host in hosts.files)
     hosts.run("init --retire m3")
     assert "h3 no longer has petcd" in hosts.run("apply --yes", 1)
     del hosts.files["h3"]
