@@ -2,8 +2,8 @@
 
 import re
 
-from petcd.api.doctor.examination import report_of
 from petcd.api.doctor.findings import Options
+from petcd.api.doctor.report import report_of
 from petcd.api.doctor.survey import Probe, Survey, Surveyed
 from petcd.wire import doctor as d
 from petcd.wire.cluster import Member

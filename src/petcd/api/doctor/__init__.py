@@ -7,11 +7,13 @@
 | `survey` | The facts about a cluster (`wire.doctor`), and the `Source` that supplies them |
 | `data_faults` | What can be wrong with a member's data |
 | `copies` | Which member or backup has the most recent data |
-| `findings`, `texts` | Which finding can cause which, and the English texts |
+| `findings`, `texts` | The result of a check, and its English texts |
 | `availability`, `checks` | The rules and their thresholds |
-| `advice`, `steps`, `pods` | The commands for each finding, on hosts and for the Helm chart |
-| `recovery` | The fallbacks that replace data |
-| `examination` | Collects the facts from a source, compares hashes and builds the report |
+| `causes` | Which finding explains which |
+| `advice`, `fallbacks` | The first commands for each finding, and the steps if those cannot help |
+| `rebuilding`, `recovery` | Which copy of the data is kept, and the steps that replace the others |
+| `situation`, `steps`, `pods` | The commands for clients, for hosts and for the Helm chart |
+| `examination`, `report` | Collects the facts from a source, and builds the report from them |
 | `gauges` | The metric of each fact |
 | `client_source`, `pages` | The source that uses the members' client URLs |
 | `hosts` | What the members' hosts know, over SSH |

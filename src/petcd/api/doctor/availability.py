@@ -10,6 +10,7 @@ from petcd.api.doctor.findings import (
     CRITICAL,
     SETUP,
     WARNING,
+    Found,
     Options,
     Results,
     finding,
@@ -18,7 +19,6 @@ from petcd.api.doctor.findings import (
 )
 from petcd.api.doctor.survey import (
     FAILING,
-    HEALTHY,
     NO_LEADER,
     NOT_STARTED,
     UNKNOWN,
@@ -38,43 +38,56 @@ _STOPS = {
 
 def check_quorum(survey: Survey, options: Options) -> Results:
     """Report whether the cluster as a whole accepts writes, and can lose a member."""
-    voters, healthy = len(survey.voters), survey.count_voters(HEALTHY)
     voting = sum(each.runs_raft for each in survey.voters)
     if not survey.is_listed and not survey.responding:
-        reasons = "; ".join(f"{each.name}: {each.error}" for each in survey.members)
-        text = "neither --endpoints nor ETCDCTL_ENDPOINTS is set" * options.has_default_endpoint
-        yield finding("cluster_unreachable", CRITICAL, reason=reasons, details=text)
+        yield _unreachable_cluster(survey, options)
     elif len(survey.clusters) > 1:
         listed = (f"{each:x} ({', '.join(urls)})" for each, urls in survey.clusters.items())
         yield finding("different_clusters", CRITICAL, clusters="; ".join(listed))
     elif survey.has_quorum:
-        if not survey.is_listed:
-            yield unchecked("no_member_list")
-        elif healthy == voters < 3:
-            learners = names(each for each in survey.members if each.member.isLearner)
-            text = learners and f"these learners do not vote until they are promoted: {learners}"
-            yield finding(
-                "no_failure_tolerance", SETUP, healthy=voters, voters=voters, details=text
-            )
-        elif survey.count_voters(UNKNOWN):
-            yield unchecked("not_probed", (m for m in survey.voters if survey.health(m) == UNKNOWN))
-        elif healthy < survey.quorum and _is_stalled(survey):
-            yield finding("writes_stalled", CRITICAL, healthy=healthy, voters=voters)
-        elif not survey.failure_tolerance:
-            yield finding("no_failure_tolerance", WARNING, healthy=healthy, voters=voters)
-    elif survey.is_listed and voting < survey.quorum:
-        yield finding("no_quorum", CRITICAL, responding=voting, voters=voters, needed=survey.quorum)
-    elif survey.is_listed:
-        yield finding("no_leader", CRITICAL)
-    else:
+        yield from _check_tolerance(survey)
+    elif not survey.is_listed:
         yield from _quorum_by_links(survey)
+    elif voting < survey.quorum:
+        voters = len(survey.voters)
+        yield finding("no_quorum", CRITICAL, responding=voting, voters=voters, needed=survey.quorum)
+    else:
+        yield finding("no_leader", CRITICAL)
+
+
+def _unreachable_cluster(survey: Survey, options: Options) -> Found:
+    reasons = "; ".join(f"{each.name}: {each.error}" for each in survey.members)
+    found = finding("cluster_unreachable", CRITICAL, reason=reasons)
+    if options.has_default_endpoint:
+        found.add_details("neither --endpoints nor ETCDCTL_ENDPOINTS is set")
+    return found
+
+
+def _check_tolerance(survey: Survey) -> Results:
+    voters, healthy = len(survey.voters), len(survey.healthy_voters)
+    unprobed = [each for each in survey.voters if survey.health(each) == UNKNOWN]
+    if not survey.is_listed:
+        yield unchecked("no_member_list")
+    elif healthy == voters and voters < 3:
+        found = finding("no_failure_tolerance", SETUP, healthy=healthy, voters=voters)
+        if learners := names(each for each in survey.members if each.member.isLearner):
+            found.add_details(f"these learners do not vote until they are promoted: {learners}")
+        yield found
+    elif unprobed:
+        yield unchecked("not_probed", unprobed)
+    elif healthy < survey.quorum and _is_stalled(survey):
+        yield finding("writes_stalled", CRITICAL, healthy=healthy, voters=voters)
+    elif not survey.failure_tolerance:
+        yield finding("no_failure_tolerance", WARNING, healthy=healthy, voters=voters)
 
 
 def _is_stalled(survey: Survey) -> bool:
     """Whether entries from before a failed health check are still uncommitted after that check."""
-    leader, has_failed = survey.leader, any(m.probe and m.probe.failure for m in survey.voters)
-    status = leader.status if leader and has_failed else None
-    return bool(leader and status and status.raftIndex < leader.state.last_index)
+    leader = survey.leader
+    if leader is None or leader.status is None:
+        return False
+    has_failed = any(each.probe and each.probe.failure for each in survey.voters)
+    return has_failed and leader.status.raftIndex < leader.state.last_index
 
 
 def _quorum_by_links(survey: Survey) -> Results:
@@ -105,15 +118,19 @@ def check_members(survey: Survey, _: Options) -> Results:
     if len(survey.responding) == len(survey.members):  # Otherwise, a stray may be an alias.
         for each in survey.strays:
             yield finding("endpoint_unreachable", WARNING, each, reason=each.error)
-    if (leader := survey.leader) and leader.facts and leader.facts.membership_waiting:
-        reason = leader.facts.membership_waiting
-        # petcd 0.3.0 gives this reason for every voter that is down, without a pending change.
-        if reason not in (f"{m.member.ID:x}: the member does not respond" for m in survey.voters):
-            yield finding("membership_waiting", WARNING, reason=reason)
+    yield from _check_membership_change(survey)
     if unknown := [each for each in survey.members if survey.health(each) == UNKNOWN]:
         yield unchecked("not_probed", unknown)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
         yield unchecked("no_leader")
+
+
+def _check_membership_change(survey: Survey) -> Results:
+    reason = survey.leader.known.membership_waiting if survey.leader else ""
+    # petcd 0.3.0 gives these reasons for every voter that is down, without a pending change.
+    routine = [f"{each.member.ID:x}: the member does not respond" for each in survey.voters]
+    if reason and reason not in routine:
+        yield finding("membership_waiting", WARNING, reason=reason)
 
 
 def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results:
@@ -124,7 +141,7 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
         yield finding("member_not_started", WARNING, each, **values)
     elif each.facts is None:
         if each.has_tls_error and not has_fault:
-            details = "the member rejects this client's certificate" * each.rejects_client
+            details = "the member rejects this client's certificate" if each.rejects_client else ""
             yield finding("member_tls_failed", WARNING, each, reason=each.error, details=details)
         if survey.responding:
             details = "; ".join(_evidence(survey, each))
@@ -145,7 +162,7 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
 def _evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
     """Yield what is known about the connections of a member that has reported no cause."""
     stops = {peer.link(each).last_stop for peer in survey.members} & _STOPS.keys()
-    if len(stops) == 1 and "refused" in each.error and not each.relayed:
+    if len(stops) == 1 and each.refuses_connections and not each.relayed:
         yield _STOPS[stops.pop()]
     if each.relayed:
         urls = each.settings.get("listen-client-urls", "its client URLs")
@@ -157,6 +174,10 @@ def _evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
     callers = (c for m in survey.members for c in m.known.conditions if c.code == "peer_rejected")
     if caller := next((one.detail for one in callers if one.severity != SETUP), ""):
         yield f"meanwhile, a peer port rejects a caller ({caller})"
+    yield from _link_evidence(survey, each)
+
+
+def _link_evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
     lookups = survey.link_conditions("lookup_failing")
     for peer in survey.members:
         if (peer, each) in lookups:
@@ -172,7 +193,8 @@ def pair_findings(code: str, members: list[Surveyed], found: dict[Pair, str]) ->
     """Name the member that the most failures have in common. `found` has their details."""
     while found:
         pairs = dict.fromkeys(tuple(sorted(pair, key=members.index)) for pair in found)
-        (each, count), *_ = Counter(one for pair in pairs for one in pair).most_common()
+        failures = Counter(member for pair in pairs for member in pair)
+        each, count = failures.most_common()[0]
         peers = [b if a is each else a for a, b in pairs if each in (a, b)]
         details = next(why for pair, why in found.items() if each in pair)
         suspects = [each] if count > 1 else [each, *peers]

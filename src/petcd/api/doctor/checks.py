@@ -58,17 +58,32 @@ def _duration(seconds: float) -> str:
 def _check_conditions(survey: Survey, _: Options) -> Results:
     """Report the warnings of the members' logs that still hold."""
     for each in survey.members:
-        for one in each.known.conditions:
-            if one.code not in FINDINGS:
-                peers = [m for m in survey.members if m is not each and _is_named(m, one)]
-                if one.code == "lookup_failing" and peers and peers[0].facts is None:
-                    continue  # A stopped pod or container has no DNS record.
-                where = (" at ".join((f"peer {m.name}", *m.member.peerURLs[:1])) for m in peers)
-                details = ": ".join((*where, one.detail))
-                texts = {"message": one.message, "advice": one.advice, "details": details}
-                yield finding(one.code, one.severity, each, *peers, path=one.path, **texts)
+        for condition in each.known.conditions:
+            if condition.code not in FINDINGS:
+                yield from _check_condition(survey, each, condition)
     for code in ("clock_drift", "link_drops_packets", "link_unstable"):
         yield from pair_findings(code, survey.members, survey.link_conditions(code))
+
+
+def _check_condition(survey: Survey, each: Surveyed, condition: ConditionFacts) -> Results:
+    peers = [peer for peer in survey.members if peer is not each and _is_named(peer, condition)]
+    if condition.code == "lookup_failing" and peers and peers[0].facts is None:
+        return  # A stopped pod or container has no DNS record.
+    yield finding(
+        condition.code,
+        condition.severity,
+        each,
+        *peers,
+        path=condition.path,
+        message=condition.message,
+        advice=condition.advice,
+        details=": ".join([*map(_describe_peer, peers), condition.detail]),
+    )
+
+
+def _describe_peer(peer: Surveyed) -> str:
+    urls = peer.member.peerURLs
+    return f"peer {peer.name} at {urls[0]}" if urls else f"peer {peer.name}"
 
 
 def _is_named(each: Surveyed, condition: ConditionFacts) -> bool:
@@ -78,6 +93,17 @@ def _is_named(each: Surveyed, condition: ConditionFacts) -> bool:
 
 
 def _check_settings(survey: Survey, _: Options) -> Results:
+    yield from _compare_settings(survey)
+    wrong = [each for each in survey.members if each.url_error]
+    # If most advertised URLs fail from here, they are meant for another network.
+    if 2 * len(wrong) < len(survey.responding):
+        for each in wrong:
+            yield finding("client_url_wrong", SETUP, each, reason=each.url_error)
+    if namesakes := [each for each in survey.members if each.is_namesake]:
+        yield finding("member_name_duplicate", SETUP, *namesakes, name=namesakes[0].member.name)
+
+
+def _compare_settings(survey: Survey) -> Results:
     """Report the shared settings that differ, once for each set of deviating members."""
     values: dict[str, dict[str, list[Surveyed]]] = defaultdict(lambda: defaultdict(list))
     for each in survey.members:
@@ -85,19 +111,20 @@ def _check_settings(survey: Survey, _: Options) -> Results:
             values[setting.name][setting.value].append(each)
     differences: dict[tuple[Surveyed, ...], dict[str, str]] = defaultdict(dict)
     for name, groups in values.items():
-        most, *others = sorted(groups.values(), key=len, reverse=True)
-        if others:
-            odd = chain(*others, most if len(most) == len(others[0]) else ())
+        if len(groups) > 1:
             found = " but ".join(f"{value} on {names(some)}" for value, some in groups.items())
-            differences[tuple(odd)][f"--{name}"] = f"--{name} is {found}"
+            differences[_deviating(groups.values())][f"--{name}"] = f"--{name} is {found}"
     for some, texts in differences.items():
-        params = {"settings": ", ".join(texts), "details": "; ".join(texts.values())}
-        yield finding("settings_differ", WARNING, *some, **params)
-    # If most advertised URLs fail from here, they are meant for another network.
-    if 2 * len(wrong := [m for m in survey.members if m.url_error]) < len(survey.responding):
-        yield from (finding("client_url_wrong", SETUP, m, reason=m.url_error) for m in wrong)
-    if namesakes := [each for each in survey.members if each.is_namesake]:
-        yield finding("member_name_duplicate", SETUP, *namesakes, name=namesakes[0].member.name)
+        details = "; ".join(texts.values())
+        yield finding("settings_differ", WARNING, *some, settings=", ".join(texts), details=details)
+
+
+def _deviating(groups: Iterable[list[Surveyed]]) -> tuple[Surveyed, ...]:
+    """Return the members outside the largest group, or all members if there is a tie."""
+    largest, *others = sorted(groups, key=len, reverse=True)
+    if len(largest) == len(others[0]):
+        others.append(largest)
+    return tuple(chain(*others))
 
 
 def _check_lag(survey: Survey, _: Options) -> Results:
@@ -324,6 +351,10 @@ def _check_versions(survey: Survey, _: Options) -> Results:
         versions = "; ".join(f"{name} ({names(some)})" for name, some in by_version.items())
         yield finding("version_skew", SETUP, versions=versions)
     affected = [each for name in _SWAPPING_RELEASES for each in by_version.get(name, ())]
+    yield from _check_id_collisions(survey, affected)
+
+
+def _check_id_collisions(survey: Survey, affected: list[Surveyed]) -> Results:
     for ending in sorted({each.member.ID & 0xFFFF for each in affected if each.member.ID}):
         similar = [each for each in survey.members if ending == each.member.ID & 0xFFFF]
         if len(similar) > 1:
@@ -357,7 +388,9 @@ def _check_backup_directories(survey: Survey) -> Results:
     by_problem: dict[str, list[Surveyed]] = defaultdict(list)
     for each, facts in survey.responding:
         problem = facts.backup_directory.problem if facts.backup_directory else ""
-        by_problem["key" if facts.backup and facts.backup.has_key_mismatch else problem] += [each]
+        if facts.backup and facts.backup.has_key_mismatch:
+            problem = "key"
+        by_problem[problem].append(each)
     for each in by_problem["key"]:
         yield finding("backup_key_mismatch", WARNING, each)
     if some := by_problem["unavailable"]:

@@ -150,19 +150,8 @@ class ClientSource:
 
         Raises ClientError if the cluster rejects the credentials, or requires a login.
         """
-        for endpoint in self._endpoints:
-            self._add(endpoint)
-        for visit in self._visits:  # A visit may append further visits.
-            await visit
-            if visit is self._visits[-1] and not self._members:  # A stored list may be outdated.
-                if all(each.has_timed_out for each in self._contacts.values()):
-                    await asyncio.gather(*map(self._visit, list(self._contacts.values())))
-                self._add_members(stored_members(each.facts for each in self._contacts.values()))
-        clusters: dict[int, list[str]] = {}
-        for endpoint in self._endpoints:
-            facts = self._contacts[endpoint.address].facts
-            if facts and facts.status and (header := facts.status.header) and header.cluster_id:
-                clusters.setdefault(header.cluster_id, []).append(endpoint.text)
+        await self._visit_all()
+        clusters = self._endpoints_by_cluster()
         if members := self._members or self._stored_members():
             listed = await asyncio.gather(*map(self._investigated, members))
             survey = Survey(listed + self._applicants(listed, clusters), clusters=clusters)
@@ -176,6 +165,24 @@ class ClientSource:
             raise self._rejection
         survey.usage = await self._usage(survey.leader)
         return survey
+
+    async def _visit_all(self) -> None:
+        for endpoint in self._endpoints:
+            self._add(endpoint)
+        for visit in self._visits:  # A visit may append further visits.
+            await visit
+            if visit is self._visits[-1] and not self._members:  # A stored list may be outdated.
+                if all(each.has_timed_out for each in self._contacts.values()):
+                    await asyncio.gather(*map(self._visit, list(self._contacts.values())))
+                self._add_members(stored_members(each.facts for each in self._contacts.values()))
+
+    def _endpoints_by_cluster(self) -> dict[int, list[str]]:
+        clusters: dict[int, list[str]] = {}
+        for endpoint in self._endpoints:
+            facts = self._contacts[endpoint.address].facts
+            if facts and facts.status and (header := facts.status.header) and header.cluster_id:
+                clusters.setdefault(header.cluster_id, []).append(endpoint.text)
+        return clusters
 
     async def _usage(self, each: Surveyed | None) -> str:
         """Return what fills a nearly full quota, if the user may read all keys."""
@@ -454,8 +461,10 @@ class ClientSource:
         if page.has_timed_out:
             return pages.timed_out(timeout_s)
         if probe := pages.probe_in(page.text):
-            late = "its large responses time out, although small responses arrive"
-            return probe._replace(failure=probe.failure or late * contact.are_facts_late)
+            if contact.are_facts_late and not probe.failure:
+                failure = "its large responses time out, although small responses arrive"
+                return Probe(probe.has_read, failure)
+            return probe
         try:
             read = RangeRequest(key=b"health", count_only=True)
             await self._call(contact, methods.RANGE, read, RangeResponse, timeout_s=timeout_s)

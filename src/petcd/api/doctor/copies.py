@@ -28,6 +28,9 @@ class Copies:
     """What a survey shows about the copies.
 
     Attributes:
+        holders: The members that have loaded data.
+        revision: The highest revision of those members.
+        backups: The histories in all backup directories.
         best: The member with the most recent log of the better history, if any has loaded data.
         rivals: The members that have loaded another history than `best`.
         unread: The members that have another history than `best`, but could not load it.
@@ -35,13 +38,18 @@ class Copies:
 
     def __init__(self, survey: Survey) -> None:
         self._survey = survey
-        self.holders = holders = [each for each in survey.members if has_data(each)]
-        top = max(holders, key=lambda each: (each.state.revision, each.has_leader), default=None)
-        shared = [each for each in holders if top and _share_history(each, top)]
-        self.best = max(shared, key=lambda m: (m.state.last_term, m.state.last_index), default=None)
-        self.revision = top.state.revision if top else 0
-        self.rivals = [each for each in holders if each not in shared]
-        self.unread = [each for each in survey.members if holders and self._is_unread(each)]
+        self.holders = [each for each in survey.members if has_data(each)]
+        self.best: Surveyed | None = None
+        self.revision = 0
+        self.rivals: list[Surveyed] = []
+        self.unread: list[Surveyed] = []
+        if self.holders:
+            highest = max(self.holders, key=lambda each: (each.state.revision, each.has_leader))
+            better = [each for each in self.holders if _share_history(each, highest)]
+            self.best = max(better, key=_log_position, default=None)
+            self.revision = highest.state.revision
+            self.rivals = [each for each in self.holders if each not in better]
+            self.unread = [each for each in survey.members if self._is_unread(each)]
         self.backups = [
             Backup(each, history)
             for each, facts in survey.responding
@@ -84,10 +92,11 @@ class Copies:
     @property
     def newer_backup(self) -> Backup | None:
         """The backup with writes that no member has. Valid only while no leader adds writes."""
-        best = self.best
-        own = [one for one in self.backups if best and _is_of(one, best)]
-        ahead = [one for one in own if best and one.history.index > best.state.last_index]
-        return self.foreign_backup or max(ahead, key=lambda one: one.history.index, default=None)
+        if self.foreign_backup or self.best is None:
+            return self.foreign_backup
+        own = [backup for backup in self.backups if _is_of(backup, self.best)]
+        ahead = [backup for backup in own if backup.history.index > self.best.state.last_index]
+        return max(ahead, key=lambda backup: backup.history.index, default=None)
 
     @property
     def empty(self) -> list[Surveyed]:
@@ -103,11 +112,11 @@ class Copies:
     @property
     def is_best_led(self) -> bool:
         """Whether the history with the highest known revision has a quorum, and is not in doubt."""
-        survey = self._survey
-        is_unknown = not all(map(self._is_separate, self.unread))
-        is_doubtful = is_unknown or self.foreign_backup or len(survey.clusters) > 1
-        is_led = any(each.has_leader for each in self.holders if each not in self.rivals)
-        return survey.has_quorum and is_led and not is_doubtful
+        if not self._survey.has_quorum or len(self._survey.clusters) > 1:
+            return False
+        if self.foreign_backup or not all(map(self._is_separate, self.unread)):
+            return False  # Another copy has, or may have, a better history.
+        return any(each.has_leader for each in self.holders if each not in self.rivals)
 
     def has_lost_data(self, each: Surveyed) -> bool:
         """Whether a waiting member has no data, although it is not new."""
@@ -130,6 +139,11 @@ def has_data(each: Surveyed) -> bool:
 def has_writes(each: Surveyed) -> bool:
     """Whether clients have written to a member's data. Only v3 and v2 keys raise the revision."""
     return each.state.revision > EMPTY_REVISION or each.state.has_users_or_leases
+
+
+def _log_position(each: Surveyed) -> tuple[int, int]:
+    """Order logs as a Raft election does."""
+    return each.state.last_term, each.state.last_index
 
 
 def _share_history(one: Surveyed, other: Surveyed) -> bool:

@@ -1,4 +1,4 @@
-"""Collects the facts about a cluster from a source, and builds the report.
+"""Collects the facts about a cluster from a source, for `report`.
 
 Members respond at slightly different times, and the cluster keeps writing and compacting meanwhile.
 A member that seems to lag or to fail, and hashes that seem to differ, are therefore queried again.
@@ -6,26 +6,14 @@ A member that seems to lag or to fail, and hashes that seem to differ, are there
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from itertools import permutations
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-from petcd.api.doctor.advice import Adviser
-from petcd.api.doctor.checks import CHECKS
 from petcd.api.doctor.copies import has_data
 from petcd.api.doctor.findings import (
-    CONSEQUENCE,
-    CRITICAL,
-    INCIDENT,
-    SETUP,
-    WARNING,
-    Found,
     Options,
-    by_cause,
-    gaps,
-    unchecked,
 )
 from petcd.api.doctor.hosts import read_hosts
-from petcd.api.doctor.pods import for_pods
+from petcd.api.doctor.report import report_of
 from petcd.api.doctor.survey import (
     HEALTHY,
     LAGGING,
@@ -37,17 +25,10 @@ from petcd.api.doctor.survey import (
     Source,
     Survey,
     Surveyed,
-    volumes_of,
 )
-from petcd.base.member_names import with_names
-from petcd.wire.cluster import Member
 from petcd.wire.doctor import (
     DoctorResponse,
-    Finding,
-    FindingParam,
     MemberFacts,
-    MemberHealth,
-    Unchecked,
 )
 from petcd.wire.maintenance import StatusResponse
 
@@ -56,7 +37,6 @@ CATCH_UP_S = 0.25
 CATCH_UP_ROUNDS_MAX = 4
 HASH_ROUNDS_MAX = 6
 """A round fails only if a compaction interferes, but each round reads the whole key history."""
-_AVAILABILITY = ("quorum", "members")
 _FOLLOWING = (UNKNOWN, LAGGING)
 
 
@@ -66,10 +46,8 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
     survey.members.sort(key=lambda each: (each.name, each.member.ID))
     statuses = [each.status for each in survey.members if each.status is not None]
     survey.committed_index = max((status.raftIndex for status in statuses), default=0)
-    for round_ in range(CATCH_UP_ROUNDS_MAX if survey.is_listed else 0):
-        healths = {survey.health(each) for each in survey.members}
-        if LAGGING in healths or (not round_ and (NO_LEADER in healths or not survey.leader)):
-            await _refresh(source, survey)
+    if survey.is_listed:
+        await _let_members_catch_up(source, survey)
     await observe(source.probe, survey)
     if survey.count_voters(HEALTHY) < survey.quorum and survey.has_quorum:
         await _refresh(source, survey)  # shows whether the leader still commits
@@ -86,6 +64,15 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
     if options.ssh_user and report_of(survey, options).verdict != HEALTHY:
         await read_hosts(options.ssh_user, survey)
     return report_of(survey, options)
+
+
+async def _let_members_catch_up(source: Source, survey: Survey) -> None:
+    """Wait one round for an election, and several rounds for a member that lags."""
+    for round_ in range(CATCH_UP_ROUNDS_MAX):
+        healths = {survey.health(each) for each in survey.members}
+        is_electing = NO_LEADER in healths or survey.leader is None
+        if LAGGING in healths or (is_electing and round_ == 0):
+            await _refresh(source, survey)
 
 
 async def observe(probe: Callable[[Surveyed], Awaitable[Probe | None]], survey: Survey) -> None:
@@ -169,114 +156,3 @@ async def _hash_round(
         if result is not None:
             groups[result.revision, result.compact_revision][each] = result
     return max(groups.values(), key=lambda group: (_differ(group), len(group)), default={})
-
-
-def report_of(survey: Survey, options: Options) -> DoctorResponse:
-    """Run the checks on the facts of a complete survey."""
-    for a, b in permutations(survey.voters, 2):  # Advice must lead to the right host.
-        a.is_namesake |= a.member.name == b.member.name != ""
-    by_check = {name: _run_check(name, survey, options) for name in CHECKS}
-    results = [result for some in by_check.values() for result in some]
-    found = [each for each in results if isinstance(each, Found)]
-    known = [(each.member.ID, each.name, each.member.peerURLs) for each in survey.members]
-    for params in (each.params for each in found if "reason" in each.params):
-        params["reason"] = with_names(params["reason"], [one for one in known if one[0] > 0xFFFF])
-    adviser = Adviser(survey, options)
-    return DoctorResponse(
-        status=_worst(found),
-        verdict=_worst(each for each in found if not each.is_setup),
-        has_quorum=survey.has_quorum,
-        voters=len(survey.voters),
-        responding_voters=sum(each.facts is not None for each in survey.voters),
-        healthy_voters=survey.count_voters(HEALTHY),
-        failure_tolerance=survey.failure_tolerance,
-        members=[_member_health(survey, each) for each in survey.members],
-        findings=[each for group in by_cause(found) for each in _findings(group, survey, adviser)],
-        unchecked=[each for each in results if isinstance(each, Unchecked)],
-        passed=[name for name, some in by_check.items() if not some],
-    )
-
-
-def own_findings(facts: MemberFacts) -> set[tuple[str, str]]:
-    """Return the code and the severity of each incident that one member's own facts show."""
-    survey, options = Survey([Surveyed(Member(), facts)], is_listed=False), Options()
-    results = (r for check in CHECKS.values() if check.is_local for r in check.run(survey, options))
-    return {(r.code, r.severity) for r in results if isinstance(r, Found) and not r.is_setup}
-
-
-def _worst(found: Iterable[Found]) -> str:
-    severities = {each.severity for each in found}
-    return next((one for one in (CRITICAL, WARNING) if one in severities), HEALTHY)
-
-
-def _run_check(name: str, survey: Survey, options: Options) -> list[Found | Unchecked]:
-    check = CHECKS[name]
-    results: list[Found | Unchecked]
-    if name in options.skipped:
-        results = [unchecked("skipped")]
-    elif survey.is_listed or name in _AVAILABILITY:
-        results = list(check.run(survey, options))
-        results += gaps(survey.members, check.needs, check.reason) if check.needs else ()
-    elif check.is_local and survey.responding:
-        results = [each for each in check.run(survey, options) if isinstance(each, Found)]
-        results.append(unchecked("endpoints_only"))
-    else:
-        results = [unchecked("no_member_list")]
-    for result in results:
-        result.check = name
-    return results
-
-
-def _findings(group: list[Found], survey: Survey, adviser: Adviser) -> Iterator[Finding]:
-    """A consequence gets the commands of its cause, because its own could do harm."""
-    cause = group[0]
-    commands, fallback = for_pods(survey, adviser.commands(cause), adviser.fallback(cause))
-    hosts = {each.name: each.host for each in survey.members}
-    for step in (*commands, *fallback.steps):
-        step.address = hosts.get(step.host, "")
-    is_outage = any(each.check in _AVAILABILITY for each in group)
-    for member in () if cause.is_setup else cause.about or survey.members:
-        if is_outage and survey.health(member) not in (HEALTHY, UNKNOWN):
-            cause.add_details(member.unit)
-        cause.add_details(member.host_differences)
-    for each in group:
-        yield Finding(
-            code=each.code,
-            check=each.check,
-            severity=each.severity,
-            member_id=each.about[0].member.ID if each.about and "member" in each.params else 0,
-            params=[FindingParam(name=name, value=value) for name, value in each.params.items()],
-            problem=each.problem,
-            advice=each.advice,
-            kind=CONSEQUENCE if each is not cause else SETUP if each.is_setup else INCIDENT,
-            commands=commands,
-            fallback_if=fallback.condition if each is cause else "",
-            fallback=list(fallback.steps) if each is cause else [],
-        )
-
-
-def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
-    facts, status = each.facts or MemberFacts(), each.status or StatusResponse()
-    lag = survey.lag(each)
-    return MemberHealth(
-        ID=each.member.ID,
-        name=each.member.name,
-        is_leader=each is survey.leader,
-        is_learner=each.member.isLearner,
-        health=survey.health(each),
-        lag=-1 if lag is None else lag,
-        petcd_version=facts.petcd_version,
-        etcd_version=facts.etcd_version,
-        db_bytes=status.dbSize,
-        db_in_use_bytes=status.dbSizeInUse,
-        quota_bytes=status.dbSizeQuota,
-        sync_us=facts.sync_us or 0,
-        round_trip_us=max((trip.time_us for trip in facts.round_trips), default=0),
-        heartbeat_ms=facts.heartbeat_ms,
-        election_ms=facts.election_ms,
-        backup=facts.backup,
-        scrub=facts.scrub,
-        state=each.state.phase,
-        reason=each.state.reason,
-        volumes=volumes_of(facts),
-    )

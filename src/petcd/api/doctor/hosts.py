@@ -79,7 +79,7 @@ async def read_hosts(user: str, survey: Survey) -> None:
             each.unit = f"cannot read the unit on {name or 'its host'}: {outputs[name]}"
             continue
         is_shared = [hosts[member] for member in survey.members].count(name) > 1
-        whose = ", which has several members" * is_shared
+        whose = ", which has several members" if is_shared else ""
         each.unit = f"on {name}{whose}, {describe_unit(read[name])}"
         others = {hosts[member] for member in survey.members} & read.keys() - {name}
         if found := differences(read[name], (read[other] for other in others)):
@@ -116,12 +116,14 @@ def _run(user: str, host: str) -> str:
 def differences(output: str, others: Iterable[str]) -> str:
     """Return the values that only `output` has or lacks, where at least two `others` all agree."""
     own, *rest = map(_setup, (output, *others))
+    if len(rest) < 2:
+        return ""
     found = []
-    for name in {**own, **rest[0]} if len(rest) > 1 else ():
+    for name in own | rest[0]:
         usual = rest[0][name]
         if own[name] != usual and all(each[name] == usual for each in rest):
             values = ", ".join(sorted(own[name] - usual or usual - own[name]))
-            whose = "only the others have " * (own[name] < usual)
+            whose = "only the others have " if own[name] < usual else ""
             found.append(f"{whose}{name}: {values}"[:LINE_CHARACTERS_MAX])
     return "; ".join(found)
 
@@ -147,13 +149,16 @@ def describe_unit(output: str) -> str:
     # A unit of the type `simple` logs only that it has started.
     runs = re.split(r"(?m)^Starting .*" if "Starting " in journal else r"(?m)^Started .*", journal)
     is_running = unit.get("SubState") in ("running", "start")
-    ended = runs[-2:-1] * (unit.get("NRestarts") != "0") if is_running else runs[-1:]
+    ended = runs[-1]
+    if is_running:
+        has_restarted = unit.get("NRestarts") != "0" and len(runs) > 1
+        ended = runs[-2] if has_restarted else ""
     since_s = int(unit.get("Since", 0))
     labelled = {
         "its last status was": unit.get("StatusText", "").removeprefix("serving clients"),
         "its process is": unit.get("Process"),
         "it listens on": unit.get("Listen"),
-        "its last run ended with": _last_lines("".join(ended), "fatal", "panic"),
+        "its last run ended with": _last_lines(ended, "fatal", "panic"),
         "it has warned": is_running and _last_lines(runs[-1], "warn", "error", since_s=since_s),
         "ExecStart": "".join(re.findall(r"^\{ path=(\S+)", unit.get("ExecStart", ""))),
         "drop-ins": unit.get("DropInPaths"),
@@ -171,10 +176,11 @@ def _last_lines(log: str, *levels: str, since_s: int = 0) -> str:
         message = text = "" if "warn" in levels else line.removeprefix("etcd.service: ")
         with suppress(ValueError, TypeError, KeyError, RecursionError):
             record = _record(line)
-            message = str(record["msg"]) * (record["level"] in levels)
+            message = str(record["msg"]) if record["level"] in levels else ""
             is_shown = "error" in record and ("fatal" in levels or _SHOWS_ERROR.search(message))
             text = f"{message}: {record['error']}" if is_shown else message
-            message *= datetime.fromisoformat(record["ts"]).timestamp() >= since_s
+            if datetime.fromisoformat(record["ts"]).timestamp() < since_s:
+                message = ""
         if not _ROUTINE.match(message):
             lines.pop(message, None)
             lines[message] = _ASSIGNMENT.sub(r"\1...", text)[:LINE_CHARACTERS_MAX]

@@ -128,7 +128,9 @@ async def fetch(
                 certificate = session and session.getpeercert(binary_form=True)
                 # An HTTP/1.0 response is not chunked, and ends when the connection closes.
                 head = f"GET {path} HTTP/1.0\r\nHost: {endpoint.authority}\r\n".encode()
-                writer.write(head + (b"Authorization: %b\r\n" % token) * bool(token) + b"\r\n")
+                if token:
+                    head += b"Authorization: %b\r\n" % token
+                writer.write(head + b"\r\n")
                 response = bytearray()
                 while len(response) < PAGE_BYTES_MAX and (chunk := await reader.read(1 << 16)):
                     response += chunk

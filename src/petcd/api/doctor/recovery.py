@@ -10,9 +10,10 @@ Invariants:
 from collections.abc import Sequence
 from shlex import quote
 
-from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies, has_writes
-from petcd.api.doctor.data_faults import Fault, fault_in
+from petcd.api.doctor.copies import Backup
 from petcd.api.doctor.findings import names
+from petcd.api.doctor.rebuilding import Rebuild, choose_rebuild
+from petcd.api.doctor.situation import Situation
 from petcd.api.doctor.steps import (
     CONFIG_FILE,
     EDIT,
@@ -25,7 +26,7 @@ from petcd.api.doctor.steps import (
     set_join,
     setting,
 )
-from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.api.doctor.survey import Surveyed
 from petcd.wire.doctor import Step
 
 _SET_ASIDE = "etcdutl set-aside"
@@ -36,10 +37,12 @@ _RECOVER_FLAGS = (
 
 
 class Recovery:
-    """Plans the recovery for one survey. `stamp` makes the token of a restored cluster unique."""
+    """Plans the recovery for one survey."""
 
-    def __init__(self, survey: Survey, copies: Copies, stamp: str) -> None:
-        self._survey, self._copies, self._stamp = survey, copies, stamp
+    def __init__(self, situation: Situation) -> None:
+        self._survey = situation.survey
+        self._copies = situation.copies
+        self._stamp = situation.stamp
 
     def without_data_of(self, each: Surveyed, *, is_guess: bool) -> Fallback:
         """Return the steps for the case that a member's data is lost."""
@@ -53,27 +56,35 @@ class Recovery:
 
     def _offline(self, command: str, each: Surveyed) -> str:
         """Add a member's directories to a command, which finds those of an installed member."""
-        unknown = f' --data-dir={setting(each, "data-dir")} --wal-dir="$ETCD_WAL_DIR"'
-        return command + (
-            "" if self._survey.is_installed else flags_of(each, "data-dir", "wal-dir") or unknown
-        )
+        if self._survey.is_installed:
+            return command
+        if known := flags_of(each, "data-dir", "wal-dir"):
+            return command + known
+        return f'{command} --data-dir={setting(each, "data-dir")} --wal-dir="$ETCD_WAL_DIR"'
 
     def _rejoin(self, each: Surveyed) -> list[Step]:
-        # A member that does not respond probably has the same flags as the others.
-        flags = each.settings or {name for m in self._survey.members for name in m.settings}
+        return on([each], *self._configure_join(each), self._offline(_SET_ASIDE, each), START)
+
+    def _configure_join(self, each: Surveyed) -> list[str]:
+        """Return the edits that a member needs before it can join without data."""
+        flags = set(each.settings)
+        if not flags:  # A member that does not respond probably has the same flags as the others.
+            flags = {flag for other in self._survey.members for flag in other.settings}
         yaml = setting(each, "config-file") if "config-file" in flags else ""
         edit = EDIT + (yaml or CONFIG_FILE)
-        changes = [] if "join" in flags else [set_join(self._survey, yaml)]
-        if yaml and "trusted-ca-file" in flags and not {"join", "join-cert-file"} & set(flags):
+        edits = []
+        if "join" not in flags:
+            edits.append(set_join(self._survey, yaml))
+        if yaml and "trusted-ca-file" in flags and flags.isdisjoint(("join", "join-cert-file")):
             files = "join-cert-file and join-key-file to the root client certificate"
-            changes.append(f"{edit}  # set {files}, unless cert-file is valid for clients")
-        elif self._survey.has_auth and not {"join-user", "join-cert-file"} & set(flags):
+            edits.append(f"{edit}  # set {files}, unless cert-file is valid for clients")
+        elif self._survey.has_auth and flags.isdisjoint(("join-user", "join-cert-file")):
             keys = "join-user: root and join-password-file"
             variables = "ETCD_JOIN_USER=root and ETCD_JOIN_PASSWORD_FILE"
-            changes.append(f"{edit}  # set {keys if yaml else variables}")
+            edits.append(f"{edit}  # set {keys if yaml else variables}")
         if "discovery" in flags:
-            changes.append(f"{edit}  # remove the discovery settings")
-        return on([each], *changes, self._offline(_SET_ASIDE, each), START)
+            edits.append(f"{edit}  # remove the discovery settings")
+        return edits
 
     def replace(self, members: Sequence[Surveyed], *, is_guess: bool = False) -> Fallback:
         """With `is_guess`, no member has reported a fault of the data, so a command checks it."""
@@ -93,7 +104,8 @@ class Recovery:
 
     def choose_history(self) -> Fallback:
         """Return the steps that leave only one history."""
-        copies, rivals = self._copies, self._copies.rivals + self._copies.unread
+        copies = self._copies
+        rivals = copies.rivals + copies.unread
         if copies.is_best_served:
             return self.replace(rivals)
         # A member that has never run in the serving cluster may have the only real data.
@@ -106,66 +118,43 @@ class Recovery:
 
     def _rebuild(self) -> Fallback:
         """Make a new cluster from the most recent copy."""
-        survey, copies = self._survey, self._copies
-        members, best, backup = survey.members, copies.best, copies.newer_backup
-        survivors = [m for m in copies.holders if m not in copies.rivals]
-        corrupt = [m for m in members if fault_in(m.state.reason) == Fault.CORRUPT]
-        if not self._knows_all_copies():
+        rebuild = choose_rebuild(self._survey, self._copies)
+        if rebuild is None:
             return Fallback()
-        # The log of these members is unknown. `petcd recover` reads it, and compares the backup.
-        if unknown := copies.unread or ([] if best else corrupt):
-            best, backup, survivors = unknown[0], None, []
-        elif backup and corrupt:
-            return Fallback()
-        voting = [m for m in survivors if m.runs_raft and not m.member.isLearner]
-        if len(voting) + len(corrupt) * bool(voting) >= survey.quorum and not copies.foreign_backup:
-            return Fallback()
-        if backup is not None:
-            return self._rebuild_on(backup.holder, self._restore(backup), "the backup", [])
-        if best is None:
-            return Fallback()
-        # The other survivors keep running, so that `petcd recover` compares their logs again.
-        others = (m for m in (*survivors, *corrupt) if m is not best)
-        running = [m for m in others if m.runs_raft or not m.state.member_id]
-        return self._rebuild_on(best, on([best], self._recover(best)), best.name, running)
+        return Fallback(self._rebuild_condition(rebuild), self._rebuild_steps(rebuild))
 
-    def _rebuild_on(
-        self, first: Surveyed, create: list[Step], source: str, running: list[Surveyed]
-    ) -> Fallback:
-        survey, copies = self._survey, self._copies
-        unknown = [m for m in survey.members if m.facts is None and m is not first]
-        stopped = [m for m in unknown if self._survey.is_stopped(m)]
+    def _rebuild_steps(self, rebuild: Rebuild) -> list[Step]:
+        survey, first = self._survey, rebuild.first
+        stopped = [each for each in survey.members if survey.is_stopped(each) and each is not first]
         # A silent member may be serving behind a partition, so no step touches it.
-        members = [m for m in survey.members if m in stopped or m not in unknown]
-        steps = [step for each in stopped for step in self._confirm_loss(each)]
-        steps += on([m for m in members if m not in (*running, *stopped)], STOP)
-        steps += create + on(running, STOP) + on([first], START)
-        steps += [step for each in members if each is not first for step in self._rejoin(each)]
-        condition = f"If no disk with more recent data than {source} can return"
-        if unknown:
-            condition += f", and the data of {names(unknown)} is destroyed, not only unreachable"
-        losers = copies.holders if copies.foreign_backup else copies.rivals
-        if written := [m for m in losers if m not in copies.empty]:
-            condition += f", and you give up all writes that {names(written)} accepted"
-        return Fallback(condition, steps)
+        members = [each for each in survey.members if each.facts or each in (first, *stopped)]
+        steps = []
+        for each in stopped:
+            steps += self._confirm_loss(each)
+        steps += on([each for each in members if each not in (*rebuild.witnesses, *stopped)], STOP)
+        if rebuild.backup:
+            steps += self._restore(rebuild.backup)
+        else:
+            steps += on([first], self._recover(first))
+        steps += on(rebuild.witnesses, STOP)
+        steps += on([first], START)
+        for each in members:
+            if each is not first:
+                steps += self._rejoin(each)
+        return steps
 
-    def _knows_all_copies(self) -> bool:
-        survey, copies = self._survey, self._copies
-        if len(survey.clusters) > 1 or (copies.holders and not survey.is_listed):
-            return False
-        silent = [m for m in survey.members if m.facts is None and not self._survey.is_stopped(m)]
-        if len(silent) >= survey.quorum:
-            return False  # They may be serving behind a partition.
-        if any(survey.fault(each) == Fault.DISK_FULL for each in survey.members):
-            return False  # That member's data is intact, and may be the most recent.
-        if copies.rivals and copies.revision <= EMPTY_REVISION and not copies.foreign_backup:
-            return False
-        if copies.unread and any(map(has_writes, copies.holders)):
-            return False
-        return all(
-            self._survey.is_down(each) or (each.state.settings and each.state.phase != "loading")
-            for each in survey.members
-        )
+    def _rebuild_condition(self, rebuild: Rebuild) -> str:
+        """Name every copy that the operator gives up."""
+        copies = self._copies
+        source = "the backup" if rebuild.backup else rebuild.first.name
+        condition = f"If no disk with more recent data than {source} can return"
+        others = [each for each in self._survey.members if each is not rebuild.first]
+        if unknown := [each for each in others if each.facts is None]:
+            condition += f", and the data of {names(unknown)} is destroyed, not only unreachable"
+        discarded = copies.holders if copies.foreign_backup else copies.rivals
+        if written := [each for each in discarded if each not in copies.empty]:
+            condition += f", and you give up all writes that {names(written)} accepted"
+        return condition
 
     def _recover(self, each: Surveyed) -> str:
         copies = self._copies

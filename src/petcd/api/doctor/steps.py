@@ -15,6 +15,11 @@ START = "systemctl start --no-block etcd"  # A blocking start would wait for a q
 RESTART = "systemctl restart --no-block etcd"
 STOP = "systemctl stop etcd"
 LOG = "journalctl -u etcd -n 30 --no-pager"
+KERNEL_LOG = "journalctl -k -p warning -n 30 --no-pager"
+LISTENERS = "ss -ltnp"
+SLOW_ETCDCTL = "ETCDCTL_COMMAND_TIMEOUT=5m etcdctl"
+AT_INIT = "  # where you ran petcd init; then run the printed commands"
+REPAIRS_FILE = "member/repairs"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
 EDIT = "sudoedit "
 
@@ -37,6 +42,11 @@ def setting(each: Surveyed, flag: str) -> str:
     if not variable.isidentifier():  # The name of a certificate or a volume comes from the member.
         return quote(flag)
     return quote(value) if value else f'"${{{variable}:?}}"'
+
+
+def edit_settings(each: Surveyed) -> str:
+    """Return the command that opens a member's configuration file in an editor."""
+    return EDIT + (setting(each, "config-file") if "config-file" in each.settings else CONFIG_FILE)
 
 
 def flags_of(each: Surveyed, *flags: str) -> str:

@@ -1,6 +1,6 @@
 """The facts that the checks examine, and the interface that supplies the facts."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from itertools import combinations, permutations
 from typing import NamedTuple, Protocol
@@ -43,13 +43,20 @@ def stored_members(responses: Iterable[MemberFacts | None]) -> list[Member]:
     return [
         Member(
             ID=peer.ID,
-            name=peer.name or ([*peer.client_urls, f"{peer.ID:x}"][0] if peer.has_started else ""),
+            name=_stored_name(peer),
             peerURLs=peer.peer_urls,
             clientURLs=peer.client_urls,
             isLearner=peer.is_learner,
         )
         for peer in state.peers
     ]
+
+
+def _stored_name(peer: PeerFacts) -> str:
+    """Replace a withheld name, because only a member that has never started has no name."""
+    if peer.name or not peer.has_started:
+        return peer.name
+    return peer.client_urls[0] if peer.client_urls else f"{peer.ID:x}"
 
 
 @dataclass(slots=True, eq=False)
@@ -84,7 +91,9 @@ class Surveyed:
     @property
     def host(self) -> str:
         """The host in the member's first URL, or ""."""
-        return [*self.member.peerURLs, self.client_url][0].partition("://")[2].rpartition(":")[0]
+        url = self.member.peerURLs[0] if self.member.peerURLs else self.client_url
+        address = url.partition("://")[2]
+        return address.rpartition(":")[0]
 
     @property
     def status(self) -> StatusResponse | None:
@@ -135,6 +144,11 @@ class Surveyed:
     def probe_timeout_s(self) -> float:
         """The time for a health check: three election timeouts, as far as the console can wait."""
         return min(max(3.0, self.known.election_ms * 3 / 1000), 6.0)
+
+    @property
+    def refuses_connections(self) -> bool:
+        """Whether the member's host responds, but nothing listens at the member's client URL."""
+        return "refused" in self.error
 
     @property
     def has_tls_error(self) -> bool:
@@ -238,8 +252,12 @@ class Survey:
 
     def link_conditions(self, code: str) -> dict[Pair, str]:
         """Return the details of the condition `code`, by the reporting member and its peer."""
-        found = ((a, b, c) for a, b in permutations(self.members, 2) for c in a.known.conditions)
-        return {(a, b): c.detail for a, b, c in found if (c.code, c.peer) == (code, b.member.ID)}
+        details = {}
+        for reporter, peer in permutations(self.members, 2):
+            for condition in reporter.known.conditions:
+                if condition.code == code and condition.peer == peer.member.ID:
+                    details[reporter, peer] = condition.detail
+        return details
 
     def restart_loop(self, each: Surveyed) -> str:
         """Return how a member has last stopped if a peer has seen it stop repeatedly, or ""."""
@@ -249,7 +267,7 @@ class Survey:
     @property
     def broken_links(self) -> list[Pair]:
         """The pairs of healthy voters in which either voter cannot send entries to the other."""
-        pairs = permutations([each for each in self.voters if self.health(each) == HEALTHY], 2)
+        pairs = permutations(self.healthy_voters, 2)
         drops = self.link_conditions("link_drops_packets") | self.link_conditions("link_unstable")
         return [(a, b) for a, b in pairs if a.is_cut_off_from(b) or (a, b) in drops]
 
@@ -267,7 +285,7 @@ class Survey:
     def fails_peer_tls(self, each: Surveyed) -> bool:
         """Return whether a peer reaches a member's process, but the TLS handshake fails."""
         is_reported = any(peer.link(each).has_tls_error for peer in self.members)
-        return is_reported and "refused" not in each.error
+        return is_reported and not each.refuses_connections
 
     def is_down(self, each: Surveyed) -> bool:
         """Return whether neither this survey nor any member reaches a member."""
@@ -278,12 +296,13 @@ class Survey:
 
     def is_stopped(self, each: Surveyed) -> bool:
         """Return whether a member is down, and its host refuses connections."""
-        return self.is_down(each) and "refused" in each.error
+        return self.is_down(each) and each.refuses_connections
 
     @property
     def is_installed(self) -> bool:
         """Whether `petcd install` has set up all members whose settings are known."""
-        return {"installed" in each.settings for each in self.members if each.settings} == {True}
+        known = [each.settings for each in self.members if each.settings]
+        return bool(known) and all("installed" in settings for settings in known)
 
     def fault(self, each: Surveyed) -> str:
         """Return the `Fault` because of which a member waits or has exited, or ""."""
@@ -308,16 +327,28 @@ class Survey:
         """
         if not self.has_quorum or len(self.clusters) > 1:
             return 0
-        healthy = [each for each in self.voters if self.health(each) == HEALTHY]
+        healthy = self.healthy_voters
         spare = max(0, len(healthy) - self.quorum)
-        if broken := self.broken_links:
-            groups = map(set, combinations(healthy, self.quorum))
-            majorities = [group for group in groups if not any(map(group.issuperset, broken))]
-            for count in range(spare):
-                for failed in combinations(healthy, count + 1):
-                    if not any(group.isdisjoint(failed) for group in majorities):
-                        return count
+        if not self.broken_links:
+            return spare
+        for tolerated in range(spare):
+            if not all(map(self.has_majority_without, combinations(healthy, tolerated + 1))):
+                return tolerated
         return spare
+
+    @property
+    def healthy_voters(self) -> list[Surveyed]:
+        """The voters that have passed their health check."""
+        return [each for each in self.voters if self.health(each) == HEALTHY]
+
+    def has_majority_without(self, absent: Collection[Surveyed]) -> bool:
+        """Return whether the other voters include a healthy majority whose links all work."""
+        remaining = [each for each in self.healthy_voters if each not in absent]
+        broken = self.broken_links
+        for majority in combinations(remaining, self.quorum):
+            if not any(a in majority and b in majority for a, b in broken):
+                return True
+        return False
 
     def count_voters(self, *healths: str) -> int:
         """Return the number of voters whose health is one of `healths`."""

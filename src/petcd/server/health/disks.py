@@ -14,8 +14,8 @@ from contextlib import suppress
 from glob import glob
 from typing import Generic, TypeVar
 
-from petcd.api.doctor.advice import REPAIRS_FILE
 from petcd.api.doctor.data_faults import Fault
+from petcd.api.doctor.steps import REPAIRS_FILE
 from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.conditions import end_condition

@@ -13,8 +13,8 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S
-from petcd.api.doctor.examination import own_findings
 from petcd.api.doctor.gauges import member_families
+from petcd.api.doctor.report import own_findings
 from petcd.api.v3.maintenance import status_message
 from petcd.base.prometheus import Family, gauge
 from petcd.core.auth import AuthError

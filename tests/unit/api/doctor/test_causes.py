@@ -18,8 +18,9 @@ from doctor_surveys import (
 )
 
 from petcd.api.doctor import checks
-from petcd.api.doctor.examination import own_findings, report_of
-from petcd.api.doctor.findings import CAUSES, Options
+from petcd.api.doctor.causes import CAUSES
+from petcd.api.doctor.findings import Options
+from petcd.api.doctor.report import own_findings, report_of
 from petcd.api.doctor.survey import Probe, Survey
 from petcd.api.doctor.texts import FINDINGS
 from petcd.server.health.disks import Trend

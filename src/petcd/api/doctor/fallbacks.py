@@ -1,0 +1,192 @@
+"""The steps for the case that a finding's first commands (`advice`) cannot help. No I/O.
+
+Invariants:
+
+* A fallback may rename data or compact the history, but deletes no file and no key.
+* A fallback has a condition that only the operator can judge, such as that a disk is lost for good.
+* Only `recovery` replaces a member's data.
+"""
+
+from collections.abc import Callable
+from shlex import quote
+
+from petcd.api.doctor.findings import Found, names
+from petcd.api.doctor.recovery import Recovery
+from petcd.api.doctor.situation import Situation
+from petcd.api.doctor.steps import (
+    AT_INIT,
+    RESTART,
+    SLOW_ETCDCTL,
+    Fallback,
+    edit_settings,
+    on,
+    setting,
+)
+from petcd.api.doctor.survey import HEALTHY, Survey, Surveyed
+from petcd.base.reasons import REMOVED, REPLACE
+from petcd.wire.doctor import Step
+
+_TOLERANT_VOTERS_MIN = 3
+
+
+def fallback_for(situation: Situation, found: Found) -> Fallback:
+    """Return a finding's fallback, which has no steps if none is safe."""
+    rule = _RULES.get(found.code)
+    return rule(situation, found) if rule else Fallback()
+
+
+def _for_unreachable_member(situation: Situation, found: Found) -> Fallback:
+    if found.member.relayed:
+        return _correct_client_urls(situation, found)
+    return _for_suspected_loss(situation, found)
+
+
+def _for_suspected_loss(situation: Situation, found: Found) -> Fallback:
+    if found.member.facts:
+        return Fallback()
+    return Recovery(situation).without_data_of(found.member, is_guess=True)
+
+
+def _for_reported_loss(situation: Situation, found: Found) -> Fallback:
+    return Recovery(situation).without_data_of(found.member, is_guess=False)
+
+
+def _for_exited_member(situation: Situation, found: Found) -> Fallback:
+    needs_new_id = REMOVED in found.problem or REPLACE in found.problem
+    if not needs_new_id:
+        return _install_again(situation, found)
+    if situation.copies.is_best_served and situation.survey.is_down(found.member):
+        return Recovery(situation).replace(found.about)
+    return Fallback()
+
+
+def _choose_history(situation: Situation, found: Found) -> Fallback:
+    return Recovery(situation).choose_history()
+
+
+def _replace_minority(situation: Situation, found: Found) -> Fallback:
+    survey = situation.survey
+    if situation.copies.is_best_served and len(survey.voters) - len(found.about) >= survey.quorum:
+        return Recovery(situation).replace(found.about)
+    return Fallback()
+
+
+def _install_again(situation: Situation, found: Found) -> Fallback:
+    if not situation.survey.is_installed:
+        return Fallback()
+    name = found.member.name
+    step = Step(command=f"petcd init --commands  # where you ran petcd init; run {name}'s line")
+    return Fallback(f"If the files or the data volume of {name} are lost or new", [step])
+
+
+def _renew_all_certificates(situation: Situation, found: Found) -> Fallback:
+    if "expired" not in found.member.error:
+        return Fallback()
+    condition = "If the clocks are right, and petcd init has issued the certificate"
+    return Fallback(condition, [Step(command=f"petcd init --renew --all{AT_INIT}")])
+
+
+def _correct_client_urls(situation: Situation, found: Found) -> Fallback:
+    each = found.member
+    if not _may_restart(situation.survey, each):
+        return Fallback()
+    steps = on([each], edit_settings(each), RESTART)
+    return Fallback(f"If the client URLs of {each.name} are wrong", steps)
+
+
+def _restart(situation: Situation, found: Found) -> Fallback:
+    if not _may_restart(situation.survey, found.member):
+        return Fallback()
+    return Fallback("If the log shows no cause", on(found.about, RESTART))
+
+
+def _may_restart(survey: Survey, each: Surveyed) -> bool:
+    remaining = len(survey.healthy_voters)
+    if survey.health(each) == HEALTHY:
+        remaining -= 1
+    return remaining >= survey.quorum and not survey.broken_links
+
+
+def _remove_member(situation: Situation, found: Found) -> Fallback:
+    if not situation.copies.is_best_served:
+        return Fallback()
+    at = situation.survey.leader or found.member
+    steps = situation.call(at, f"etcdctl member remove {found.member.member.ID:x}")
+    return Fallback("If the member was added by mistake", steps)
+
+
+def learners_to_promote(survey: Survey) -> list[Surveyed]:
+    """Return the healthy learners that give a small cluster three voters, if there are enough."""
+    healthy = [each for each in survey.members if survey.health(each) == HEALTHY]
+    learners = [each for each in healthy if each.member.isLearner]
+    missing = _TOLERANT_VOTERS_MIN - len(survey.voters)
+    return learners[:missing] if 0 < missing <= len(learners) else []
+
+
+def _promote_learners(situation: Situation, found: Found) -> Fallback:
+    learners = learners_to_promote(situation.survey)
+    if not (found.is_setup and learners):
+        return Fallback()
+    commands = [f"etcdctl member promote {each.member.ID:x}" for each in learners]
+    steps = situation.call(situation.survey.voters[0], *commands)
+    return Fallback(f"If {names(learners)} should vote", steps)
+
+
+def _compact(situation: Situation, found: Found) -> Fallback:
+    """Discard the key history, which no other command frees."""
+    at = situation.serving_voter
+    if at is None:
+        return Fallback()
+    revision = _current_revision(situation, at)
+    compaction = f"compaction --physical {revision}  # continue if it is already compacted"
+    steps = situation.call(at, f"{SLOW_ETCDCTL} {compaction}")
+    steps += situation.defragment(at) + situation.disarm_nospace(at)
+    return Fallback("If no client needs the key history, and unwanted keys are deleted", steps)
+
+
+def _current_revision(situation: Situation, at: Surveyed) -> str:
+    """Return a shell word. A lookup also covers the keys that were deleted since the survey."""
+    (status,) = situation.call(at, "etcdctl endpoint status -w fields")
+    return f'"$({status.command} | awk \'/^"Revision"/ {{print $3}}\')"'
+
+
+def _start_new_backup(situation: Situation, found: Found) -> Fallback:
+    """Rename the foreign timelines, or else the member's own timeline."""
+    each, copies = found.member, situation.copies
+    backups = [backup for backup in copies.backups if backup.holder is each]
+    if not (backups and copies.is_best_served):
+        return Fallback()
+    foreign = [backup for backup in backups if backup is not copies.own_backup(each)]
+    timelines = {backup.history.label.partition("@")[0] for backup in foreign or backups}
+    directory = setting(each, "backup-dir")
+    steps = []
+    for name in sorted(timelines):
+        new_name = f"{name}.old-{situation.stamp}"
+        steps += on([each], f"mv {directory}/{quote(name)} {directory}/{quote(new_name)}")
+    ends = ", ".join(f"{backup.history.label}: {backup.history.revision}" for backup in backups)
+    return Fallback(f"If the running cluster has the right data (last revisions: {ends})", steps)
+
+
+_RULES: dict[str, Callable[[Situation, Found], Fallback]] = {
+    "alarm_nospace": _compact,
+    "backup_not_restorable": _start_new_backup,
+    "backup_other_history": _choose_history,
+    "backup_verification_failed": _start_new_backup,
+    "client_url_wrong": _correct_client_urls,
+    "file_unusable": _install_again,
+    "hash_mismatch": _replace_minority,
+    "member_data_corrupt": _for_reported_loss,
+    "member_data_displaced": _for_reported_loss,
+    "member_data_missing": _for_reported_loss,
+    "member_data_outdated": _for_reported_loss,
+    "member_disk_failed": _for_reported_loss,
+    "member_exited": _for_exited_member,
+    "member_failing": _restart,
+    "member_not_started": _remove_member,
+    "member_restarting": _for_suspected_loss,
+    "member_tls_failed": _renew_all_certificates,
+    "member_unreachable": _for_unreachable_member,
+    "no_failure_tolerance": _promote_learners,
+    "other_history": _choose_history,
+    "quota_nearly_full": _compact,
+}

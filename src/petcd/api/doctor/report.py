@@ -1,0 +1,185 @@
+"""Builds the report from a complete survey: the checks, their causes, and the advice. No I/O."""
+
+from collections.abc import Iterable
+from itertools import permutations
+
+from petcd.api.doctor.advice import commands_for
+from petcd.api.doctor.causes import Group, by_cause
+from petcd.api.doctor.checks import CHECKS
+from petcd.api.doctor.fallbacks import fallback_for
+from petcd.api.doctor.findings import (
+    CONSEQUENCE,
+    CRITICAL,
+    INCIDENT,
+    SETUP,
+    WARNING,
+    Found,
+    Options,
+    gaps,
+    unchecked,
+)
+from petcd.api.doctor.pods import for_pods
+from petcd.api.doctor.situation import Situation
+from petcd.api.doctor.survey import (
+    HEALTHY,
+    UNKNOWN,
+    Survey,
+    Surveyed,
+    volumes_of,
+)
+from petcd.base.member_names import with_names
+from petcd.wire.cluster import Member
+from petcd.wire.doctor import (
+    DoctorResponse,
+    Finding,
+    FindingParam,
+    MemberFacts,
+    MemberHealth,
+    Step,
+    Unchecked,
+)
+from petcd.wire.maintenance import StatusResponse
+
+_AVAILABILITY = ("quorum", "members")
+_SHORT_ID_MAX = 0xFFFF
+"""In a text, an ID up to this value could be any other number."""
+
+
+def report_of(survey: Survey, options: Options) -> DoctorResponse:
+    """Run the checks on the facts of a complete survey."""
+    _mark_namesakes(survey)
+    by_check = {name: _run_check(name, survey, options) for name in CHECKS}
+    results = [result for some in by_check.values() for result in some]
+    found = [each for each in results if isinstance(each, Found)]
+    _replace_ids_with_names(found, survey)
+    situation = Situation(survey, options)
+    findings: list[Finding] = []
+    for group in by_cause(found):
+        _add_host_evidence(group, survey)
+        findings += _advised(group, situation)
+    return DoctorResponse(
+        status=_worst(found),
+        verdict=_worst(each for each in found if not each.is_setup),
+        has_quorum=survey.has_quorum,
+        voters=len(survey.voters),
+        responding_voters=sum(each.facts is not None for each in survey.voters),
+        healthy_voters=survey.count_voters(HEALTHY),
+        failure_tolerance=survey.failure_tolerance,
+        members=[_member_health(survey, each) for each in survey.members],
+        findings=findings,
+        unchecked=[each for each in results if isinstance(each, Unchecked)],
+        passed=[name for name, some in by_check.items() if not some],
+    )
+
+
+def own_findings(facts: MemberFacts) -> set[tuple[str, str]]:
+    """Return the code and the severity of each incident that one member's own facts show."""
+    survey, options = Survey([Surveyed(Member(), facts)], is_listed=False), Options()
+    results = (r for check in CHECKS.values() if check.is_local for r in check.run(survey, options))
+    return {(r.code, r.severity) for r in results if isinstance(r, Found) and not r.is_setup}
+
+
+def _worst(found: Iterable[Found]) -> str:
+    severities = {each.severity for each in found}
+    return next((one for one in (CRITICAL, WARNING) if one in severities), HEALTHY)
+
+
+def _run_check(name: str, survey: Survey, options: Options) -> list[Found | Unchecked]:
+    check = CHECKS[name]
+    results: list[Found | Unchecked]
+    if name in options.skipped:
+        results = [unchecked("skipped")]
+    elif survey.is_listed or name in _AVAILABILITY:
+        results = list(check.run(survey, options))
+        if check.needs:
+            results += gaps(survey.members, check.needs, check.reason)
+    elif check.is_local and survey.responding:
+        results = [each for each in check.run(survey, options) if isinstance(each, Found)]
+        results.append(unchecked("endpoints_only"))
+    else:
+        results = [unchecked("no_member_list")]
+    for result in results:
+        result.check = name
+    return results
+
+
+def _mark_namesakes(survey: Survey) -> None:
+    """Advice must lead to the right host, so it cannot use a name that two voters have."""
+    for each, other in permutations(survey.voters, 2):
+        if each.member.name and each.member.name == other.member.name:
+            each.is_namesake = True
+
+
+def _replace_ids_with_names(found: list[Found], survey: Survey) -> None:
+    members = [each for each in survey.members if each.member.ID > _SHORT_ID_MAX]
+    known = [(each.member.ID, each.name, each.member.peerURLs) for each in members]
+    for each in found:
+        if "reason" in each.params:
+            each.params["reason"] = with_names(each.params["reason"], known)
+
+
+def _add_host_evidence(group: Group, survey: Survey) -> None:
+    cause = group.cause
+    if cause.is_setup:
+        return
+    is_outage = any(each.check in _AVAILABILITY for each in group.findings)
+    for member in cause.about or survey.members:
+        if is_outage and survey.health(member) not in (HEALTHY, UNKNOWN):
+            cause.add_details(member.unit)
+        cause.add_details(member.host_differences)
+
+
+def _advised(group: Group, situation: Situation) -> list[Finding]:
+    """A consequence gets the commands of its cause, because its own could do harm."""
+    commands = commands_for(situation, group.cause)
+    fallback = fallback_for(situation, group.cause)
+    commands, fallback = for_pods(situation.survey, commands, fallback)
+    addresses = {each.name: each.host for each in situation.survey.members}
+    for step in (*commands, *fallback.steps):
+        step.address = addresses.get(step.host, "")
+    cause = _message(group.cause, SETUP if group.cause.is_setup else INCIDENT, commands)
+    cause.fallback_if = fallback.condition
+    cause.fallback = list(fallback.steps)
+    return [cause, *(_message(effect, CONSEQUENCE, commands) for effect in group.effects)]
+
+
+def _message(found: Found, kind: str, commands: list[Step]) -> Finding:
+    names_member = found.about and "member" in found.params
+    return Finding(
+        code=found.code,
+        check=found.check,
+        severity=found.severity,
+        member_id=found.member.member.ID if names_member else 0,
+        params=[FindingParam(name=name, value=value) for name, value in found.params.items()],
+        problem=found.problem,
+        advice=found.advice,
+        kind=kind,
+        commands=commands,
+    )
+
+
+def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
+    facts, status = each.facts or MemberFacts(), each.status or StatusResponse()
+    lag = survey.lag(each)
+    return MemberHealth(
+        ID=each.member.ID,
+        name=each.member.name,
+        is_leader=each is survey.leader,
+        is_learner=each.member.isLearner,
+        health=survey.health(each),
+        lag=-1 if lag is None else lag,
+        petcd_version=facts.petcd_version,
+        etcd_version=facts.etcd_version,
+        db_bytes=status.dbSize,
+        db_in_use_bytes=status.dbSizeInUse,
+        quota_bytes=status.dbSizeQuota,
+        sync_us=facts.sync_us or 0,
+        round_trip_us=max((trip.time_us for trip in facts.round_trips), default=0),
+        heartbeat_ms=facts.heartbeat_ms,
+        election_ms=facts.election_ms,
+        backup=facts.backup,
+        scrub=facts.scrub,
+        state=each.state.phase,
+        reason=each.state.reason,
+        volumes=volumes_of(facts),
+    )

@@ -1,0 +1,65 @@
+"""What all advice of one report is based on, and the steps that send requests to the cluster."""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from shlex import quote
+
+from petcd.api.doctor.copies import Copies
+from petcd.api.doctor.findings import Found, Options
+from petcd.api.doctor.steps import SLOW_ETCDCTL, on
+from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.wire.doctor import Step
+
+
+class Situation:
+    """A survey, and its copies of the data. `stamp` makes the names of new files unique."""
+
+    def __init__(self, survey: Survey, options: Options) -> None:
+        self.survey = survey
+        self.options = options
+        self.copies = Copies(survey)
+        self.stamp = f"{datetime.fromtimestamp(options.now_s, UTC):%Y%m%dT%H%M%SZ}"
+
+    def affected(self, found: Found) -> Sequence[Surveyed]:
+        """Return the members of a finding, or all members if it is about the whole cluster."""
+        return found.about or self.survey.members
+
+    @property
+    def serving_voter(self) -> Surveyed | None:
+        """A member that accepts maintenance requests, preferably the leader."""
+        voters = (each for each in self.survey.members if each.status and not each.member.isLearner)
+        return self.survey.leader or next(voters, None)
+
+    def call(self, at: Surveyed, *commands: str) -> list[Step]:
+        """Return the steps that run client commands with the member `at` as their endpoint.
+
+        The settings are variables, because etcd's etcdctl rejects a flag whose variable is set.
+        """
+        is_on_host = self.survey.is_installed and not self.options.variables
+        url = at.url if at.url_error and not is_on_host else at.client_url
+        variables = (("ETCDCTL_ENDPOINTS", url), *self.options.variables)
+        prefix = "".join(f"{name}={quote(value)} " for name, value in variables if value)
+        if is_on_host:
+            return on([at], *(f". /etc/etcd/etcdctl.env && {prefix}{each}" for each in commands))
+        return [Step(command=prefix + command) for command in commands]
+
+    def save_snapshots(self, members: Sequence[Surveyed]) -> list[Step]:
+        """Return one step for each of the members that can serve a snapshot."""
+        steps = []
+        for each in members:
+            if each.status and not each.member.isLearner:
+                file = f"{each.member.ID:x}-{self.stamp}.db"
+                steps += self.call(each, f"etcdctl snapshot save {file}")
+        return steps
+
+    def defragment(self, at: Surveyed) -> list[Step]:
+        """Return the step that only etcd, older releases and a full disk need to free space."""
+        return self.call(at, f"{SLOW_ETCDCTL} defrag --cluster")
+
+    def disarm_nospace(self, at: Surveyed) -> list[Step]:
+        """Return no step during a CORRUPT alarm, because `alarm disarm` clears every alarm."""
+        statuses = [each.status for each in self.survey.members if each.status]
+        alarms = " ".join(error for status in statuses for error in status.errors)
+        if "NOSPACE" not in alarms or "CORRUPT" in alarms:
+            return []
+        return self.call(at, "etcdctl alarm disarm")
