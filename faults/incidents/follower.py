@@ -2,16 +2,25 @@
 
 The follower cannot judge a fallback's condition. It assumes the condition once the commands have
 not helped for `PATIENCE_S`, so a fallback that is offered too early loses data and fails the trial.
+The exception is the condition that it has corrected a setting on a host, which it knows.
 """
 
+import re
 import time
 from collections.abc import Callable
 
 from faults.incidents.site import Json, Site
-from testkit.hosts.manual import printed_commands
+from petcd.api.doctor.installed import CORRECTED_ON_HOST
+from petcd.api.doctor.steps import CRASHES_FILE, START
 
 PATIENCE_S = 20.0
 _NOT_FOLLOWED = ("setup", "consequence")  # A consequence repeats the advice of its cause.
+
+
+def _key(finding: Json) -> tuple[str, str]:
+    """A member's own record of crashes has other advice than its peers' count."""
+    has_record = any(CRASHES_FILE in step["command"] for step in finding["commands"])
+    return CRASHES_FILE if has_record else finding["code"], finding["params"].get("member", "")
 
 
 class Follower:
@@ -25,7 +34,7 @@ class Follower:
 
     def follow(self, report: Json) -> None:
         """Take the next steps for one report."""
-        findings = {(f["code"], f["params"].get("member", "")): f for f in report["findings"]}
+        findings = {_key(finding): finding for finding in report["findings"]}
         for key, finding in findings.items():
             if is_undone := self._undo(finding):
                 self._acted_s = time.monotonic()
@@ -34,6 +43,8 @@ class Follower:
                 self._previous.discard(key)
                 for step in finding["commands"]:
                     self._run(step)
+            if is_undone and CORRECTED_ON_HOST in (finding.get("fallback_if") or ""):
+                all(map(self._run, finding["fallback"]))
         lasting = [each for key, each in findings.items() if key in self._previous]
         self._previous = {key for key, each in findings.items() if each["fallback"]}
         idle_s = time.monotonic() - self._acted_s
@@ -50,11 +61,11 @@ class Follower:
         if host and node is None:
             print("  no such host")
             return False
-        ended = self._site.run_advice(node, step["command"])
+        command = re.sub("^petcd apply", "petcd apply --yes --ssh root", step["command"])
+        ended = self._site.run_advice(node, command)
         self._acted_s = time.monotonic()
         if ended.returncode:
             print(f"  exit code {ended.returncode}:", ended.stderr.strip()[-600:])
-        elif step["command"].startswith("petcd init --renew --all"):
-            printed = printed_commands(ended.stdout)
-            return all(self._run({"host": None, "command": each}) for each in printed)
+            if "if this fails, start etcd again" in command:
+                self._site.run_advice(node, START)
         return not ended.returncode

@@ -177,9 +177,10 @@ class TestSecureCluster:
 
     def test_certificates_are_reported_before_and_after_they_expire(self, secure: Secure) -> None:
         ask = command(secure.members[0], "--skip=hashes")
-        about = {"member": "m3", "use": "--peer-cert-file"}
+        about = {"member": "m3", "use": "--cert-file"}
         secure.authority.sign("m3", days=(-1, 20))
-        finding(ask, "certificate_expiring", "warning", **about)
+        details = "the same day applies to --peer-cert-file"
+        finding(ask, "certificate_expiring", "warning", details=details, **about)
         secure.authority.sign("m3", days=(-1, 2))
         finding(ask, "certificate_expiring", "critical", **about)
         secure.authority.sign("m3", days=(-2, -1))

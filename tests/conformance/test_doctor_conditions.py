@@ -363,3 +363,44 @@ def test_the_fallback_starts_a_member_again_if_its_data_is_intact() -> None:
         ended = subprocess.run([*words, victim.folder / "data"], capture_output=True, text=True)
         assert "intact" in ended.stderr
         assert (ended.returncode, ended.stdout) == (1, "start --no-block etcd\n")
+
+
+def test_a_sole_member_reports_its_crashes_but_not_its_restarts() -> None:
+    with running([Server("petcd")]) as (member,):
+        ask = command(member)
+        for stop in (member.kill, member.stop, member.kill, member.kill):
+            assert not has(ask(), "member_restarting")
+            stop()
+            member.spawn()
+            ctl(member, "get key")
+        found = finding(ask, "member_restarting")["findings"][0]
+        assert "started 3 times" in found["problem"]
+        subprocess.run(["sh", "-c", found["commands"][-1]["command"]], check=True)
+        until(ask, lambda report: not has(report, "member_restarting"))
+
+
+def test_a_client_certificate_is_reported_until_it_is_renewed(tmp_path: Path) -> None:
+    authority, code = Authority(tmp_path, days=YEAR), "client_certificate_expiring"
+    with running([SecureMember("petcd", authority, "m1")]) as (member,):
+
+        def connect(days: int) -> None:
+            pair = authority.sign("billing", days=(-1, days))
+            run(etcdctl, *flags_of(member), f"--cert={pair.cert}", f"--key={pair.key}", "get", "k")
+
+        enable_auth(member)
+        ask = command(member, "--user=root:secret")
+        assert not has(ask(), code)
+        finding(lambda: connect(5) or ask(), code, details='"billing" from 127.0.0.1')
+        assert "billing" not in json.dumps(finding(command(member, "--user=app:secret"), code))
+        until(lambda: connect(365) or ask(), lambda report: not has(report, code))
+
+
+def test_a_verification_without_scratch_space_does_not_blame_the_backup(tmp_path: Path) -> None:
+    (scratch := tmp_path / "scratch").mkdir()
+    flags = (f"--backup-dir={tmp_path}/backup", f"--backup-verify-dir={scratch}")
+    with running([Server("petcd", *flags, "--backup-verify-interval=2s")]) as (member,):
+        ask, code = command(member), "backup_verification_incomplete"
+        moved = scratch.rename(tmp_path / "moved")
+        assert not has(finding(ask, code, "warning"), "backup_verification_failed")
+        moved.rename(scratch)
+        until(ask, lambda report: not has(report, code))

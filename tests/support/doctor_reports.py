@@ -90,10 +90,16 @@ def until(ask: Ask, is_wanted: Callable[[Report], object]) -> Report:
     )
 
 
+def _has_params(found: dict[str, str], wanted: dict[str, str]) -> bool:
+    if wanted.get("member") in found.get("also", "").split(", "):
+        found = found | {"member": wanted["member"]}
+    return wanted.items() <= found.items()
+
+
 def has(report: Report, code: str, severity: str = "", **params: str) -> bool:
     return any(
         (each["code"], each["severity"]) == (code, severity or each["severity"])
-        and params.items() <= each["params"].items()
+        and _has_params(each["params"], params)
         for each in report["findings"]
     )
 

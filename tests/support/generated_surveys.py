@@ -33,7 +33,7 @@ class Drawn(NamedTuple):
 
     survey: Survey
     options: Options
-    platform: str
+    is_empty: bool
     voting: set[str]
     quorum: int
 
@@ -75,7 +75,9 @@ class _Cluster:
         survey.usage = self.pick(("", "most of the data is current keys"))
         variables = self.pick(((), (("ETCDCTL_CERT", "/my.pem"),)))
         options = Options(now_s=NOW_S, variables=variables, has_default_endpoint=self.happens())
-        return Drawn(survey, options, self.platform, {f"m{n}" for n in self.voting}, self.quorum)
+        return Drawn(
+            survey, options, self.revision == 1, {f"m{n}" for n in self.voting}, self.quorum
+        )
 
     def member(self, n: int) -> Surveyed:
         each = self.member_of_kind(n, self.kinds[n])

@@ -112,7 +112,9 @@ class Facts(Protocol):
 
     def check_write(self, verdict: Verdict) -> None: ...
 
-    def shown_to(self, *, is_trusted: bool, addresses: Sequence[str]) -> MemberFacts: ...
+    def shown_to(
+        self, *, is_trusted: bool, is_root: bool, addresses: Sequence[str]
+    ) -> MemberFacts: ...
 
 
 class _Probe:
@@ -541,12 +543,12 @@ def _user_of(facts: Facts, request: HttpRequest) -> str:
 
 def _send_facts(facts: Facts, request: HttpRequest, query: Query, respond: Responder) -> None:
     """Send this member's facts, or those of the peer that the parameter `of` names to a user."""
-    is_trusted = not facts.may_have_auth or bool(_user_of(facts, request))
-    if is_trusted and re.fullmatch("[0-9a-f]{1,16}", peer := query.get("of", [""])[0]):
+    user = _user_of(facts, request) if facts.may_have_auth else "root"
+    if user and re.fullmatch("[0-9a-f]{1,16}", peer := query.get("of", [""])[0]):
         facts.relay(int(peer, 16), partial(_send_encoded, respond))
     else:
         addresses = query["facts"][0].split(",")
-        shown = facts.shown_to(is_trusted=is_trusted, addresses=addresses)
+        shown = facts.shown_to(is_trusted=bool(user), is_root=user == "root", addresses=addresses)
         _send_encoded(respond, 200, shown.encode())
 
 

@@ -23,3 +23,7 @@ NO_WAL = "but no WAL in"
 REMOVED = "the member has been permanently removed from the cluster"
 REPLACE = "replace the member with `etcdctl member replace`"
 STORAGE_FAILED = "storage failed"
+
+# Why `petcd backup verify` has failed.
+BACKUP_FILES_BAD = "Copy these files from another copy of the backup"
+SCRATCH_UNWRITABLE = "cannot write temporary files"

@@ -49,6 +49,8 @@ class Listener(ConnectionGroup):
     * `on_rejected(why, peer, count)` reports, once a second for each reason, the connections
       rejected or closed with an HTTP/2 error. `peer` is the first such client's address.
     * `on_evicted(why, peer)` reports a stalled connection that was closed to free memory.
+    * `on_certificate(connection, peer, certificate)` reports a verified client certificate.
+    * `on_closed(connection)` reports the end of each connection.
     * `open_sink(request, responder, more_wanted)` may return a `BodySink`, which then receives the
       body of an HTTP/1.1 request in chunks as it arrives.
     """

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
-from typing import NamedTuple, cast
+from typing import Any, NamedTuple, cast
 from wsgiref.handlers import format_date_time
 
 from petcd.base.memory_budget import MemoryBudget
@@ -127,6 +127,8 @@ class ServerConnection(ScheduledConnection):
         name = transport.get_extra_info("peername")
         self.peer = address_text(name) if isinstance(name, tuple) else str(name or "")
         tls = transport.get_extra_info("ssl_object")
+        if tls is not None and listener.on_certificate is not None and tls.chain:
+            listener.on_certificate(self, self.peer, tls.chain[0])
         if tls is not None and tls.selected_alpn_protocol() == "h2" and not listener.holds_http2:
             self.engine = self._http2()
             if listener.stop_reason:
@@ -338,6 +340,8 @@ class ConnectionGroup:
         self.on_evicted: Callable[[str, str], None] | None = None
         self.refused = 0
         self.on_rejected: Callable[[str, str, int], None] | None = None
+        self.on_certificate: Callable[[ServerConnection, str, Any], None] | None = None
+        self.on_closed: Callable[[ServerConnection], None] | None = None
         self._rejections: dict[str, tuple[str, int]] = {}
         # Unlike a set, a dict has an order that does not depend on memory addresses.
         self.connections: dict[ServerConnection, None] = {}
@@ -400,6 +404,8 @@ class ConnectionGroup:
         """Remove a closed connection, and keep its byte counts."""
         if connection in self.connections:
             del self.connections[connection]
+            if self.on_closed is not None:
+                self.on_closed(connection)
             self._timed.pop(connection, None)
             engine = connection.engine
             if isinstance(engine, Http2ServerEngine):

@@ -38,6 +38,15 @@ class CertificateExpiry(Message):
     unix_s: int = field(2, INT64)
 
 
+class ClientCertificate(Message):
+    """A client's certificate that expires soon. ``name`` is its CN, and ``source`` the client's
+    host. Both are empty if they are withheld."""
+
+    name: str = field(1, STRING)
+    source: str = field(2, STRING)
+    unix_s: int = field(3, INT64)
+
+
 class BackupFacts(Message):
     """The state of a member's continuous backup. ``age_ms`` is the age of the newest state that the
     backup can restore, and ``snapshot_unix_s`` the time of its newest snapshot."""
@@ -136,11 +145,17 @@ class SelfRepair(Message):
 
 
 class DiskFacts(Message):
-    """A member's disks. ``set_aside`` has the paths of old data, relative to the data directory."""
+    """A member's disks. ``set_aside`` has the paths of old data, relative to the data directory.
+
+    If ``records_starts`` is true, ``unclean_start_ages_s`` has the time since each start of the
+    last day that did not follow a graceful stop.
+    """
 
     volumes: list[Volume] = field(1, Volume, REPEATED)
     repairs: list[SelfRepair] = field(2, SelfRepair, REPEATED)
     set_aside: list[str] = field(3, STRING, REPEATED)
+    unclean_start_ages_s: list[int] = field(4, UINT64, PACKED)
+    records_starts: bool = field(5, BOOL)
 
 
 class BackupHistory(Message):
@@ -211,6 +226,7 @@ class MemberFacts(Message):
     conditions: list[ConditionFacts] = field(21, ConditionFacts, REPEATED)
     has_conditions: bool = field(22, BOOL)
     shared: list[Setting] = field(23, Setting, REPEATED)
+    client_certificates: list[ClientCertificate] = field(24, ClientCertificate, REPEATED)
 
 
 class DoctorRequest(Message):

@@ -9,10 +9,12 @@
 | `copies` | Which member or backup has the most recent data |
 | `findings`, `texts` | The result of a check, and its English texts |
 | `availability`, `checks` | The rules and their thresholds |
-| `causes` | Which finding explains which |
+| `causes`, `repetition` | Which finding explains which, and which findings are the same |
 | `advice`, `fallbacks` | The first commands for each finding, and the steps if those cannot help |
 | `rebuilding`, `recovery` | Which copy of the data is kept, and the steps that replace the others |
-| `situation`, `steps`, `pods` | The commands for clients, for hosts and for the Helm chart |
+| `interruptions` | Which members the advice may stop without costing the quorum |
+| `situation`, `steps` | The commands for clients and for hosts |
+| `installed`, `pods` | Their conversion for `petcd apply` and for the Helm chart |
 | `examination`, `report` | Collects the facts from a source, and builds the report from them |
 | `gauges` | The metric of each fact |
 | `client_source`, `pages` | The source that uses the members' client URLs |

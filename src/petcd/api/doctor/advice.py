@@ -6,6 +6,7 @@ Invariants:
 
 * These commands never move or delete a member's data or a backup file.
 * A host that `petcd install` has set up gets the commands of the manual's runbooks.
+* `interruptions` removes any stop or restart that would cost the quorum.
 """
 
 from collections.abc import Callable, Sequence
@@ -15,7 +16,7 @@ from petcd.api.doctor.fallbacks import learners_to_promote
 from petcd.api.doctor.findings import Found
 from petcd.api.doctor.situation import Situation
 from petcd.api.doctor.steps import (
-    AT_INIT,
+    CRASHES_FILE,
     KERNEL_LOG,
     LISTENERS,
     LOG,
@@ -24,6 +25,7 @@ from petcd.api.doctor.steps import (
     START,
     STOP,
     backup_words,
+    change_description,
     edit_settings,
     on,
     set_join,
@@ -53,6 +55,9 @@ def _host_commands(each: Surveyed, found: Found) -> list[str]:
             return [LOG, _free_space(each), START]
         case "member_exited" | "member_not_started":
             return [LOG, START]
+        case "member_restarting" if each.has_crashed_often:
+            record = f"{setting(each, 'data-dir')}/{CRASHES_FILE}"
+            return [LOG, KERNEL_LOG, f"rm -f {record}  # once the cause is corrected"]
         case "member_restarting":
             return [LOG, KERNEL_LOG, "systemctl cat etcd", START]
         case "member_repaired":
@@ -97,6 +102,8 @@ def _storage_commands(each: Surveyed, found: Found) -> list[str]:
             return [f"ls -ld {setting(each, 'backup-dir')}", _free_space(each, "backup-dir")]
         case "backup_disk_nearly_full" | "backup_disk_filling" | "backup_shortened":
             return [_free_space(each, "backup-dir")]
+        case "backup_verification_incomplete":
+            return ["df -h"]
         case "file_unusable" if "path" in found.params:
             return [f"ls -ld {quote(found.params['path'])}"]
         case "data_set_aside":
@@ -130,7 +137,7 @@ def _start_members(situation: Situation, found: Found) -> list[Step]:
 
 def _start_member(situation: Situation, each: Surveyed) -> list[Step]:
     if not situation.survey.is_down(each):
-        return situation.call(each, "etcdctl endpoint health") + on([each], LOG, LISTENERS)
+        return situation.call_member(each, "etcdctl endpoint health") + on([each], LOG, LISTENERS)
     if not each.is_silent:
         return on([each], LOG, START)
     if situation.survey.has_quorum:
@@ -177,11 +184,15 @@ def _save_all_members(situation: Situation, found: Found) -> list[Step]:
 
 def _verify_backup(situation: Situation, found: Found) -> list[Step]:
     snapshot = situation.save_snapshots(found.about)[:1]
+    if situation.survey.is_installed:
+        return snapshot + on([found.member], "petcd backup verify")
     return snapshot + on([found.member], f"petcd backup verify {backup_words(found.member)}")
 
 
 def _probe_peers(situation: Situation, found: Found) -> list[Step]:
     each, *peers = found.about
+    if situation.survey.is_installed:
+        return on(found.about, LOG, LISTENERS)
     if not peers:
         peers = [other for other in situation.survey.members if other is not each]
     requests = [_peer_request(each, url) for peer in peers for url in peer.member.peerURLs]
@@ -211,11 +222,31 @@ def _inspect_handshake(situation: Situation, found: Found) -> list[Step]:
 
 def _renew_certificate(situation: Situation, found: Found) -> list[Step]:
     flag = found.params["use"].removeprefix("--")
-    steps = on(found.about, *(_list_file(found.member, flag) or [LOG]))
-    if found.member.settings.get("peer-trusted-ca-file", "").endswith("/peer-ca.pem"):
-        renewal = "--new-ca" if "trusted" in flag else "--renew"
-        steps.append(Step(command=f"petcd init {renewal}{AT_INIT}"))
+    if _has_certificates_from_init(found.member):
+        # Without --all, a certificate with a short lifetime may not be due yet.
+        renewal, apply = change_description("--new-ca" if "trusted" in flag else "--renew --all")
+        return [renewal, apply] if situation.survey.is_installed else [renewal]
+    steps = []
+    for each in found.about:
+        steps += on([each], *(_list_file(each, flag) or [LOG]))
     return steps
+
+
+def _has_certificates_from_init(each: Surveyed) -> bool:
+    is_named_by_init = each.settings.get("peer-trusted-ca-file", "").endswith("/peer-ca.pem")
+    return is_named_by_init and "statefulset" not in each.settings
+
+
+def _renew_client_certificate(situation: Situation, found: Found) -> list[Step]:
+    if situation.survey.is_installed:
+        return change_description("--renew --all")
+    return [Step(command='openssl x509 -noout -subject -dates -in "${CLIENT_CERT_FILE:?}"')]
+
+
+def _enable_backup(situation: Situation, found: Found) -> list[Step]:
+    if situation.survey.is_installed:
+        return change_description("--backup-dir /var/backups/etcd")
+    return _on_each_host(situation, found)
 
 
 def _align_settings(situation: Situation, found: Found) -> list[Step]:
@@ -230,8 +261,8 @@ def _end_nospace(situation: Situation, found: Found) -> list[Step]:
     # The alarm may name a member that is down, or a learner, which rejects the calls.
     at = situation.serving_voter or situation.affected(found)[0]
     steps = situation.call(at, "petcd usage")
-    if found.about:
-        steps += on([found.member], _free_space(found.member))
+    for each in found.about:
+        steps += on([each], _free_space(each))
     if all(has_room_for_copy(facts) for _, facts in situation.survey.responding):
         steps += situation.defragment(at)
     return steps + situation.disarm_nospace(at)
@@ -248,6 +279,8 @@ def _add_voters(situation: Situation, found: Found) -> list[Step]:
         return on(survey.members, LOG)
     if learners_to_promote(survey):
         return situation.call(survey.voters[0], "etcdctl member list")
+    if survey.is_installed:
+        return change_description("--member NAME=ADDRESS")
     yaml = '"${ETCD_CONFIG_FILE:?}"' if "config-file" in survey.members[0].settings else ""
     return [Step(host="a new member", command=each) for each in (set_join(survey, yaml), START)]
 
@@ -256,11 +289,13 @@ _RULES: dict[str, Callable[[Situation, Found], list[Step]]] = {
     "alarm_corrupt": _save_all_members,
     "alarm_nospace": _end_nospace,
     "auth_disabled": _enable_auth,
+    "backup_missing": _enable_backup,
     "backup_not_restorable": _verify_backup,
     "backup_other_history": _preserve_histories,
     "backup_verification_failed": _verify_backup,
     "certificate_expired": _renew_certificate,
     "certificate_expiring": _renew_certificate,
+    "client_certificate_expiring": _renew_client_certificate,
     "cluster_unreachable": _start_members,
     "different_clusters": _save_all_members,
     "hash_mismatch": _save_all_members,

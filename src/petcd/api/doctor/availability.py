@@ -27,6 +27,7 @@ from petcd.api.doctor.survey import (
     Survey,
     Surveyed,
 )
+from petcd.base.go_text.units import SECOND, format_duration
 from petcd.base.reasons import DOES_NOT_RESPOND, NO_DONOR_RESPONDS, NO_PEER_RESPONDS, TIMED_OUT
 from petcd.wire.doctor import CRASHED, SHUT_DOWN
 
@@ -56,7 +57,8 @@ def check_quorum(survey: Survey, options: Options) -> Results:
 
 
 def _unreachable_cluster(survey: Survey, options: Options) -> Found:
-    reasons = "; ".join(f"{each.name}: {each.error}" for each in survey.members)
+    errors = _by_error({each: each.error for each in survey.members})
+    reasons = "; ".join(f"{members}: {error}" for error, members in errors.items())
     found = finding("cluster_unreachable", CRITICAL, reason=reasons)
     if options.has_default_endpoint:
         found.add_details("neither --endpoints nor ETCDCTL_ENDPOINTS is set")
@@ -111,8 +113,8 @@ def check_members(survey: Survey, _: Options) -> Results:
         details = "" if each.facts else survey.exit_notice(each).exit_error
         if fault in CODES:
             yield finding(CODES[fault], WARNING, each, details=details)
-        elif how := survey.restart_loop(each):
-            yield finding("member_restarting", WARNING, each, details=_STOPS.get(how, ""))
+        elif each.has_crashed_often or survey.restart_loop(each):
+            yield _restart_finding(survey, each)
         yield from _check_member(survey, each, has_fault=bool(fault))
     yield from _check_links(survey)
     if len(survey.responding) == len(survey.members):  # Otherwise, a stray may be an alias.
@@ -123,6 +125,20 @@ def check_members(survey: Survey, _: Options) -> Results:
         yield unchecked("not_probed", unknown)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
         yield unchecked("no_leader")
+
+
+def _restart_finding(survey: Survey, each: Surveyed) -> Found:
+    found, how = finding("member_restarting", WARNING, each), survey.restart_loop(each)
+    found.is_past = not how
+    if each.has_crashed_often:
+        ages_s = each.disks.unclean_start_ages_s
+        found.add_details(
+            f"it has started {len(ages_s)} times after a crash, a kill or a power cut in the last "
+            f"day, most recently {format_duration(min(ages_s) * SECOND)} ago"
+        )
+    else:
+        found.add_details(_STOPS.get(how, ""))
+    return found
 
 
 def _check_membership_change(survey: Survey) -> Results:
@@ -144,8 +160,9 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
             details = "the member rejects this client's certificate" if each.rejects_client else ""
             yield finding("member_tls_failed", WARNING, each, reason=each.error, details=details)
         if survey.responding:
-            details = "; ".join(_evidence(survey, each))
-            yield finding("member_unreachable", WARNING, each, reason=each.error, details=details)
+            found = finding("member_unreachable", WARNING, each, reason=each.error)
+            found.add_details(*_evidence(survey, each))
+            yield found
     elif each.is_waiting and (has_fault or is_joining or each.has_leader or not each.runs_raft):
         reason = ": ".join(filter(None, (state.phase, state.reason)))
         yield finding("member_starting", WARNING, each, reason=reason)
@@ -153,8 +170,9 @@ def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results
         entries = survey.lag(each) or 0
         yield finding("member_failing", WARNING, each, reason=each.probe.failure, entries=entries)
     elif health in (NO_LEADER, WAITING) and survey.has_quorum:
-        details = "; ".join(_evidence(survey, each))
-        yield finding("member_without_leader", WARNING, each, details=details)
+        found = finding("member_without_leader", WARNING, each)
+        found.add_details(*_evidence(survey, each))
+        yield found
     elif each.is_waiting:
         yield finding("member_waiting", WARNING, each)
 
@@ -179,14 +197,24 @@ def _evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
 
 def _link_evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
     lookups = survey.link_conditions("lookup_failing")
-    for peer in survey.members:
-        if (peer, each) in lookups:
-            yield f"{peer.name} cannot resolve its peer URL"
-        if error := each.link(peer).error:
-            yield f"it cannot reach the peer port of {peer.name} ({error})"
-        links, error = peer.known.connected, peer.link(each).error
-        if error and links and each.member.ID in links.IDs:
-            yield f"{peer.name} is still connected to it, but new connections fail ({error})"
+    if peers := names(peer for peer in survey.members if (peer, each) in lookups):
+        yield f"{peers} cannot resolve its peer URL"
+    outgoing = {peer: each.link(peer).error for peer in survey.members}
+    for error, peers in _by_error(outgoing).items():
+        yield f"it cannot reach the peer port of {peers} ({error})"
+    incoming = {
+        peer: peer.link(each).error
+        for peer in survey.members
+        if peer.known.connected and each.member.ID in peer.known.connected.IDs
+    }
+    for error, peers in _by_error(incoming).items():
+        yield f"it is still connected to {peers}, but new connections to it fail ({error})"
+
+
+def _by_error(errors: dict[Surveyed, str]) -> dict[str, str]:
+    """Return the names of the members that have each error."""
+    distinct = dict.fromkeys(filter(None, errors.values()))
+    return {error: names(each for each in errors if errors[each] == error) for error in distinct}
 
 
 def pair_findings(code: str, members: list[Surveyed], found: dict[Pair, str]) -> Results:

@@ -22,13 +22,19 @@ _ABSENT = (
     *("member_without_leader", "member_failing", "link_broken", "other_history", *_LINKS),
 )
 _WRONG_CLUSTER = ("other_history", "member_data_missing", "different_clusters", "lookup_failing")
+_UNEXPLAINED = ("member_unreachable", "member_without_leader")
 _CALLERS = ("requests_rejected", "slow_requests")
 _OUTAGE = ("no_quorum", "quorum_lost", "no_leader")
 
 CAUSES: dict[str, tuple[str, ...]] = {
     "peer_tls_failed": ("certificate_expired", "member_exited"),
     "member_tls_failed": ("certificate_expired", "member_exited", "connections_refused"),
-    "peer_rejected": ("peer_tls_failed", "certificate_expired", "peer_rejects_requests"),
+    "peer_rejected": (
+        "peer_tls_failed",
+        "certificate_expired",
+        "peer_rejects_requests",
+        *_UNEXPLAINED,
+    ),
     "requests_rejected": ("alarm_nospace", "memory_low"),
     "slow_requests": (*_BEHIND, *_ABSENT, *_OUTAGE),
     "client_rejected": ("member_tls_failed", "certificate_expired"),
@@ -70,6 +76,10 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "disk_outgrown": ("disk_nearly_full",),
     "snapshot_failing": ("disk_nearly_full",),
     "backup_disk_filling": ("backup_disk_nearly_full",),
+    "backup_disk_nearly_full": ("disk_nearly_full",),
+    "client_certificate_expiring": ("certificate_expiring",),
+    "disk_too_small": ("disk_nearly_full", "backup_disk_nearly_full", "quota_lowered"),
+    "settings_differ": ("backup_key_mismatch",),
     "backup_failing": _BACKUP,
     "backup_cleanup_failing": (*_BACKUP, "backup_failing", "backup_not_restorable"),
     "alarm_corrupt": ("hash_mismatch",),
@@ -106,7 +116,7 @@ def by_cause(found: Sequence[Found]) -> list[Group]:
         if each is cause:
             continue
         if _describes_cause(each, group):
-            cause.add_details(each.params.get("details", ""))
+            cause.add_details(*each.details)
         group.effects.append(each)
     return sorted(groups.values(), key=_urgency)
 
@@ -127,6 +137,8 @@ def _urgency(group: Group) -> tuple[bool, bool, int]:
 
 def _rank(found: Found) -> int:
     """The conditions that members report rank after the faults that doctor observes itself."""
+    if found.is_past:
+        return len(_RANKS)
     if found.code == "slow_requests":
         return _RANKS["no_failure_tolerance"]
     if found.is_condition:
@@ -140,7 +152,7 @@ def _root_cause(effect: Found, found: Sequence[Found]) -> Found:
 
 
 def _explains(cause: Found, effect: Found) -> bool:
-    if cause.code not in CAUSES.get(effect.code, ()):
+    if cause.is_past or cause.code not in CAUSES.get(effect.code, ()):
         return False
     if effect.is_setup and not effect.is_condition:
         return False
@@ -148,6 +160,14 @@ def _explains(cause: Found, effect: Found) -> bool:
         return False
     if cause.code == "link_unstable" and any(each.refuses_connections for each in effect.about):
         return False
+    if effect.code == "backup_disk_nearly_full" and effect.params["size"] != cause.params["size"]:
+        return False  # The backup has its own volume.
+    if effect.code == "client_certificate_expiring":
+        return effect.params["date"] == cause.params["date"]  # They were issued together.
+    if effect.code == "settings_differ" and effect.params["settings"] != "--backup-key-file":
+        return False
+    if effect.code == "peer_rejected" and cause.code in _UNEXPLAINED:
+        return any(text in cause.problem for text in effect.details)
     if effect.code == "requests_rejected":
         resource = "memory" if cause.code == "memory_low" else "space"
         return resource in effect.problem

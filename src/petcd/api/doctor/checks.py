@@ -27,12 +27,13 @@ from petcd.api.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, has_room_
 from petcd.api.doctor.texts import BACKUP_PROBLEMS, FINDINGS
 from petcd.base.go_text.units import format_duration, format_size
 from petcd.storage.disk_space import reserve_bytes
-from petcd.wire.doctor import ConditionFacts, MemberFacts, Volume
+from petcd.wire.doctor import CertificateExpiry, ConditionFacts, MemberFacts, Volume
 
 QUOTA_WARNING_SHARE = 0.8
 QUOTA_CRITICAL_SHARE = 0.95
 CERTIFICATE_WARNING_S = 30 * 86_400
 CERTIFICATE_CRITICAL_S = 7 * 86_400
+CLIENTS_SHOWN_MAX = 5
 SPACE_WARNING_SHARE = 0.15
 SPACE_WARNING_BYTES_MAX = 2 << 30
 FULL_WARNING_S = 6 * 3600
@@ -298,16 +299,47 @@ def _shows_certificates(each: Surveyed) -> bool:
 
 def _check_certificates(survey: Survey, options: Options) -> Results:
     for each in survey.members:
-        for certificate in each.known.certificates:
-            left_s = certificate.unix_s - options.now_s
-            if left_s < CERTIFICATE_WARNING_S:
-                yield finding(
-                    "certificate_expiring" if left_s > 0 else "certificate_expired",
-                    CRITICAL if left_s < CERTIFICATE_CRITICAL_S else WARNING,
-                    each,
-                    use=f"--{certificate.use}",
-                    date=_date(certificate.unix_s),
-                )
+        yield from _check_own_certificates(each, options.now_s)
+    yield from _check_client_certificates(survey)
+
+
+def _check_own_certificates(each: Surveyed, now_s: float) -> Results:
+    """Certificates that expire together are one finding. It names a CA if there is one."""
+    batches: dict[tuple[str, str, int], list[CertificateExpiry]] = defaultdict(list)
+    for certificate in each.known.certificates:
+        left_s = certificate.unix_s - now_s
+        if left_s < CERTIFICATE_WARNING_S:
+            code = "certificate_expiring" if left_s > 0 else "certificate_expired"
+            severity = CRITICAL if left_s < CERTIFICATE_CRITICAL_S else WARNING
+            batches[code, severity, certificate.unix_s // 86_400].append(certificate)
+    for (code, severity, _), batch in batches.items():
+        first, *others = sorted(batch, key=lambda one: ("trusted" not in one.use, one.use))
+        found = finding(code, severity, each, use=f"--{first.use}", date=_date(first.unix_s))
+        if flags := ", ".join(f"--{other.use}" for other in others):
+            found.add_details(f"the same day applies to {flags}")
+        yield found
+
+
+def _check_client_certificates(survey: Survey) -> Results:
+    """Members report only the certificates that are in use and about to expire."""
+    sources: dict[tuple[int, str], set[str]] = defaultdict(set)
+    for each in survey.members:
+        for certificate in each.known.client_certificates:
+            sources[certificate.unix_s, certificate.name].add(certificate.source)
+    if not sources:
+        return
+    first_expiry_s, _ = min(sources)
+    found = finding("client_certificate_expiring", WARNING, date=_date(first_expiry_s))
+    for expiry_s, name in sorted(sources)[:CLIENTS_SHOWN_MAX]:
+        text = f'"{name}"' if name else "a client"
+        if hosts := ", ".join(sorted(sources[expiry_s, name])[:CLIENTS_SHOWN_MAX]):
+            text += f" from {hosts}"
+        if _date(expiry_s) != _date(first_expiry_s):
+            text += f" ({_date(expiry_s)})"
+        found.add_details(text)
+    if len(sources) > CLIENTS_SHOWN_MAX:
+        found.add_details(f"{len(sources) - CLIENTS_SHOWN_MAX} more")
+    yield found
 
 
 def _check_auth(survey: Survey, _: Options) -> Results:

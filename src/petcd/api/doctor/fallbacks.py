@@ -5,6 +5,7 @@ Invariants:
 * A fallback may rename data or compact the history, but deletes no file and no key.
 * A fallback has a condition that only the operator can judge, such as that a disk is lost for good.
 * Only `recovery` replaces a member's data.
+* `interruptions` drops a fallback that would cost the quorum.
 """
 
 from collections.abc import Callable
@@ -14,10 +15,11 @@ from petcd.api.doctor.findings import Found, names
 from petcd.api.doctor.recovery import Recovery
 from petcd.api.doctor.situation import Situation
 from petcd.api.doctor.steps import (
-    AT_INIT,
+    APPLY,
     RESTART,
     SLOW_ETCDCTL,
     Fallback,
+    change_description,
     edit_settings,
     on,
     setting,
@@ -42,7 +44,7 @@ def _for_unreachable_member(situation: Situation, found: Found) -> Fallback:
 
 
 def _for_suspected_loss(situation: Situation, found: Found) -> Fallback:
-    if found.member.facts:
+    if found.member.facts or found.is_past:
         return Fallback()
     return Recovery(situation).without_data_of(found.member, is_guess=True)
 
@@ -52,7 +54,8 @@ def _for_reported_loss(situation: Situation, found: Found) -> Fallback:
 
 
 def _for_exited_member(situation: Situation, found: Found) -> Fallback:
-    needs_new_id = REMOVED in found.problem or REPLACE in found.problem
+    error = situation.survey.exit_notice(found.member).exit_error
+    needs_new_id = REMOVED in error or REPLACE in error
     if not needs_new_id:
         return _install_again(situation, found)
     if situation.copies.is_best_served and situation.survey.is_down(found.member):
@@ -75,7 +78,7 @@ def _install_again(situation: Situation, found: Found) -> Fallback:
     if not situation.survey.is_installed:
         return Fallback()
     name = found.member.name
-    step = Step(command=f"petcd init --commands  # where you ran petcd init; run {name}'s line")
+    step = Step(command=APPLY)
     return Fallback(f"If the files or the data volume of {name} are lost or new", [step])
 
 
@@ -83,28 +86,17 @@ def _renew_all_certificates(situation: Situation, found: Found) -> Fallback:
     if "expired" not in found.member.error:
         return Fallback()
     condition = "If the clocks are right, and petcd init has issued the certificate"
-    return Fallback(condition, [Step(command=f"petcd init --renew --all{AT_INIT}")])
+    return Fallback(condition, change_description("--renew --all"))
 
 
 def _correct_client_urls(situation: Situation, found: Found) -> Fallback:
     each = found.member
-    if not _may_restart(situation.survey, each):
-        return Fallback()
     steps = on([each], edit_settings(each), RESTART)
     return Fallback(f"If the client URLs of {each.name} are wrong", steps)
 
 
 def _restart(situation: Situation, found: Found) -> Fallback:
-    if not _may_restart(situation.survey, found.member):
-        return Fallback()
     return Fallback("If the log shows no cause", on(found.about, RESTART))
-
-
-def _may_restart(survey: Survey, each: Surveyed) -> bool:
-    remaining = len(survey.healthy_voters)
-    if survey.health(each) == HEALTHY:
-        remaining -= 1
-    return remaining >= survey.quorum and not survey.broken_links
 
 
 def _remove_member(situation: Situation, found: Found) -> Fallback:
@@ -146,7 +138,9 @@ def _compact(situation: Situation, found: Found) -> Fallback:
 
 def _current_revision(situation: Situation, at: Surveyed) -> str:
     """Return a shell word. A lookup also covers the keys that were deleted since the survey."""
-    (status,) = situation.call(at, "etcdctl endpoint status -w fields")
+    if situation.survey.is_installed and at.state.revision:
+        return str(at.state.revision)
+    (status,) = situation.call_member(at, "etcdctl endpoint status -w fields")
     return f'"$({status.command} | awk \'/^"Revision"/ {{print $3}}\')"'
 
 

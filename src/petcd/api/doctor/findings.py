@@ -35,7 +35,13 @@ class Options:
 
 @dataclass(slots=True, eq=False)
 class Found:
-    """A problem of the members `about`, or of the whole cluster if there are none."""
+    """A problem of the members `about`, or of the whole cluster if there are none.
+
+    Attributes:
+        details: The pieces of evidence.
+        also: The names of further members that have the same problem.
+        is_past: Whether the problem is not happening now, so that it explains no other finding.
+    """
 
     code: str
     severity: str
@@ -43,6 +49,9 @@ class Found:
     params: dict[str, str]
     is_setup: bool = False
     check: str = ""
+    details: list[str] = field(default_factory=list)
+    also: list[str] = field(default_factory=list)
+    is_past: bool = False
 
     @property
     def member(self) -> Surveyed:
@@ -55,15 +64,26 @@ class Found:
         return self.code not in FINDINGS
 
     @property
+    def all_params(self) -> dict[str, str]:
+        """The values in the texts, including `also` and `details` if there are any."""
+        optional = {"also": ", ".join(self.also), "details": "; ".join(self.details)}
+        return self.params | {name: text for name, text in optional.items() if text}
+
+    @property
     def problem(self) -> str:
         """What is wrong, in English."""
-        details = self.params.get("details")
-        return self._texts[0].format_map(self.params) + (f" Details: {details}" if details else "")
+        template = self._texts[0]
+        if self.also:
+            template += " Also affected: {also}."
+        if self.details:
+            template += " Details: {details}"
+        return template.format_map(self.all_params)
 
-    def add_details(self, text: str) -> None:
-        """Append evidence, unless the finding already has it."""
-        if text not in (own := self.params.get("details", "")):
-            self.params["details"] = f"{own}; {text}" if own else text
+    def add_details(self, *texts: str) -> None:
+        """Append pieces of evidence, except for those that the finding already has."""
+        for text in texts:
+            if text and not any(text in known for known in self.details):
+                self.details.append(text)
 
     @property
     def _texts(self) -> tuple[str, str]:
@@ -78,7 +98,9 @@ class Found:
 Results = Iterator[Found | Unchecked]
 
 
-def finding(code: str, severity: str, *about: Surveyed, **values: object) -> Found:
+def finding(
+    code: str, severity: str, *about: Surveyed, details: str = "", **values: object
+) -> Found:
     """Return a finding. The severity SETUP is for a cluster that works as it was configured.
 
     By default, `members` names all of `about`. In other texts, `member` names the first member.
@@ -87,11 +109,13 @@ def finding(code: str, severity: str, *about: Surveyed, **values: object) -> Fou
     if "{members}" in FINDINGS.get(code, CONDITION)[0]:
         params = {"members": names(about)}
     for name, value in values.items():
-        if value or name not in ("details", "path"):
+        if value or name != "path":
             params[name] = str(value)
+    found = Found(code, severity, about, params)
     if severity == SETUP:
-        return Found(code, WARNING, about, params, is_setup=True)
-    return Found(code, severity, about, params)
+        found.severity, found.is_setup = WARNING, True
+    found.add_details(details)
+    return found
 
 
 def names(members: Iterable[Surveyed]) -> str:

@@ -154,11 +154,13 @@ def describe_unit(output: str) -> str:
         has_restarted = unit.get("NRestarts") != "0" and len(runs) > 1
         ended = runs[-2] if has_restarted else ""
     since_s = int(unit.get("Since", 0))
+    status = unit.get("StatusText", "").removeprefix("serving clients")
+    last_lines = _last_lines(ended, "fatal", "panic")
     labelled = {
-        "its last status was": unit.get("StatusText", "").removeprefix("serving clients"),
+        "its last status was": "" if status in last_lines else status,
         "its process is": unit.get("Process"),
         "it listens on": unit.get("Listen"),
-        "its last run ended with": _last_lines(ended, "fatal", "panic"),
+        "its last run ended with": last_lines,
         "it has warned": is_running and _last_lines(runs[-1], "warn", "error", since_s=since_s),
         "ExecStart": "".join(re.findall(r"^\{ path=(\S+)", unit.get("ExecStart", ""))),
         "drop-ins": unit.get("DropInPaths"),

@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from shlex import quote
 
-from petcd.api.doctor.steps import CONFIG_FILE, EDIT, LOG, RESTART, STOP, Fallback
+from petcd.api.doctor.steps import CONFIG_FILE, EDIT, KEEP_RUNNING, LOG, RESTART, STOP, Fallback
 from petcd.api.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import Step
 
@@ -44,15 +44,18 @@ def _pod_of(survey: Survey, each: Surveyed | None) -> tuple[str, str] | None:
 def _convert(survey: Survey, steps: Sequence[Step]) -> list[Step]:
     members = {each.name: each for each in survey.members}
     edited = {step.host for step in steps if CONFIG_FILE in step.command or EDIT in step.command}
+    needed = {step.host for step in steps if step.command == KEEP_RUNNING}
     converted: list[Step] = []
     for step in steps:
         each, new = members.get(step.host), step
         if step.host and (pod := _pod_of(survey, each)):
             text = _kubectl(step.command, *pod, is_running=bool(each and each.facts))
-            if step.host in edited:  # The upgrade also restarts the pods.
+            if step.host in needed:
+                text = f"{KEEP_RUNNING} ({pod[1]})"
+            elif step.host in edited:  # The upgrade also restarts the pods.
                 text = f"helm -n {pod[0]} list  # then change the values with helm upgrade"
             new = Step(command=text)
-        if new not in converted and not step.command.startswith("petcd init"):
+        if new not in converted and not step.command.startswith(("petcd init", "petcd apply")):
             converted.append(new)
     return converted
 

@@ -100,6 +100,8 @@ class Recovery:
     def _confirm_loss(self, each: Surveyed) -> list[Step]:
         """A member with intact data is started again: it may have returned since the survey."""
         verify = self._offline("etcdutl verify --expect-lost", each)
+        if self._survey.is_installed:
+            return on([each], STOP, f"{verify}  # if this fails, start etcd again and stop here")
         return on([each], STOP, f"{verify} || {{ {START}; false; }}  # if this fails, stop here")
 
     def choose_history(self) -> Fallback:
@@ -121,7 +123,9 @@ class Recovery:
         rebuild = choose_rebuild(self._survey, self._copies)
         if rebuild is None:
             return Fallback()
-        return Fallback(self._rebuild_condition(rebuild), self._rebuild_steps(rebuild))
+        return Fallback(
+            self._rebuild_condition(rebuild), self._rebuild_steps(rebuild), rebuilds_cluster=True
+        )
 
     def _rebuild_steps(self, rebuild: Rebuild) -> list[Step]:
         survey, first = self._survey, rebuild.first

@@ -1,6 +1,6 @@
 """Builds the report from a complete survey: the checks, their causes, and the advice. No I/O."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import permutations
 
 from petcd.api.doctor.advice import commands_for
@@ -18,7 +18,10 @@ from petcd.api.doctor.findings import (
     gaps,
     unchecked,
 )
+from petcd.api.doctor.installed import for_installed_hosts
+from petcd.api.doctor.interruptions import Interruptions
 from petcd.api.doctor.pods import for_pods
+from petcd.api.doctor.repetition import merge_groups, remove_repeated_evidence
 from petcd.api.doctor.situation import Situation
 from petcd.api.doctor.survey import (
     HEALTHY,
@@ -52,11 +55,13 @@ def report_of(survey: Survey, options: Options) -> DoctorResponse:
     results = [result for some in by_check.values() for result in some]
     found = [each for each in results if isinstance(each, Found)]
     _replace_ids_with_names(found, survey)
-    situation = Situation(survey, options)
+    groups = merge_groups(by_cause(found))
+    _add_host_evidence(groups, survey)
+    remove_repeated_evidence(groups)
+    situation, interruptions = Situation(survey, options), Interruptions(survey)
     findings: list[Finding] = []
-    for group in by_cause(found):
-        _add_host_evidence(group, survey)
-        findings += _advised(group, situation)
+    for group in groups:
+        findings += _advised(group, situation, interruptions)
     return DoctorResponse(
         status=_worst(found),
         verdict=_worst(each for each in found if not each.is_setup),
@@ -118,21 +123,33 @@ def _replace_ids_with_names(found: list[Found], survey: Survey) -> None:
             each.params["reason"] = with_names(each.params["reason"], known)
 
 
-def _add_host_evidence(group: Group, survey: Survey) -> None:
+def _add_host_evidence(groups: list[Group], survey: Survey) -> None:
+    """Show what SSH has found on a host with the most urgent incident of that host."""
+    shown = set()
+    for group in groups:
+        for text in _host_evidence(group, survey):
+            if text not in shown:
+                shown.add(text)
+                group.cause.add_details(text)
+
+
+def _host_evidence(group: Group, survey: Survey) -> Iterator[str]:
     cause = group.cause
     if cause.is_setup:
         return
     is_outage = any(each.check in _AVAILABILITY for each in group.findings)
     for member in cause.about or survey.members:
-        if is_outage and survey.health(member) not in (HEALTHY, UNKNOWN):
-            cause.add_details(member.unit)
-        cause.add_details(member.host_differences)
+        if is_outage and (cause.is_past or survey.health(member) not in (HEALTHY, UNKNOWN)):
+            yield member.unit
+        yield member.host_differences
 
 
-def _advised(group: Group, situation: Situation) -> list[Finding]:
+def _advised(group: Group, situation: Situation, interruptions: Interruptions) -> list[Finding]:
     """A consequence gets the commands of its cause, because its own could do harm."""
-    commands = commands_for(situation, group.cause)
-    fallback = fallback_for(situation, group.cause)
+    commands = interruptions.limit_commands(group.cause, commands_for(situation, group.cause))
+    fallback = interruptions.limit_fallback(group.cause, fallback_for(situation, group.cause))
+    if situation.survey.is_installed:
+        commands, fallback = for_installed_hosts(commands, fallback)
     commands, fallback = for_pods(situation.survey, commands, fallback)
     addresses = {each.name: each.host for each in situation.survey.members}
     for step in (*commands, *fallback.steps):
@@ -150,7 +167,7 @@ def _message(found: Found, kind: str, commands: list[Step]) -> Finding:
         check=found.check,
         severity=found.severity,
         member_id=found.member.member.ID if names_member else 0,
-        params=[FindingParam(name=name, value=value) for name, value in found.params.items()],
+        params=[FindingParam(name=name, value=value) for name, value in found.all_params.items()],
         problem=found.problem,
         advice=found.advice,
         kind=kind,

@@ -30,17 +30,28 @@ class Situation:
         voters = (each for each in self.survey.members if each.status and not each.member.isLearner)
         return self.survey.leader or next(voters, None)
 
+    @property
+    def _calls_on_host(self) -> bool:
+        """An installed host has etcdctl.env, which lacks only a user's password login."""
+        return self.survey.is_installed and "ETCDCTL_USER" not in dict(self.options.variables)
+
     def call(self, at: Surveyed, *commands: str) -> list[Step]:
-        """Return the steps that run client commands with the member `at` as their endpoint.
+        """Return the steps for client commands that any member can serve, such as `at`."""
+        if self._calls_on_host:
+            return on([at], *(f". /etc/etcd/etcdctl.env && {command}" for command in commands))
+        return self.call_member(at, *commands)
+
+    def call_member(self, at: Surveyed, *commands: str) -> list[Step]:
+        """Return the steps that run client commands with the member `at` as their only endpoint.
 
         The settings are variables, because etcd's etcdctl rejects a flag whose variable is set.
         """
-        is_on_host = self.survey.is_installed and not self.options.variables
-        url = at.url if at.url_error and not is_on_host else at.client_url
+        if self._calls_on_host:
+            endpoint = f"ETCDCTL_ENDPOINTS={quote(at.client_url)}"
+            return self.call(at, *(f"{endpoint} {command}" for command in commands))
+        url = at.url if at.url_error else at.client_url
         variables = (("ETCDCTL_ENDPOINTS", url), *self.options.variables)
         prefix = "".join(f"{name}={quote(value)} " for name, value in variables if value)
-        if is_on_host:
-            return on([at], *(f". /etc/etcd/etcdctl.env && {prefix}{each}" for each in commands))
         return [Step(command=prefix + command) for command in commands]
 
     def save_snapshots(self, members: Sequence[Surveyed]) -> list[Step]:
@@ -49,7 +60,7 @@ class Situation:
         for each in members:
             if each.status and not each.member.isLearner:
                 file = f"{each.member.ID:x}-{self.stamp}.db"
-                steps += self.call(each, f"etcdctl snapshot save {file}")
+                steps += self.call_member(each, f"etcdctl snapshot save {file}")
         return steps
 
     def defragment(self, at: Surveyed) -> list[Step]:

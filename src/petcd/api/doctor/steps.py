@@ -18,7 +18,9 @@ LOG = "journalctl -u etcd -n 30 --no-pager"
 KERNEL_LOG = "journalctl -k -p warning -n 30 --no-pager"
 LISTENERS = "ss -ltnp"
 SLOW_ETCDCTL = "ETCDCTL_COMMAND_TIMEOUT=5m etcdctl"
-AT_INIT = "  # where you ran petcd init; then run the printed commands"
+APPLY = "petcd apply  # on the admin machine"
+KEEP_RUNNING = "# the quorum needs this member: keep it running until the cluster can spare it"
+CRASHES_FILE = "member/crashes"
 REPAIRS_FILE = "member/repairs"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
 EDIT = "sudoedit "
@@ -29,11 +31,17 @@ class Fallback(NamedTuple):
 
     condition: str = ""
     steps: Sequence[Step] = ()
+    rebuilds_cluster: bool = False
 
 
 def on(members: Iterable[Surveyed], *commands: str) -> list[Step]:
     """Return the steps that run the commands on each member's host."""
     return [Step(host=each.name, command=command) for each in members for command in commands]
+
+
+def change_description(flags: str) -> list[Step]:
+    """Return the steps that run `petcd init` with these flags, and update the hosts."""
+    return [Step(command=f"petcd init {flags}  # on the admin machine"), Step(command=APPLY)]
 
 
 def setting(each: Surveyed, flag: str) -> str:

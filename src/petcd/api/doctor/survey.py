@@ -7,11 +7,15 @@ from typing import NamedTuple, Protocol
 
 from petcd.api.doctor.data_faults import fault_in
 from petcd.wire.cluster import Member
-from petcd.wire.doctor import DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
+from petcd.wire.doctor import CRASHED, DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
 from petcd.wire.maintenance import StatusResponse
 
 LAG_ENTRIES_MAX = 1000
 """A member lags if it has not applied more than this many committed entries."""
+CRASHES_MIN = 3
+"""The unclean starts in one day that are a finding. A single power cut needs no operator."""
+LOOP_PAUSE_S_MAX = 45
+"""A member that has crashed often counts as healthy again once it has run for this long."""
 
 HEALTHY, LAGGING, NO_LEADER = "healthy", "lagging", "no_leader"
 WAITING, UNREACHABLE, NOT_STARTED = "waiting", "unreachable", "not_started"
@@ -119,6 +123,11 @@ class Surveyed:
     def disks(self) -> DiskFacts:
         """The member's disks, which are empty if the member did not reveal them."""
         return (self.facts and self.facts.disks) or DiskFacts()
+
+    @property
+    def has_crashed_often(self) -> bool:
+        """Whether the member reports repeated unclean starts within the last day."""
+        return len(self.disks.unclean_start_ages_s) >= CRASHES_MIN
 
     @property
     def settings(self) -> dict[str, str]:
@@ -260,9 +269,19 @@ class Survey:
         return details
 
     def restart_loop(self, each: Surveyed) -> str:
-        """Return how a member has last stopped if a peer has seen it stop repeatedly, or ""."""
-        loops = self.link_conditions("member_restarting")
-        return next((how or UNKNOWN for (_, peer), how in loops.items() if peer is each), "")
+        """Return how a member has last stopped if it is restarting repeatedly now, or "".
+
+        A member records its own crashes. Its peers count for graceful stops, and for a member that
+        is down or keeps no record.
+        """
+        ages_s = sorted(each.disks.unclean_start_ages_s)
+        if each.has_crashed_often and ages_s[0] < LOOP_PAUSE_S_MAX:
+            return CRASHED
+        has_no_crashes = each.disks.records_starts and not ages_s
+        for (_, peer), how in self.link_conditions("member_restarting").items():
+            if peer is each and not (how == CRASHED and has_no_crashes):
+                return how or UNKNOWN
+        return ""
 
     @property
     def broken_links(self) -> list[Pair]:

@@ -26,7 +26,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "hash_mismatch": (
         "The members store different data at revision {revision}. No majority shares the hash of: "
         "{members}.",
-        "Stop each named member, keep a copy of its data directory, and replace the member. If all "
+        "While the others have a quorum, replace each named member, and keep its old data. If all "
         "members are named, restore the cluster from a backup or from the member that you trust.",
     ),
     "alarm_corrupt": (
@@ -230,7 +230,8 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "settings_differ": (
         "The settings of {members} differ from those of the other members: {settings}.",
-        "Give all members the same values, and restart them one at a time.",
+        "Give all members the same values. Change one member at a time, and only while the other "
+        "members are healthy.",
     ),
     "member_name_duplicate": (
         "The members {members} do not have unique names: more than one is named {name}.",
@@ -280,6 +281,10 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "certificate_expiring": (
         "The {use} certificate of member {member} expires on {date}.",
         "Renew the certificate before that date, and replace the file on the member.",
+    ),
+    "client_certificate_expiring": (
+        "A client certificate that is in use expires on {date}.",
+        "Renew the certificate, give it to the application, and let the application reconnect.",
     ),
     "auth_disabled": (
         "Authentication is disabled, so every client that can connect may read and write all keys.",

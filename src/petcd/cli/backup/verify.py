@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 
+from petcd.base.reasons import BACKUP_FILES_BAD
 from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
@@ -32,7 +33,7 @@ def run(session: Session) -> None:
     for warning in report.warnings:
         console.error_line(f"Warning: {warning}")
     if report.problems:
-        advice = "Copy these files from another copy of the backup, or restore an earlier point."
+        advice = f"{BACKUP_FILES_BAD}, or restore an earlier point."
         lines = ["the backup failed verification:", *report.problems]
         raise CommandError(ERROR, "\n  ".join(lines) + f"\n{advice}")
     with reported_errors(), explained_choices(session):

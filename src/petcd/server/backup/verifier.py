@@ -4,6 +4,7 @@ The command runs as a separate process with low priority. In a thread, its resto
 with the event loop for the GIL, and its memory would count against the member's memory budget.
 """
 
+import errno
 import os
 import shutil
 import sys
@@ -12,7 +13,9 @@ import time
 from collections.abc import Callable
 from tempfile import TemporaryDirectory
 
+from petcd.base.reasons import BACKUP_FILES_BAD, SCRATCH_UNWRITABLE, STORAGE_FAILED
 from petcd.server.config.backup_flags import BackupConfig
+from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.storage.backup.hook import run_command
 
@@ -24,6 +27,24 @@ FIRST_S_MAX = 600.0
 RETRY_S = 30.0
 # While the verification fails, it runs at least this often, so that it notices a repair.
 FAILING_S_MAX = 3600.0
+INCOMPLETE = "cannot complete the backup verification"
+_NO_SCRATCH = "cannot use the scratch directory"
+# The command writes only to the scratch directory, so a write error is no fault of the backup.
+_OBSTACLES = (
+    *(_NO_SCRATCH, SCRATCH_UNWRITABLE, STORAGE_FAILED, "MemoryError"),
+    *map(os.strerror, (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.ENOMEM)),
+)
+
+
+def is_inconclusive(failure: str) -> bool:
+    """Return whether a verification has lacked space, memory or time, and found no fault."""
+    if BACKUP_FILES_BAD in failure:
+        return False
+    # A killed command has no output, and neither has one whose output file is on the full disk.
+    result, _, output = failure.partition(": ")
+    if not output or result.startswith(("cannot run", "killed")):
+        return True
+    return any(obstacle in failure for obstacle in _OBSTACLES)
 
 
 class Verifier:
@@ -31,7 +52,8 @@ class Verifier:
 
     `timeline` returns the member's timeline, or "" while it is not restorable yet. `failed` is
     called after each failed attempt.
-    `verified_s` is the Unix time of the last success, or 0. `is_failing` tells the last result.
+    `verified_s` is the Unix time of the last success, or 0. `is_failing` tells the last result,
+    which an inconclusive verification does not change.
     `scratch` is the temporary directory of the latest verification, or "".
     """
 
@@ -81,9 +103,13 @@ class Verifier:
                 self.scratch, command = scratch, self._command(scratch)
                 return run_command(command, timeout_s=TIMEOUT_S, cancelled=self._closed)
         except OSError as error:
-            return f"cannot use the scratch directory: {error}"
+            return f"{_NO_SCRATCH}: {error}"
 
     def _report(self, timeline: str, failure: str | None) -> None:
+        if failure is not None and is_inconclusive(failure):
+            self._log.warn(INCOMPLETE, timeline=timeline, error=failure)
+            return
+        end_condition(self._log, INCOMPLETE)
         self.is_failing = failure is not None
         if failure is None:
             self.verified_s = time.time()

@@ -16,8 +16,10 @@ from typing import Generic, TypeVar
 
 from petcd.api.doctor.data_faults import Fault
 from petcd.api.doctor.steps import REPAIRS_FILE
+from petcd.base.recent_growth import RecentGrowth
 from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
 from petcd.server.config.settings import ServerConfig
+from petcd.server.health.unclean_starts import unclean_start_ages_s
 from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.storage.datadir import OLD_PREFIX, DataDir
@@ -33,6 +35,7 @@ CPU_SHARE = 0.01
 TREND_STEP_S = 60.0
 TREND_SAMPLES_MIN = 21
 TREND_SAMPLES_MAX = 61
+TREND_PAUSE_S_MAX = 300.0  # The WAL and the database grow in large steps.
 RECORDS_MAX = 20
 """The most repairs, and the most old copies, that a member reports."""
 _SET_ASIDE = (
@@ -80,6 +83,7 @@ class Trend:
 
     def __init__(self) -> None:
         self._samples: deque[tuple[float, int]] = deque(maxlen=TREND_SAMPLES_MAX)
+        self._recent = RecentGrowth(TREND_PAUSE_S_MAX)
 
     def full_in_s(self, now_s: float, free_bytes: int) -> int:
         """Record a sample, and return the time left, or 0 unless the volume fills steadily.
@@ -87,6 +91,7 @@ class Trend:
         The slower half of the period counts, so that one large file is not taken for a trend.
         """
         samples = self._samples
+        self._recent.observe(now_s, -free_bytes)
         if not samples or now_s - samples[-1][0] >= TREND_STEP_S:
             samples.append((now_s, free_bytes))
         if len(samples) < TREND_SAMPLES_MIN:
@@ -95,7 +100,9 @@ class Trend:
         rate = min(
             (first - middle) / (middle_s - first_s), (middle - free_bytes) / (now_s - middle_s)
         )
-        return max(1, round(free_bytes / rate)) if rate >= 1 else 0
+        if rate < 1 or self._recent.has_ended(now_s, rate):
+            return 0
+        return max(1, round(free_bytes / rate))
 
 
 class Volumes:
@@ -143,6 +150,8 @@ def read_disks(data_dir: str, volumes: Volumes) -> DiskFacts:
     return DiskFacts(
         volumes=volumes.measure(),
         repairs=_read_repairs(data_dir),
+        unclean_start_ages_s=unclean_start_ages_s(data_dir, time.time()),
+        records_starts=True,
         set_aside=[printable(path) for path in old[:RECORDS_MAX]],
     )
 

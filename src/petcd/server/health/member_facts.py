@@ -7,6 +7,7 @@ It does get the status, whose numbers and alarms `/metrics` and `/health` also s
 
 import os
 import re
+import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -23,6 +24,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
+from petcd.server.health.client_certificates import ClientCertificates
 from petcd.server.health.disks import (
     DiskSizeWarning,
     Sampler,
@@ -32,6 +34,7 @@ from petcd.server.health.disks import (
     record_repair,
 )
 from petcd.server.health.exit_notices import ExitNotices, Notice
+from petcd.server.health.unclean_starts import record_start, record_stop, unclean_start_ages_s
 from petcd.server.observability.conditions import shareable, system_error_in
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
@@ -47,10 +50,12 @@ from petcd.server.process.needed_files import (
 from petcd.storage.datadir import DataDir
 from petcd.transport.tls.contexts import ServerTls
 from petcd.version import PETCD_VERSION
+from petcd.wire.codec import DecodeError
 from petcd.wire.doctor import (
     BackupDirectoryFacts,
     CertificateExpiry,
     ConnectedPeers,
+    DiskFacts,
     MemberFacts,
     PeerFacts,
     RoundTrip,
@@ -101,9 +106,27 @@ def _withhold_weaknesses(facts: MemberFacts) -> None:
     facts.conditions = [each for each in facts.conditions if each.code != "empty_passwords"]
 
 
+def withhold_users(facts: MemberFacts) -> None:
+    """Remove the names of the clients' certificates, because only root may list the users."""
+    for certificate in facts.client_certificates:
+        certificate.name = ""
+
+
+def _pass_on(done: Callable[[int, bytes], None], status: int, body: bytes) -> None:
+    """Pass a peer's facts to a caller that may not be root."""
+    try:
+        facts = MemberFacts.decode(body)
+    except DecodeError:
+        facts = MemberFacts()
+    withhold_users(facts)
+    done(status, facts.encode())
+
+
 def withhold_names(facts: MemberFacts, addresses: Sequence[str] = ()) -> None:
     """Remove the names, paths and URLs, except for the client URLs at `addresses`."""
     facts.shared = []
+    for certificate in facts.client_certificates:
+        certificate.name = certificate.source = ""
     _withhold_weaknesses(facts)
     for each in facts.conditions:
         each.detail, each.path = system_error_in(each.detail), ""
@@ -139,6 +162,7 @@ class OwnFacts:
         log: Logger,
     ) -> None:
         self._config, self._state, self._running = config, state, running
+        self.clients = ClientCertificates(time.time)
         self._files = certificate_files(config, *tls)
         self._settings = _settings(config, self._files)
         self._certificates()  # A large CA file is parsed now, not while the member serves.
@@ -161,12 +185,20 @@ class OwnFacts:
             if sampler is not None:
                 sampler.close()
 
-    def note_repair(self, data_dir: DataDir | None) -> None:
-        """Record the self-repair of this start, if there was one. Blocks."""
-        if self._state.repaired and self._disks is not None and data_dir is not None:
-            repairs = record_repair(data_dir, self._state.repaired)
-            if (disks := self._disks.latest) is not None:
-                disks.repairs = repairs
+    def note_start(self, data_dir: DataDir | None) -> None:
+        """Record whether this start follows a crash, and whether it has repaired data. Blocks."""
+        if self._disks is None or data_dir is None:
+            return
+        disks = self._disks.latest or DiskFacts()  # The next sample may be seconds away.
+        record_start(data_dir, time.time())
+        disks.unclean_start_ages_s = unclean_start_ages_s(data_dir.path, time.time())
+        if self._state.repaired:
+            disks.repairs = record_repair(data_dir, self._state.repaired)
+
+    def note_stop(self, data_dir: DataDir | None) -> None:
+        """Record a graceful stop. Blocks."""
+        if data_dir is not None:
+            record_stop(data_dir)
 
     def _written(self) -> str | None:
         running = self._running()
@@ -216,7 +248,8 @@ class OwnFacts:
     def relay(self, member_id: int, done: Callable[[int, bytes], None]) -> None:
         """Ask a peer for its encoded facts, and call `done` with the HTTP status and the body."""
         if running := self._running():
-            running.engine.context.calls.ask(member_id, FACTS_PATH, b"", MEMBER_TIMEOUT_S, done)
+            reply = partial(_pass_on, done)
+            running.engine.context.calls.ask(member_id, FACTS_PATH, b"", MEMBER_TIMEOUT_S, reply)
         else:
             done(0, b"")
 
@@ -225,11 +258,15 @@ class OwnFacts:
         if running := self._running():
             running.notices.record(notice)
 
-    def shown_to(self, *, is_trusted: bool, addresses: Sequence[str] = ()) -> MemberFacts:
+    def shown_to(
+        self, *, is_trusted: bool, is_root: bool, addresses: Sequence[str] = ()
+    ) -> MemberFacts:
         """Return the facts for a caller that knows the client addresses `addresses`."""
         facts = self.message()
         if self.may_have_auth and not is_trusted:
             withhold_names(facts, addresses)
+        elif self.may_have_auth and not is_root:
+            withhold_users(facts)
         return facts
 
     def message(self) -> MemberFacts:
@@ -245,6 +282,7 @@ class OwnFacts:
             heartbeat_ms=config.heartbeat_ms,
             election_ms=config.election_ms,
             certificates=self._certificates(),
+            client_certificates=self.clients.expiring(),
             invalid_settings=sorted({error.setting for error in config.errors}),
             has_open_peer_port=not authenticates_peers(config),
             conditions=self._conditions.active(),

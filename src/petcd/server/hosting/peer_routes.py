@@ -81,7 +81,7 @@ class PeerRoutes:
         respond.send(200, [self._cluster, (b"content-type", b"text/plain")], body)
 
     def _facts(self, request: HttpRequest, respond: HttpResponder) -> None:
-        facts = self._own_facts.shown_to(is_trusted=authenticates_peers(self._config))
+        facts = self._own_facts.shown_to(is_trusted=authenticates_peers(self._config), is_root=True)
         self._send(respond, _PROTOBUF, 200, facts.encode())
 
     def _exit(self, request: HttpRequest, respond: HttpResponder) -> None:

@@ -133,6 +133,11 @@ CONDITIONS: dict[str, Condition] = {
         lasts_s=900,
         shows=("full_in",),
     ),
+    "cannot complete the backup verification": Condition(
+        "backup_verification_incomplete",
+        "This says nothing about the backup itself. Give the scratch directory "
+        "(--backup-verify-dir) room for a copy of the database. The member retries within an hour.",
+    ),
     "the backup hook command failed": Condition(  # The command's output may contain secrets.
         "backup_hook_failing", "The member's log has the command's output.", shows=("result",)
     ),

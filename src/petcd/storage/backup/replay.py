@@ -19,6 +19,7 @@ from typing import Final, TypeVar
 import lmdb
 
 from petcd.base.buckets import Row
+from petcd.base.reasons import SCRATCH_UNWRITABLE
 from petcd.core.cluster.membership import CLUSTER, CLUSTER_VERSION_KEY
 from petcd.core.cluster.versions import save_storage_version
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT, read_mark
@@ -371,7 +372,7 @@ def open_plan(
                 yield state
         except lmdb.Error as error:
             raise BackupError(
-                f"cannot write temporary files to {directory}: {error}; free disk space, or pass "
+                f"{SCRATCH_UNWRITABLE} to {directory}: {error}; free disk space, or pass "
                 "--scratch-dir"
             ) from None
         except StorageError as error:

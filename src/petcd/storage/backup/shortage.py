@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from petcd.base.recent_growth import RecentGrowth
 from petcd.storage.backup.ages import SnapshotAges, remove_unused_markers
 from petcd.storage.backup.catalog import Timeline
 from petcd.storage.backup.names import format_time
@@ -23,6 +24,8 @@ FILLING: Final = "the backup will pause, because its disk is too small for the r
 WARNING_INTERVAL_S: Final = 600.0
 # A forecast needs this part of the retention, so that one bulk load does not count as a trend.
 _TREND_PART: Final = 48
+# A forecast ends after a pause of this length in the growth.
+_PAUSE_S_MAX: Final = 60.0
 # One step gives up one chain, or this part of many small chains.
 _STEP_PART: Final = 8
 
@@ -44,6 +47,7 @@ class Shortage:
         self._age_ms = age_ms
         self._warn = warn
         self._ages = SnapshotAges()
+        self._recent = RecentGrowth(_PAUSE_S_MAX)
         self._warning_due_s = 0.0
 
     def make_room(self, writer: TimelineWriter, space: BackupSpace) -> None:
@@ -79,6 +83,7 @@ class Shortage:
             self._warn(SHORTENED, removed_files=removed, restorable_since=since)
 
     def _forecast(self, branch: Timeline, budget: Budget) -> None:
+        self._recent.observe(time.monotonic(), budget.files.finished_bytes)
         full_in_s = self._full_in_s(branch, budget)
         was_filling, self.is_filling = self.is_filling, full_in_s is not None
         if self.is_filling and (not was_filling or time.monotonic() >= self._warning_due_s):
@@ -93,5 +98,7 @@ class Shortage:
         if oldest_ms <= self._age_ms // _TREND_PART and not budget.is_short:
             return None
         grown_bytes = budget.files.finished_bytes - budget.files.snapshot_bytes
+        if self._recent.has_ended(time.monotonic(), 1000 * grown_bytes / max(1, oldest_ms)):
+            return None
         full_in_ms = budget.room_bytes * oldest_ms // max(1, grown_bytes)
         return full_in_ms // 1000 if full_in_ms < self._age_ms - second_ms else None

@@ -26,7 +26,7 @@ from petcd.core.mvcc.revision import META_BUCKET, unpack_row
 from petcd.storage.backup.ancestry import check_readable, read_branches
 from petcd.storage.backup.catalog import Range, Timeline, read_timeline
 from petcd.storage.backup.encryption import Keys
-from petcd.storage.backup.errors import CorruptFile, WrongKey
+from petcd.storage.backup.errors import BackupError, CorruptFile, WrongKey
 from petcd.storage.backup.framing import check_frames, is_encrypted
 from petcd.storage.backup.key_checks import name_unreadable
 from petcd.storage.backup.links import missing_files
@@ -88,6 +88,24 @@ def verify(
     `keys` decrypt no file of a timeline, and OSError.
     """
     report = Report()
+    try:
+        _verify_branches(directory, keys, scratch, timeline, progress, report)
+    except (OSError, BackupError) as error:
+        if not report.problems:
+            raise
+        # A full scratch directory must not hide the corrupt files that were already found.
+        report.warnings.append(f"the verification ended early: {error}")
+    return report
+
+
+def _verify_branches(
+    directory: str,
+    keys: Keys | None,
+    scratch: str | None,
+    timeline: str,
+    progress: Progress | None,
+    report: Report,
+) -> None:
     for listed in read_branches(directory, keys, timeline):
         check_readable(listed, keys)
         known = len(report.problems)
@@ -109,7 +127,6 @@ def verify(
                     if not _is_in(error, usable):
                         raise
                     report.warnings.append(f"{error.filename} was removed during verification")
-    return report
 
 
 def _check_chain(

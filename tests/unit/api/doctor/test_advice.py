@@ -167,3 +167,18 @@ def test_a_stopped_member_keeps_its_advice_whatever_its_peers_report(code: str) 
 def test_a_renewal_is_offered_if_no_member_responds_because_of_an_expiry(error: str) -> None:
     first = report_of(Survey([down(1, error)], is_listed=False), Options()).findings[0]
     assert bool(hosts(first.fallback, "init --renew")) == ("expired" in error)
+
+
+@pytest.mark.parametrize("is_installed", [False, True])
+def test_differing_settings_wait_for_a_member_that_is_down(is_installed: bool) -> None:
+    def advice(*members) -> list[str]:
+        for each, value in zip(members, "abb", strict=True):
+            each.known.shared = [d.Setting(name="max-txn-ops", value=value)]
+        found = incidents(*(installed(*members) if is_installed else members))[-1]
+        return [" ".join(step.command.split()[:2]) for step in found.commands + found.fallback]
+
+    change = "petcd apply" if is_installed else "sudoedit /etc/etcd/etcd.conf"
+    assert advice(up(1), up(2), up(3)) == [change, "systemctl restart"]
+    for leader in (1, 0):
+        waiting = advice(up(1, leader=leader), up(2, leader=leader), down(3))
+        assert not {"petcd apply", "systemctl restart"} & set(waiting)

@@ -112,7 +112,7 @@ def test_a_failed_peer_handshake_shows_the_reasons_of_both_sides() -> None:
         each.facts.conditions = [rejected]
     cause, *effects = incidents(*members)
     assert cause.problem.endswith("bad certificate; revoked")
-    assert outline(effects) == ["+peer_rejected"] * 2
+    assert outline(effects) == ["+peer_rejected"] and "revoked" not in effects[0].problem
 
 
 def test_the_metrics_and_the_alert_rules_use_the_findings_of_the_report() -> None:
@@ -285,5 +285,39 @@ def test_a_caller_from_another_cluster_is_traced_to_the_member_that_lost_its_dat
 
 def test_a_rejected_peer_certificate_is_evidence_for_an_unreachable_member() -> None:
     (witness := up(1)).facts.conditions = [d.ConditionFacts(code="peer_rejected", detail="::7")]
-    first, *_, last = incidents(witness, up(2), down(3))
-    assert "::7" in first.problem and (last.code, last.kind) == ("peer_rejected", "incident")
+    first, *effects = incidents(witness, up(2), down(3))
+    assert "::7" in first.problem and "+peer_rejected" in outline(effects)
+
+
+@pytest.mark.parametrize(
+    ("ages_s", "expected"),
+    [
+        ([5, 65], []),
+        ([5, 65, 125], ["member_restarting", "+no_failure_tolerance"]),
+        ([4000, 8000, 80_000], ["member_restarting"]),
+    ],
+)
+def test_a_member_reports_its_own_crashes(ages_s: list[int], expected: list[str]) -> None:
+    (victim := up(3)).disks.unclean_start_ages_s = ages_s
+    assert outline(incidents(up(1), up(2), victim)) == expected
+
+
+def test_past_crashes_do_not_hide_a_current_fault() -> None:
+    (victim := up(3, leader=0)).disks.unclean_start_ages_s = [4000] * 3
+    assert incidents(up(1), up(2), victim)[0].code == "member_without_leader"
+
+
+@pytest.mark.parametrize("how", [d.CRASHED, d.SHUT_DOWN])
+def test_a_members_record_replaces_only_its_peers_count_of_crashes(how: str) -> None:
+    witness, victim = up(1), up(3)
+    witness.facts.conditions = [d.ConditionFacts(code="member_restarting", peer=3, detail=how)]
+    assert incidents(witness, up(2), victim)
+    victim.disks.records_starts = True
+    assert bool(incidents(witness, up(2), victim)) == (how == d.SHUT_DOWN)
+
+
+def test_the_time_until_full_ends_with_the_growth() -> None:
+    trend = Trend()
+    for minute in range(70):
+        left_s = trend.full_in_s(minute * 60, 6_000_000 - min(minute, 60) * 60_000 - minute * 100)
+        assert bool(left_s) == (20 <= minute < 65)

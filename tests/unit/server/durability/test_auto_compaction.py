@@ -225,3 +225,11 @@ def test_the_forecast_warns_once_per_tenth_with_the_recent_rate():
         if forecast.observe(now_s, used_bytes, 1000, 0.5):
             warnings.append((used_bytes, forecast.full_in_s(now_s, used_bytes, 1000)))
     assert warnings == [(500, 50), (600, 40), (700, 30), (800, 30)]
+
+
+def test_the_forecast_ends_with_the_growth():
+    forecast, left_s = QuotaForecast(0, 0), []
+    for now_s, used_bytes in enumerate([*range(0, 850, 10), *[850] * 70]):
+        forecast.observe(now_s, used_bytes, 1000, 0.5)
+        left_s.append(forecast.full_in_s(now_s, used_bytes, 1000))
+    assert left_s[90] and not left_s[-1]

@@ -156,6 +156,15 @@ def test_a_set_retention_warns_long_before_the_disk_is_full(rig: Rig) -> None:
     assert not housekeeper.shortage.is_filling
 
 
+def test_the_warning_ends_when_the_backup_stops_growing(rig: Rig) -> None:
+    rig.total_bytes *= 4
+    housekeeper = rig.start(PERIOD)
+    assert housekeeper.shortage.is_filling
+    rig.now_s += 60
+    housekeeper.run_once()
+    assert not housekeeper.shortage.is_filling
+
+
 def test_no_merged_segment_keeps_the_changes_before_a_snapshot(rig: Rig) -> None:
     merge_segments(rig.backup.writer, 1 << 60, lambda path: None)
     ends = {file.end.index for file in rig.backup.writer.branch().segments}

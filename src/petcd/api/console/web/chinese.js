@@ -232,6 +232,7 @@ export const CHINESE = {
   Lagging: "落后",
   Failing: "故障",
   More: "更多",
+  "Also affected: {also}.": "同样受影响:{also}。",
   "Details: {details}": "详情:{details}",
   "log warnings": "日志警告",
   settings: "设置",

@@ -30,8 +30,9 @@ export const withCode = (text = "") => text.split(/((?<![\w-])--[a-z][a-z-]+|pet
 function textsOf({ code, params = [], problem, advice }) {
   const translated = (language === "zh" && FINDINGS[code]) || [];
   const values = Object.fromEntries(params.map(({ name, value }) => [name, value]));
+  const also = values.also ? ` ${t("Also affected: {also}.", values)}` : "";
   const details = values.details ? ` ${t("Details: {details}", values)}` : "";
-  return [problem, advice].map((text, at) => withCode(translated[at] ? t(translated[at], values) + (at ? "" : details) : text));
+  return [problem, advice].map((text, at) => withCode(translated[at] ? t(translated[at], values) + (at ? "" : also + details) : text));
 }
 
 export const problemOf = (finding) => textsOf(finding)[0];

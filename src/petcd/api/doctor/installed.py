@@ -1,0 +1,37 @@
+"""Converts the advice for hosts that `petcd install` has set up. No I/O.
+
+The settings of such hosts are changed on the admin machine, and `petcd apply` restarts the members
+in a safe order. It keeps an edit that was made on a host, so that case becomes the fallback.
+"""
+
+from collections.abc import Sequence
+
+from petcd.api.doctor.steps import APPLY, EDIT, KEEP_RUNNING, RESTART, Fallback
+from petcd.wire.doctor import Step
+
+CORRECTED_ON_HOST = "you have corrected the settings on the host itself"
+_APPLY_SETTINGS = f"{APPLY}, after petcd init --set NAME=VALUE"
+
+
+def for_installed_hosts(commands: list[Step], fallback: Fallback) -> tuple[list[Step], Fallback]:
+    """Return the advice without the steps that edit a setting on a host and restart its member."""
+    if _edits(fallback.steps) and (restarts := _restarts(fallback.steps)):
+        fallback = Fallback(f"{fallback.condition}, and {CORRECTED_ON_HOST}", restarts)
+    edits, restarts = _edits(commands), _restarts(commands)
+    if not edits:
+        return commands, fallback
+    others = [step for step in commands if step not in edits + restarts]
+    if restarts:
+        fallback = Fallback(f"If {CORRECTED_ON_HOST}", restarts)
+        others = [step for step in others if step.command != KEEP_RUNNING]
+    elif any(step.command == KEEP_RUNNING for step in others):
+        return others, fallback
+    return [*others, Step(command=_APPLY_SETTINGS)], fallback
+
+
+def _edits(steps: Sequence[Step]) -> list[Step]:
+    return [step for step in steps if step.command.startswith(EDIT)]
+
+
+def _restarts(steps: Sequence[Step]) -> list[Step]:
+    return [step for step in steps if step.command == RESTART]

@@ -1,0 +1,59 @@
+"""Records the starts that follow a crash, a kill or a power cut, in the data directory.
+
+    member/running   exists from the opening of the data until a graceful stop
+    member/crashes   the Unix time of each start that has found that file, one per line
+
+Only `petcd doctor` uses the record. The files are therefore not synced, and no error in them
+affects the member. All functions block.
+"""
+
+import os
+from contextlib import suppress
+
+from petcd.api.doctor.steps import CRASHES_FILE
+from petcd.storage.datadir import DataDir
+
+RUNNING_FILE = "member/running"
+REPORTED_S = 86_400
+RECORDS_MAX = 2000
+_LINE_BYTES_MAX = 12
+
+
+def record_start(data_dir: DataDir, now_s: float) -> None:
+    """Mark the member as running, and record this start if it was already marked."""
+    with suppress(OSError):
+        marker = data_dir.lock.path_of(RUNNING_FILE)
+        if not os.path.exists(marker):
+            _write(marker, "")
+            return
+        times_s = [*_recent_times_s(data_dir.path, now_s), int(now_s)][-RECORDS_MAX:]
+        _write(data_dir.lock.path_of(CRASHES_FILE), "".join(f"{each}\n" for each in times_s))
+
+
+def record_stop(data_dir: DataDir) -> None:
+    """Note a graceful stop."""
+    with suppress(OSError):
+        os.remove(data_dir.lock.path_of(RUNNING_FILE))
+
+
+def unclean_start_ages_s(data_dir: str, now_s: float) -> list[int]:
+    """Return the age of each unclean start of the last day.
+
+    After a step back of the clock, a start lies in the future. Its distance then counts as its age.
+    """
+    return [int(abs(now_s - each)) for each in _recent_times_s(data_dir, now_s)]
+
+
+def _recent_times_s(data_dir: str, now_s: float) -> list[int]:
+    try:
+        with open(os.path.join(data_dir, CRASHES_FILE), "rb") as file:
+            lines = file.read(RECORDS_MAX * _LINE_BYTES_MAX).split()
+    except OSError:
+        return []
+    times_s = [int(line) for line in lines if line.isdigit() and len(line) < _LINE_BYTES_MAX]
+    return [each for each in times_s if abs(now_s - each) < REPORTED_S]
+
+
+def _write(path: str, text: str) -> None:
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
+        file.write(text)

@@ -1,0 +1,93 @@
+"""What a member remembers about its crashes, its clients' certificates and its verifications."""
+
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from petcd.base.reasons import BACKUP_FILES_BAD
+from petcd.server.backup.verifier import is_inconclusive
+from petcd.server.health.client_certificates import IDLE_S_MAX, TRACKED_MAX, ClientCertificates
+from petcd.server.health.unclean_starts import unclean_start_ages_s
+
+DAY_S = 86_400
+
+
+class Clients(ClientCertificates):
+    def __init__(self) -> None:
+        super().__init__(lambda: self.time_s)
+        self.time_s = 0.0
+
+    def connect(self, days: float, host: str = "a") -> object:
+        certificate = SimpleNamespace(
+            identity=SimpleNamespace(common_name="app"),
+            not_before=datetime.fromtimestamp(0, UTC),
+            not_after=datetime.fromtimestamp(days * DAY_S, UTC),
+        )
+        self.time_s += 1
+        self.opened(connection := object(), f"{host}:1", certificate)
+        return connection
+
+    def hosts(self) -> list[str]:
+        return [each.source for each in self.expiring()]
+
+
+def test_a_certificate_becomes_due_during_a_long_connection() -> None:
+    clients = Clients()
+    connection = clients.connect(365)
+    assert not clients.hosts()
+    clients.time_s = 340 * DAY_S
+    assert clients.hosts() == ["a"]
+    clients.closed(connection)
+    assert clients.hosts() == ["a"]
+    clients.time_s += IDLE_S_MAX + 1
+    assert not clients.hosts()
+
+
+def test_a_renewal_counts_only_for_its_host_and_for_closed_connections() -> None:
+    clients = Clients()
+    clients.closed(clients.connect(5, "b"))
+    old = clients.connect(5)
+    clients.connect(365)
+    assert clients.hosts() == ["b", "a"]
+    clients.closed(old)
+    assert clients.hosts() == ["b"]
+
+
+def test_a_short_lived_certificate_is_reported_only_if_its_renewal_is_overdue() -> None:
+    clients = Clients()
+    clients.connect(1)
+    clients.time_s = 0.8 * DAY_S
+    assert not clients.hosts()
+    clients.connect(1)
+    assert clients.hosts() == ["a"]
+
+
+def test_many_clients_do_not_displace_the_first_expiry() -> None:
+    clients = Clients()
+    for number in range(2 * TRACKED_MAX):
+        clients.closed(clients.connect(5 if number == 300 else 20, str(number)))
+    assert "300" in clients.hosts() and len(clients.hosts()) == TRACKED_MAX
+
+
+def test_only_valid_lines_of_the_last_day_count_as_crashes(tmp_path: Path) -> None:
+    (tmp_path / "member").mkdir()
+    lines = b"1\n999940\r\n\xff\0\n-5\n1000100\n2000000\n" + b"9" * 5000
+    (tmp_path / "member/crashes").write_bytes(lines)
+    assert unclean_start_ages_s(str(tmp_path), 1_000_000) == [60, 100]
+
+
+@pytest.mark.parametrize(
+    ("failure", "expected"),
+    [
+        ("exit code 1: Error: No space left on device: 0 bytes needed", True),
+        ("exit code 1: Error: /tmp/a: Disk quota exceeded", True),
+        ("exit code -9", True),
+        ("killed after 3600s", True),
+        (f"exit code 1: No space left on device. a is corrupt. {BACKUP_FILES_BAD}", False),
+        ("exit code 1: Error: the directory has several histories", False),
+    ],
+)
+def test_a_lack_of_resources_is_no_verdict_on_a_backup(failure: str, expected: bool) -> None:
+    assert is_inconclusive(failure) == expected
