@@ -131,6 +131,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secure]:
     ]
     for member in members:
         authority.sign(member.name, days=YEAR)
+    authority.sign("root", days=YEAR)
     with running(members):
         enable_auth(members[0])
         yield Secure(members, authority)
@@ -165,7 +166,10 @@ class TestSecureCluster:
 
     def test_only_the_certificate_of_a_user_reveals_names(self, secure: Secure) -> None:
         def reveals(name: str, **headers: str) -> bool:
-            pair, context = secure.authority.sign(name), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            pair, context = (
+                secure.authority.sign(name, days=YEAR),
+                ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
+            )
             context.load_verify_locations(secure.authority.ca)
             context.load_cert_chain(pair.cert, pair.key)
             url = f"https://127.0.0.1:{secure.members[0].port}/petcd/state?facts"

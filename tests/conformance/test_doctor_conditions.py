@@ -381,7 +381,9 @@ def test_a_sole_member_reports_its_crashes_but_not_its_restarts() -> None:
 
 def test_a_client_certificate_is_reported_until_it_is_renewed(tmp_path: Path) -> None:
     authority, code = Authority(tmp_path, days=YEAR), "client_certificate_expiring"
-    with running([SecureMember("petcd", authority, "m1")]) as (member,):
+    member = SecureMember("petcd", authority, "m1")
+    authority.sign("root", days=YEAR)
+    with running([member]):
 
         def connect(days: int) -> None:
             pair = authority.sign("billing", days=(-1, days))

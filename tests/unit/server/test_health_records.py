@@ -9,6 +9,7 @@ import pytest
 from petcd.base.reasons import BACKUP_FILES_BAD
 from petcd.server.backup.verifier import is_inconclusive
 from petcd.server.health.client_certificates import IDLE_S_MAX, TRACKED_MAX, ClientCertificates
+from petcd.server.health.disks import Volumes, read_disks
 from petcd.server.health.unclean_starts import unclean_start_ages_s
 
 DAY_S = 86_400
@@ -91,3 +92,11 @@ def test_only_valid_lines_of_the_last_day_count_as_crashes(tmp_path: Path) -> No
 )
 def test_a_lack_of_resources_is_no_verdict_on_a_backup(failure: str, expected: bool) -> None:
     assert is_inconclusive(failure) == expected
+
+
+def test_only_a_set_aside_directory_with_data_is_reported(tmp_path: Path) -> None:
+    for number, name in enumerate(("format", "snap/db", "wal/0.wal")):
+        file = tmp_path / f"member.old-{number}/member/{name}"
+        file.parent.mkdir(parents=True)
+        file.touch()
+    assert read_disks(str(tmp_path), Volumes()).set_aside == ["member.old-1", "member.old-2"]

@@ -16,6 +16,7 @@ from petcd.api.doctor.fallbacks import learners_to_promote
 from petcd.api.doctor.findings import Found
 from petcd.api.doctor.situation import Situation
 from petcd.api.doctor.steps import (
+    APPLY,
     CRASHES_FILE,
     KERNEL_LOG,
     LISTENERS,
@@ -250,6 +251,9 @@ def _enable_backup(situation: Situation, found: Found) -> list[Step]:
 
 
 def _align_settings(situation: Situation, found: Found) -> list[Step]:
+    flags = found.params["settings"].split(", ")
+    if situation.survey.is_installed and all(flag.endswith("trusted-ca-file") for flag in flags):
+        return [Step(command=APPLY)]  # It completes a CA rotation, and restarts no member.
     return on([found.member], edit_settings(found.member), RESTART)  # One restart at a time.
 
 

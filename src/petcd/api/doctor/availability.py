@@ -116,6 +116,8 @@ def check_members(survey: Survey, _: Options) -> Results:
         elif each.has_crashed_often or survey.restart_loop(each):
             yield _restart_finding(survey, each)
         yield from _check_member(survey, each, has_fault=bool(fault))
+    if _is_every_copy_missing(survey, copies):
+        yield finding("cluster_data_missing", CRITICAL)
     yield from _check_links(survey)
     if len(survey.responding) == len(survey.members):  # Otherwise, a stray may be an alias.
         for each in survey.strays:
@@ -125,6 +127,18 @@ def check_members(survey: Survey, _: Options) -> Results:
         yield unchecked("not_probed", unknown)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
         yield unchecked("no_leader")
+
+
+def _is_every_copy_missing(survey: Survey, copies: Copies) -> bool:
+    """With a copy in sight, each empty member gets `member_data_missing` instead."""
+    if copies.holders or copies.foreign_backup or not survey.is_installed:
+        return False
+    return all(_waits_to_join(each) and not survey.fault(each) for each, _ in survey.responding)
+
+
+def _waits_to_join(each: Surveyed) -> bool:
+    is_idle = each.is_waiting and each.state.phase != "loading" and not each.runs_raft
+    return is_idle and "join" in each.settings
 
 
 def _restart_finding(survey: Survey, each: Surveyed) -> Found:

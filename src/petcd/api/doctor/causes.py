@@ -55,7 +55,7 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "member_not_started": _DATA,
     "member_starting": (
         *(*_BEHIND, "member_repaired", "certificate_expired", "member_cannot_copy"),
-        "learner_rejected",
+        *("learner_rejected", "cluster_data_missing"),
     ),
     "member_cannot_copy": ("other_history", "certificate_expired", "peer_tls_failed"),
     "member_without_leader": (*_CUT_OFF, "slow_network"),

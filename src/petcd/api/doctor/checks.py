@@ -113,11 +113,14 @@ def _compare_settings(survey: Survey) -> Results:
     differences: dict[tuple[Surveyed, ...], dict[str, str]] = defaultdict(dict)
     for name, groups in values.items():
         if len(groups) > 1:
-            found = " but ".join(f"{value} on {names(some)}" for value, some in groups.items())
-            differences[_deviating(groups.values())][f"--{name}"] = f"--{name} is {found}"
+            listed = " but ".join(f"{value} on {names(some)}" for value, some in groups.items())
+            differences[_deviating(groups.values())][f"--{name}"] = f"--{name} is {listed}"
     for some, texts in differences.items():
-        details = "; ".join(texts.values())
-        yield finding("settings_differ", WARNING, *some, settings=", ".join(texts), details=details)
+        found = finding("settings_differ", WARNING, *some, settings=", ".join(texts))
+        found.add_details(*texts.values())
+        if survey.is_installed:
+            found.add_details("if a rollout is unfinished, either side may be the outdated one")
+        yield found
 
 
 def _deviating(groups: Iterable[list[Surveyed]]) -> tuple[Surveyed, ...]:

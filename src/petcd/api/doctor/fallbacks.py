@@ -18,6 +18,8 @@ from petcd.api.doctor.steps import (
     APPLY,
     RESTART,
     SLOW_ETCDCTL,
+    START,
+    STOP,
     Fallback,
     change_description,
     edit_settings,
@@ -63,6 +65,23 @@ def _for_exited_member(situation: Situation, found: Found) -> Fallback:
     return Fallback()
 
 
+def _restore_copied_backup(situation: Situation, found: Found) -> Fallback:
+    survey = situation.survey
+    if len(survey.responding) < len(survey.members):
+        return Fallback()  # A member that does not respond may have the data.
+    restore = 'petcd backup restore "${BACKUP_COPY:?}"'
+    steps = on(survey.members, STOP, "etcdutl set-aside")
+    steps += on(survey.members[:1], restore) + on(survey.members, START)
+    condition = "If these are all members, their data is lost, and BACKUP_COPY names the backup"
+    return Fallback(condition, steps)
+
+
+def _finish_rollout(situation: Situation, found: Found) -> Fallback:
+    if not situation.survey.is_installed:
+        return Fallback()
+    return Fallback("If a host has missed a renewal or a CA rotation", [Step(command=APPLY)])
+
+
 def _choose_history(situation: Situation, found: Found) -> Fallback:
     return Recovery(situation).choose_history()
 
@@ -84,7 +103,7 @@ def _install_again(situation: Situation, found: Found) -> Fallback:
 
 def _renew_all_certificates(situation: Situation, found: Found) -> Fallback:
     if "expired" not in found.member.error:
-        return Fallback()
+        return _finish_rollout(situation, found)
     condition = "If the clocks are right, and petcd init has issued the certificate"
     return Fallback(condition, change_description("--renew --all"))
 
@@ -167,6 +186,7 @@ _RULES: dict[str, Callable[[Situation, Found], Fallback]] = {
     "backup_other_history": _choose_history,
     "backup_verification_failed": _start_new_backup,
     "client_url_wrong": _correct_client_urls,
+    "cluster_data_missing": _restore_copied_backup,
     "file_unusable": _install_again,
     "hash_mismatch": _replace_minority,
     "member_data_corrupt": _for_reported_loss,
@@ -182,5 +202,6 @@ _RULES: dict[str, Callable[[Situation, Found], Fallback]] = {
     "member_unreachable": _for_unreachable_member,
     "no_failure_tolerance": _promote_learners,
     "other_history": _choose_history,
+    "peer_tls_failed": _finish_rollout,
     "quota_nearly_full": _compact,
 }

@@ -10,7 +10,7 @@ from petcd.api.doctor.steps import APPLY, EDIT, KEEP_RUNNING, RESTART, Fallback
 from petcd.wire.doctor import Step
 
 CORRECTED_ON_HOST = "you have corrected the settings on the host itself"
-_APPLY_SETTINGS = f"{APPLY}, after petcd init --set NAME=VALUE"
+_APPLY_SETTINGS = f"{APPLY}; correct a wrong value first, with petcd init --set"
 
 
 def for_installed_hosts(commands: list[Step], fallback: Fallback) -> tuple[list[Step], Fallback]:

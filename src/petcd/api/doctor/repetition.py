@@ -21,6 +21,7 @@ _SAME_IF_EQUAL: dict[str, tuple[str, ...]] = {
     "backup_verification_incomplete": (),
     "disk_nearly_full": ("use", "size"),
     "disk_too_small": (),
+    "member_starting": ("reason",),
     "member_waiting": (),
     "quota_lowered": (),
     "quota_nearly_full": (),

@@ -68,6 +68,12 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Member {member} has exited, or cannot start.",
         "Correct the cause, which the member's log also names. Then start the member.",
     ),
+    "cluster_data_missing": (
+        "None of the responding members has data. They wait to join a cluster, and never create "
+        "one by themselves.",
+        "If any disk still has the data, mount it and start its member. Otherwise, run petcd "
+        "backup restore with a copy of the backup. If the cluster is new, finish petcd apply.",
+    ),
     "certificate_expired": (
         "The {use} certificate of member {member} expired on {date}, so new connections fail.",
         "Renew the certificate now, and replace the file on the member.",

@@ -147,6 +147,7 @@ class DiskSizeWarning:
 def read_disks(data_dir: str, volumes: Volumes) -> DiskFacts:
     """Return the current facts. Blocks."""
     old = sorted(path for pattern in _SET_ASIDE for path in glob(pattern, root_dir=data_dir))
+    old = [path for path in old if _holds_data(os.path.join(data_dir, path))]
     return DiskFacts(
         volumes=volumes.measure(),
         repairs=_read_repairs(data_dir),
@@ -154,6 +155,14 @@ def read_disks(data_dir: str, volumes: Volumes) -> DiskFacts:
         records_starts=True,
         set_aside=[printable(path) for path in old[:RECORDS_MAX]],
     )
+
+
+def _holds_data(path: str) -> bool:
+    """The directory of a member that has only waited to join has neither a WAL nor a database."""
+    if not os.path.isdir(path) or not os.access(path, os.R_OK | os.X_OK):
+        return True
+    files = (name for _, _, names in os.walk(path) for name in names)
+    return any(name == "db" or name.startswith("db.") or name.endswith(".wal") for name in files)
 
 
 def printable(text: str) -> str:

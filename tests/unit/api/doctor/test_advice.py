@@ -182,3 +182,26 @@ def test_differing_settings_wait_for_a_member_that_is_down(is_installed: bool) -
     for leader in (1, 0):
         waiting = advice(up(1, leader=leader), up(2, leader=leader), down(3))
         assert not {"petcd apply", "systemctl restart"} & set(waiting)
+
+
+def test_an_unfinished_ca_rotation_is_completed_without_a_restart() -> None:
+    members = installed(up(1), up(2), up(3))
+    for each, digest in zip(members, "aab", strict=True):
+        each.facts.shared = [d.Setting(name="peer-trusted-ca-file", value=digest)]
+    (found,) = incidents(*members)
+    assert "either side" in found.problem and not found.fallback
+    assert [step.command.split("  #")[0] for step in found.commands] == ["petcd apply"]
+
+
+def test_an_installed_sole_member_is_advised_to_add_hosts() -> None:
+    found = report_of(Survey([*installed(up(1))]), Options()).findings[0]
+    assert found.commands[0].command.startswith("petcd init --member")
+
+
+def test_replaced_hosts_are_advised_to_restore_the_backup() -> None:
+    members = [*installed(*(empty(n, "joining") for n in (1, 2, 3)))]
+    found = report_of(Survey(members, is_listed=False), Options()).findings
+    assert outline(found) == ["cluster_data_missing", "+member_starting", "+no_leader"]
+    assert hosts(found[0].fallback, "backup restore") == ["m1"]
+    members[2] = frozen(3)
+    assert not report_of(Survey(members, is_listed=False), Options()).findings[0].fallback

@@ -34,6 +34,7 @@ export const FINDINGS = {
   certificate_expiring: ["成员 {member} 的 {use} 证书将于 {date} 过期。", "请在该日期之前续期证书,并替换该成员上的文件。"],
   certificate_expired: ["成员 {member} 的 {use} 证书已于 {date} 过期,新连接会失败。", "请立即续期证书,并替换该成员上的文件。"],
   client_certificate_expiring: ["一个正在使用的客户端证书将于 {date} 过期。", "请续签该证书,将其交给应用程序,并让应用程序重新连接。"],
+  cluster_data_missing: ["有响应的成员都没有数据。它们在等待加入集群,不会自行创建集群。", "如果仍有磁盘保存着数据,请挂载该磁盘并启动其成员。否则,请使用备份的副本运行 petcd backup restore。如果这是新集群,请完成 petcd apply。"],
   auth_disabled: ["身份认证已禁用,任何能连接的客户端都可以读写所有键。", "请使用 etcdctl user add root 创建 root 用户,为应用创建用户和角色,然后运行 etcdctl auth enable。"],
   security_setting_invalid: ["成员 {member} 的安全设置 {setting} 为空、拼写错误或相互矛盾，因此未按所写内容生效。", "请在该成员的启动日志中查找错误，更正该设置，然后重启该成员。"],
   peer_auth_disabled: ["客户端必须通过身份认证,但以下成员的成员间端口接受任何调用方:{members}。任何能访问成员间端口的人都可以冒充成员,读取和修改数据。", "请设置 --peer-cert-file、--peer-key-file 和 --peer-trusted-ca-file 来代替 --peer-auto-tls,并且只监听 https:// 成员间地址。petcd init 可以生成证书。"],
