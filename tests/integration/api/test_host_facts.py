@@ -8,8 +8,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from petcd.api.doctor.hosts import SETUP_SCRIPT, describe_unit, differences
+from petcd.api.doctor.hosts import describe_unit, differences, read_script
 from testkit.polling import wait_until
+
+SETUP_SCRIPT = read_script("host_setup.sh")
 
 START = "Starting etcd.service - Etcd Server..."
 KILLED = "etcd.service: Main process exited, code=killed, status=9/KILL"

@@ -5,7 +5,6 @@
 | Module | Purpose |
 | --- | --- |
 | `survey` | The facts about a cluster (`wire.doctor`), and the `Source` that supplies them |
-| `data_faults` | What can be wrong with a member's data |
 | `copies` | Which member or backup has the most recent data |
 | `findings`, `texts` | The result of a check, and its English texts |
 | `availability`, `checks` | The rules and their thresholds |

@@ -17,11 +17,9 @@ from petcd.api.doctor.findings import Found
 from petcd.api.doctor.situation import Situation
 from petcd.api.doctor.steps import (
     APPLY,
-    CRASHES_FILE,
     KERNEL_LOG,
     LISTENERS,
     LOG,
-    REPAIRS_FILE,
     RESTART,
     START,
     STOP,
@@ -33,6 +31,7 @@ from petcd.api.doctor.steps import (
     setting,
 )
 from petcd.api.doctor.survey import Surveyed, has_room_for_copy
+from petcd.base.data_faults import CRASHES_FILE, REPAIRS_FILE
 from petcd.base.reasons import WAITS_FOR_VOLUME
 from petcd.wire.doctor import Step
 
@@ -50,31 +49,31 @@ def _on_each_host(situation: Situation, found: Found) -> list[Step]:
     return steps
 
 
-def _host_commands(each: Surveyed, found: Found) -> list[str]:
+def _host_commands(member: Surveyed, found: Found) -> list[str]:
     match found.code:
         case "member_data_displaced" | "member_disk_full" | "member_disk_failed":
-            return [LOG, _free_space(each), START]
+            return [LOG, _free_space(member), START]
         case "member_exited" | "member_not_started":
             return [LOG, START]
-        case "member_restarting" if each.has_crashed_often:
-            record = f"{setting(each, 'data-dir')}/{CRASHES_FILE}"
+        case "member_restarting" if member.has_crashed_often:
+            record = f"{setting(member, 'data-dir')}/{CRASHES_FILE}"
             return [LOG, KERNEL_LOG, f"rm -f {record}  # once the cause is corrected"]
         case "member_restarting":
             return [LOG, KERNEL_LOG, "systemctl cat etcd", START]
         case "member_repaired":
-            return [KERNEL_LOG, f"rm -f {setting(each, 'data-dir')}/{REPAIRS_FILE}"]
+            return [KERNEL_LOG, f"rm -f {setting(member, 'data-dir')}/{REPAIRS_FILE}"]
         case "member_tls_failed":
-            return [LOG, LISTENERS, *_list_file(each, "cert-file")]
+            return [LOG, LISTENERS, *_list_file(member, "cert-file")]
         case "peer_tls_failed":
-            return [LOG, *_repair_peer_tls(each)]
+            return [LOG, *_repair_peer_tls(member)]
         case "peer_url_unreachable":
-            return [LISTENERS, edit_settings(each), RESTART]
+            return [LISTENERS, edit_settings(member), RESTART]
         case "backup_key_mismatch" | "security_setting_invalid" | "setting_ignored":
-            return [edit_settings(each), RESTART]
+            return [edit_settings(member), RESTART]
         case "backup_missing" | "member_name_duplicate":
-            return [edit_settings(each)]
+            return [edit_settings(member)]
         case "peer_auth_disabled" | "client_tls_disabled" | "peer_tls_disabled":
-            return [edit_settings(each)]
+            return [edit_settings(member)]
         case "link_drops_packets" | "link_unstable":
             return ["ip -s link"]
         case "slow_process":
@@ -85,72 +84,74 @@ def _host_commands(each: Surveyed, found: Found) -> list[str]:
             return ["petcd version"]
         case "version_skew":
             return ["etcd --version"]
-    return _storage_commands(each, found)
+    return _storage_commands(member, found)
 
 
-def _storage_commands(each: Surveyed, found: Found) -> list[str]:
+def _storage_commands(member: Surveyed, found: Found) -> list[str]:
     match found.code:
         case "member_data_outdated" | "quota_lowered" | "disk_outgrown":
-            return [_free_space(each)]
+            return [_free_space(member)]
         case "disk_too_small":
             flags = ("data-dir", "wal-dir", "backup-dir")
-            return [_free_space(each, flag) for flag in flags if flag in each.settings]
+            return [_free_space(member, flag) for flag in flags if flag in member.settings]
         case "disk_nearly_full":
-            return [_free_space(each, found.params["use"] + "-dir")]
+            return [_free_space(member, found.params["use"] + "-dir")]
         case "slow_disk" | "slow_syncs" | "disk_corruption":
-            return [KERNEL_LOG, _free_space(each)]
+            return [KERNEL_LOG, _free_space(member)]
         case "backup_unavailable" | "backup_failing":
-            return [f"ls -ld {setting(each, 'backup-dir')}", _free_space(each, "backup-dir")]
+            return [f"ls -ld {setting(member, 'backup-dir')}", _free_space(member, "backup-dir")]
         case "backup_disk_nearly_full" | "backup_disk_filling" | "backup_shortened":
-            return [_free_space(each, "backup-dir")]
+            return [_free_space(member, "backup-dir")]
         case "backup_verification_incomplete":
             return ["df -h"]
         case "file_unusable" if "path" in found.params:
             return [f"ls -ld {quote(found.params['path'])}"]
         case "data_set_aside":
-            directory = setting(each, "data-dir")
-            return [f"du -sh {directory}/{quote(path)}" for path in each.disks.set_aside]
+            directory = setting(member, "data-dir")
+            return [f"du -sh {directory}/{quote(path)}" for path in member.disks.set_aside]
     return [LOG]
 
 
-def _free_space(each: Surveyed, flag: str = "data-dir") -> str:
-    path = each.settings.get(flag)
+def _free_space(member: Surveyed, flag: str = "data-dir") -> str:
+    path = member.settings.get(flag)
     return f"df -h {quote(path)}" if path else "df -h"
 
 
-def _list_file(each: Surveyed, flag: str) -> list[str]:
-    path = each.settings.get(flag)
+def _list_file(member: Surveyed, flag: str) -> list[str]:
+    path = member.settings.get(flag)
     return [f"ls -l {quote(path)}"] if path else []
 
 
-def _repair_peer_tls(each: Surveyed) -> list[str]:
+def _repair_peer_tls(member: Surveyed) -> list[str]:
     """A member reloads its certificates by itself, but its listen URLs only at a restart."""
-    urls = each.settings.get("listen-peer-urls", "").split(",")
+    urls = member.settings.get("listen-peer-urls", "").split(",")
     is_plain = all(url.startswith("http:") for url in urls)
-    if is_plain and any(url.startswith("https:") for url in each.member.peerURLs):
-        return [f"{edit_settings(each)}  # use https:// in listen-peer-urls", RESTART]
-    return _list_file(each, "peer-cert-file")
+    if is_plain and any(url.startswith("https:") for url in member.peer_urls):
+        return [f"{edit_settings(member)}  # use https:// in listen-peer-urls", RESTART]
+    return _list_file(member, "peer-cert-file")
 
 
 def _start_members(situation: Situation, found: Found) -> list[Step]:
     return [step for each in situation.affected(found) for step in _start_member(situation, each)]
 
 
-def _start_member(situation: Situation, each: Surveyed) -> list[Step]:
-    if not situation.survey.is_down(each):
-        return situation.call_member(each, "etcdctl endpoint health") + on([each], LOG, LISTENERS)
-    if not each.is_silent:
-        return on([each], LOG, START)
+def _start_member(situation: Situation, member: Surveyed) -> list[Step]:
+    if not situation.survey.is_down(member):
+        return situation.call_member(member, "etcdctl endpoint health") + on(
+            [member], LOG, LISTENERS
+        )
+    if not member.is_silent:
+        return on([member], LOG, START)
     if situation.survey.has_quorum:
-        return on([each], LOG, RESTART)
+        return on([member], LOG, RESTART)
     # The member may only be cut off from here, and would not serve again without a quorum.
-    return on([each], LOG, START, "systemctl kill --signal=CONT etcd")
+    return on([member], LOG, START, "systemctl kill --signal=CONT etcd")
 
 
 def _start_unlisted_members(situation: Situation, found: Found) -> list[Step]:
     members = situation.survey.members
     known = {peer.ID for each in members for peer in each.state.peers}
-    missing = sorted(known - {each.member.ID for each in members})
+    missing = sorted(known - {each.id for each in members})
     if not missing:
         return on(members, LOG)
     return [Step(host=f"{member_id:x}", command=START) for member_id in missing]
@@ -196,20 +197,20 @@ def _probe_peers(situation: Situation, found: Found) -> list[Step]:
         return on(found.about, LOG, LISTENERS)
     if not peers:
         peers = [other for other in situation.survey.members if other is not each]
-    requests = [_peer_request(each, url) for peer in peers for url in peer.member.peerURLs]
+    requests = [_peer_request(each, url) for peer in peers for url in peer.peer_urls]
     return on([each], LOG, *requests)
 
 
-def _peer_request(each: Surveyed, url: str) -> str:
+def _peer_request(member: Surveyed, url: str) -> str:
     """Return a request from a member's host to a peer URL, with the member's certificate."""
     words = ["curl -sS --max-time 3"]
-    if "peer-auto-tls" in each.settings:
+    if "peer-auto-tls" in member.settings:
         words.append("--insecure")
     else:
         flags = {"cacert": "peer-trusted-ca-file", "cert": "peer-cert-file", "key": "peer-key-file"}
         for option, flag in flags.items():
-            if flag in each.settings:
-                words.append(f"--{option} {setting(each, flag)}")
+            if flag in member.settings:
+                words.append(f"--{option} {setting(member, flag)}")
     return " ".join([*words, "--url", quote(url + "/version")])
 
 
@@ -233,9 +234,9 @@ def _renew_certificate(situation: Situation, found: Found) -> list[Step]:
     return steps
 
 
-def _has_certificates_from_init(each: Surveyed) -> bool:
-    is_named_by_init = each.settings.get("peer-trusted-ca-file", "").endswith("/peer-ca.pem")
-    return is_named_by_init and "statefulset" not in each.settings
+def _has_certificates_from_init(member: Surveyed) -> bool:
+    is_named_by_init = member.settings.get("peer-trusted-ca-file", "").endswith("/peer-ca.pem")
+    return is_named_by_init and "statefulset" not in member.settings
 
 
 def _renew_client_certificate(situation: Situation, found: Found) -> list[Step]:

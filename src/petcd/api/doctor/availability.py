@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from itertools import combinations, permutations
 
 from petcd.api.doctor.copies import Copies, has_data
-from petcd.api.doctor.data_faults import CODES, Fault
 from petcd.api.doctor.findings import (
+    CODES,
     CRITICAL,
     SETUP,
     WARNING,
@@ -27,6 +27,7 @@ from petcd.api.doctor.survey import (
     Survey,
     Surveyed,
 )
+from petcd.base.data_faults import Fault
 from petcd.base.go_text.units import SECOND, format_duration
 from petcd.base.reasons import DOES_NOT_RESPOND, NO_DONOR_RESPONDS, NO_PEER_RESPONDS, TIMED_OUT
 from petcd.wire.doctor import CRASHED, SHUT_DOWN
@@ -71,16 +72,21 @@ def _check_tolerance(survey: Survey) -> Results:
     if not survey.is_listed:
         yield unchecked("no_member_list")
     elif healthy == voters and voters < 3:
-        found = finding("no_failure_tolerance", SETUP, healthy=healthy, voters=voters)
-        if learners := names(each for each in survey.members if each.member.isLearner):
-            found.add_details(f"these learners do not vote until they are promoted: {learners}")
-        yield found
+        yield from _report_small_cluster(survey)
     elif unprobed:
         yield unchecked("not_probed", unprobed)
     elif healthy < survey.quorum and _is_stalled(survey):
         yield finding("writes_stalled", CRITICAL, healthy=healthy, voters=voters)
     elif not survey.failure_tolerance:
         yield finding("no_failure_tolerance", WARNING, healthy=healthy, voters=voters)
+
+
+def _report_small_cluster(survey: Survey) -> Results:
+    healthy = voters = len(survey.voters)
+    found = finding("no_failure_tolerance", SETUP, healthy=healthy, voters=voters)
+    if learners := names(each for each in survey.members if each.is_learner):
+        found.add_details(f"these learners do not vote until they are promoted: {learners}")
+    yield found
 
 
 def _is_stalled(survey: Survey) -> bool:
@@ -109,13 +115,7 @@ def check_members(survey: Survey, _: Options) -> Results:
         yield unchecked("no_member_list")
     copies = Copies(survey)
     for each in survey.members:
-        fault = survey.fault(each) or (Fault.MISSING if copies.has_lost_data(each) else "")
-        details = "" if each.facts else survey.exit_notice(each).exit_error
-        if fault in CODES:
-            yield finding(CODES[fault], WARNING, each, details=details)
-        elif each.has_crashed_often or survey.restart_loop(each):
-            yield _restart_finding(survey, each)
-        yield from _check_member(survey, each, has_fault=bool(fault))
+        yield from _check_fault(survey, copies, each)
     if _is_every_copy_missing(survey, copies):
         yield finding("cluster_data_missing", CRITICAL)
     yield from _check_links(survey)
@@ -123,6 +123,20 @@ def check_members(survey: Survey, _: Options) -> Results:
         for each in survey.strays:
             yield finding("endpoint_unreachable", WARNING, each, reason=each.error)
     yield from _check_membership_change(survey)
+    yield from _unprobed_members(survey)
+
+
+def _check_fault(survey: Survey, copies: Copies, member: Surveyed) -> Results:
+    fault = survey.fault(member) or (Fault.MISSING if copies.has_lost_data(member) else "")
+    details = "" if member.facts else survey.exit_notice(member).exit_error
+    if fault in CODES:
+        yield finding(CODES[fault], WARNING, member, details=details)
+    elif member.has_crashed_often or survey.restart_loop(member):
+        yield _restart_finding(survey, member)
+    yield from _check_member(survey, member, has_fault=bool(fault))
+
+
+def _unprobed_members(survey: Survey) -> Results:
     if unknown := [each for each in survey.members if survey.health(each) == UNKNOWN]:
         yield unchecked("not_probed", unknown)
     if survey.is_listed and not survey.has_quorum and survey.count_voters(NO_LEADER):
@@ -136,16 +150,16 @@ def _is_every_copy_missing(survey: Survey, copies: Copies) -> bool:
     return all(_waits_to_join(each) and not survey.fault(each) for each, _ in survey.responding)
 
 
-def _waits_to_join(each: Surveyed) -> bool:
-    is_idle = each.is_waiting and each.state.phase != "loading" and not each.runs_raft
-    return is_idle and "join" in each.settings
+def _waits_to_join(member: Surveyed) -> bool:
+    is_idle = member.is_waiting and member.state.phase != "loading" and not member.runs_raft
+    return is_idle and "join" in member.settings
 
 
-def _restart_finding(survey: Survey, each: Surveyed) -> Found:
-    found, how = finding("member_restarting", WARNING, each), survey.restart_loop(each)
+def _restart_finding(survey: Survey, member: Surveyed) -> Found:
+    found, how = finding("member_restarting", WARNING, member), survey.restart_loop(member)
     found.is_past = not how
-    if each.has_crashed_often:
-        ages_s = each.disks.unclean_start_ages_s
+    if member.has_crashed_often:
+        ages_s = member.disks.unclean_start_ages_s
         found.add_details(
             f"it has started {len(ages_s)} times after a crash, a kill or a power cut in the last "
             f"day, most recently {format_duration(min(ages_s) * SECOND)} ago"
@@ -158,68 +172,88 @@ def _restart_finding(survey: Survey, each: Surveyed) -> Found:
 def _check_membership_change(survey: Survey) -> Results:
     reason = survey.leader.known.membership_waiting if survey.leader else ""
     # petcd 0.3.0 gives these reasons for every voter that is down, without a pending change.
-    routine = [f"{each.member.ID:x}: the member does not respond" for each in survey.voters]
+    routine = [f"{each.id:x}: the member does not respond" for each in survey.voters]
     if reason and reason not in routine:
         yield finding("membership_waiting", WARNING, reason=reason)
 
 
-def _check_member(survey: Survey, each: Surveyed, *, has_fault: bool) -> Results:
-    health, state = survey.health(each), each.state
-    is_joining = each.member.isLearner and not each.state.peers  # It has received no data yet.
+def _check_member(survey: Survey, member: Surveyed, *, has_fault: bool) -> Results:
+    health, state = survey.health(member), member.state
     if health == NOT_STARTED:
-        values = {"member": f"{each.member.ID:x}", "details": ", ".join(each.member.peerURLs)}
-        yield finding("member_not_started", WARNING, each, **values)
-    elif each.facts is None:
-        if each.has_tls_error and not has_fault:
-            details = "the member rejects this client's certificate" if each.rejects_client else ""
-            yield finding("member_tls_failed", WARNING, each, reason=each.error, details=details)
-        if survey.responding:
-            found = finding("member_unreachable", WARNING, each, reason=each.error)
-            found.add_details(*_evidence(survey, each))
-            yield found
-    elif each.is_waiting and (has_fault or is_joining or each.has_leader or not each.runs_raft):
+        values = {"member": f"{member.id:x}", "details": ", ".join(member.peer_urls)}
+        yield finding("member_not_started", WARNING, member, **values)
+    elif member.facts is None:
+        yield from _check_silent_member(survey, member, has_fault=has_fault)
+    elif member.is_waiting and (has_fault or not _waits_for_quorum(member)):
         reason = ": ".join(filter(None, (state.phase, state.reason)))
-        yield finding("member_starting", WARNING, each, reason=reason)
-    elif health == FAILING and each.probe and each.probe.failure:
-        entries = survey.lag(each) or 0
-        yield finding("member_failing", WARNING, each, reason=each.probe.failure, entries=entries)
+        yield finding("member_starting", WARNING, member, reason=reason)
+    else:
+        yield from _check_running_member(survey, member)
+
+
+def _waits_for_quorum(member: Surveyed) -> bool:
+    is_joining = member.is_learner and not member.state.peers  # It has received no data yet.
+    return member.runs_raft and not member.has_leader and not is_joining
+
+
+def _check_running_member(survey: Survey, member: Surveyed) -> Results:
+    health = survey.health(member)
+    if health == FAILING and member.probe and member.probe.failure:
+        entries = survey.lag(member) or 0
+        yield finding(
+            "member_failing", WARNING, member, reason=member.probe.failure, entries=entries
+        )
     elif health in (NO_LEADER, WAITING) and survey.has_quorum:
-        found = finding("member_without_leader", WARNING, each)
-        found.add_details(*_evidence(survey, each))
+        found = finding("member_without_leader", WARNING, member)
+        found.add_details(*_evidence(survey, member))
         yield found
-    elif each.is_waiting:
-        yield finding("member_waiting", WARNING, each)
+    elif member.is_waiting:
+        yield finding("member_waiting", WARNING, member)
 
 
-def _evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
+def _check_silent_member(survey: Survey, member: Surveyed, *, has_fault: bool) -> Results:
+    if member.has_tls_error and not has_fault:
+        details = "the member rejects this client's certificate" if member.rejects_client else ""
+        yield finding("member_tls_failed", WARNING, member, reason=member.error, details=details)
+    if survey.responding:
+        found = finding("member_unreachable", WARNING, member, reason=member.error)
+        found.add_details(*_evidence(survey, member))
+        yield found
+
+
+def _evidence(survey: Survey, member: Surveyed) -> Iterator[str]:
     """Yield what is known about the connections of a member that has reported no cause."""
-    stops = {peer.link(each).last_stop for peer in survey.members} & _STOPS.keys()
-    if len(stops) == 1 and each.refuses_connections and not each.relayed:
+    stops = {peer.link(member).last_stop for peer in survey.members} & _STOPS.keys()
+    if len(stops) == 1 and member.refuses_connections and not member.relayed:
         yield _STOPS[stops.pop()]
-    if each.relayed:
-        urls = each.settings.get("listen-client-urls", "its client URLs")
+    if member.relayed:
+        urls = member.settings.get("listen-client-urls", "its client URLs")
         yield f"its peers reach it, but its client port fails from here; it listens on {urls}"
-    elif any(peer.link(each).is_one_way for peer in survey.members):
+    elif any(peer.link(member).is_one_way for peer in survey.members):
         yield "it is running and connects to its peers, but its own peer URL refuses connections"
-    for host, addresses in each.resolved.items():
+    for host, addresses in member.resolved.items():
         yield f"{host} resolves to {', '.join(addresses)}"
+    yield from _rejected_peer(survey)
+    yield from _link_evidence(survey, member)
+
+
+def _rejected_peer(survey: Survey) -> Iterator[str]:
     callers = (c for m in survey.members for c in m.known.conditions if c.code == "peer_rejected")
     if caller := next((one.detail for one in callers if one.severity != SETUP), ""):
         yield f"meanwhile, a peer port rejects a caller ({caller})"
-    yield from _link_evidence(survey, each)
 
 
-def _link_evidence(survey: Survey, each: Surveyed) -> Iterator[str]:
+def _link_evidence(survey: Survey, member: Surveyed) -> Iterator[str]:
     lookups = survey.link_conditions("lookup_failing")
-    if peers := names(peer for peer in survey.members if (peer, each) in lookups):
+    if peers := names(peer for peer in survey.members if (peer, member) in lookups):
         yield f"{peers} cannot resolve its peer URL"
-    outgoing = {peer: each.link(peer).error for peer in survey.members}
+    outgoing = {peer: member.link(peer).error for peer in survey.members}
     for error, peers in _by_error(outgoing).items():
         yield f"it cannot reach the peer port of {peers} ({error})"
     incoming = {
-        peer: peer.link(each).error
+        peer: peer.link(member).error
         for peer in survey.members
-        if peer.known.connected and each.member.ID in peer.known.connected.IDs
+        if peer.known.connected and member.id in peer.known.connected.IDs
     }
     for error, peers in _by_error(incoming).items():
         yield f"it is still connected to {peers}, but new connections to it fail ({error})"
@@ -234,42 +268,72 @@ def _by_error(errors: dict[Surveyed, str]) -> dict[str, str]:
 def pair_findings(code: str, members: list[Surveyed], found: dict[Pair, str]) -> Results:
     """Name the member that the most failures have in common. `found` has their details."""
     while found:
-        pairs = dict.fromkeys(tuple(sorted(pair, key=members.index)) for pair in found)
-        failures = Counter(member for pair in pairs for member in pair)
-        each, count = failures.most_common()[0]
-        peers = [b if a is each else a for a, b in pairs if each in (a, b)]
+        each, peers = _most_affected(members, list(found))
         details = next(why for pair, why in found.items() if each in pair)
-        suspects = [each] if count > 1 else [each, *peers]
+        suspects = [each] if len(peers) > 1 else [each, *peers]
         yield finding(code, WARNING, *suspects, peer=names(peers), details=details)
         found = {pair: why for pair, why in found.items() if each not in pair}
 
 
+def _most_affected(members: list[Surveyed], links: list[Pair]) -> tuple[Surveyed, list[Surveyed]]:
+    """Return the member with the most failing links, and its peers on those links."""
+    pairs = dict.fromkeys(tuple(sorted(pair, key=members.index)) for pair in links)
+    failures = Counter(member for pair in pairs for member in pair)
+    each, _ = failures.most_common()[0]
+    return each, [b if a is each else a for a, b in pairs if each in (a, b)]
+
+
 def _check_links(survey: Survey) -> Results:
-    running = [each for each in survey.members if each.runs_raft and each.member.ID]
+    running = [each for each in survey.members if each.runs_raft and each.id]
+    yield from _check_peer_tls(survey, running)
+    for each in survey.undialed:
+        listed, urls = ",".join(each.peer_urls), each.settings.get("listen-peer-urls")
+        details = f"the member list has {listed}, and it listens on {urls}" if urls else ""
+        yield finding("peer_url_unreachable", WARNING, each, details=details)
+    yield from _check_voter_links(running)
+    yield from _check_donors(survey, running)
+
+
+def _check_peer_tls(survey: Survey, running: list[Surveyed]) -> Results:
     listening = [each for each in survey.members if each in running or survey.fails_peer_tls(each)]
     links = {(a, b): a.link(b) for a, b in permutations(listening, 2)}
     errors = {pair: link.error for pair, link in links.items() if link.has_tls_error}
     yield from pair_findings("peer_tls_failed", listening, errors)
-    for each in survey.undialed:
-        listed, urls = ",".join(each.member.peerURLs), each.settings.get("listen-peer-urls")
-        details = f"the member list has {listed}, and it listens on {urls}" if urls else ""
-        yield finding("peer_url_unreachable", WARNING, each, details=details)
+
+
+def _check_voter_links(running: list[Surveyed]) -> Results:
     for a, b in combinations(running, 2):
-        if not (a.member.isLearner or b.member.isLearner) and a.is_cut_off_from(b):
+        if not (a.is_learner or b.is_learner) and a.is_cut_off_from(b):
             details = a.link(b).error or b.link(a).error
             yield finding("link_broken", WARNING, a, b, peer=b.name, details=details)
+
+
+def _check_donors(survey: Survey, running: list[Surveyed]) -> Results:
     donors = [each for each in running if has_data(each)]
     for each in survey.members:
         if peers := [donor for donor in donors if _cannot_reach(each, donor)]:
             yield finding("member_cannot_copy", WARNING, each, *peers, peer=names(peers))
 
 
-def _cannot_reach(each: Surveyed, donor: Surveyed) -> bool:
+def _cannot_reach(member: Surveyed, donor: Surveyed) -> bool:
     """A member that joins or repairs itself has no links, and reports only why it waits."""
-    reason = "" if each.state.member_id else each.state.reason
+    reason = "" if member.state.member_id else member.state.reason
     if reason.startswith(TIMED_OUT) or NO_PEER_RESPONDS in reason:
         return donor.has_leader
     return NO_DONOR_RESPONDS in reason or f"{donor.client_url} {DOES_NOT_RESPOND}" in reason
+
+
+def _report_histories(copies: Copies) -> Results:
+    about = [*copies.unread, *copies.holders]
+    odd = copies.unread or copies.rivals
+    yield finding(
+        "other_history",
+        CRITICAL,
+        *about,
+        members=names(odd),
+        others=names(each for each in about if each not in odd),
+        revisions=", ".join(f"{m.name}: {m.state.revision or 'unknown'}" for m in about),
+    )
 
 
 def check_history(survey: Survey, _: Options) -> Results:
@@ -278,16 +342,7 @@ def check_history(survey: Survey, _: Options) -> Results:
     if len(survey.clusters) > 1:
         yield unchecked("no_member_list")
     elif copies.best and (copies.rivals or copies.unread):
-        about = [*copies.unread, *copies.holders]
-        odd = copies.unread or copies.rivals
-        yield finding(
-            "other_history",
-            CRITICAL,
-            *about,
-            members=names(odd),
-            others=names(each for each in about if each not in odd),
-            revisions=", ".join(f"{m.name}: {m.state.revision or 'unknown'}" for m in about),
-        )
+        yield from _report_histories(copies)
     elif copies.best and (backup := copies.foreign_backup):
         yield finding(
             "backup_other_history",

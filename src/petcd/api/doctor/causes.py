@@ -6,8 +6,7 @@ Invariant: every finding is in exactly one group, so grouping never changes a re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from petcd.api.doctor.data_faults import CODES
-from petcd.api.doctor.findings import CRITICAL, Found
+from petcd.api.doctor.findings import CODES, CRITICAL, Found
 from petcd.api.doctor.texts import FINDINGS
 
 _DATA = (*CODES.values(), "member_restarting", "other_history")
@@ -156,16 +155,24 @@ def _explains(cause: Found, effect: Found) -> bool:
         return False
     if effect.is_setup and not effect.is_condition:
         return False
-    if cause.code == "slow_network" and cause.severity != CRITICAL:
-        return False
-    if cause.code == "link_unstable" and any(each.refuses_connections for each in effect.about):
-        return False
-    if effect.code == "backup_disk_nearly_full" and effect.params["size"] != cause.params["size"]:
-        return False  # The backup has its own volume.
+    return _is_sufficient(cause, effect) and _has_same_subject(cause, effect)
+
+
+def _is_sufficient(cause: Found, effect: Found) -> bool:
+    if cause.code == "slow_network":
+        return cause.severity == CRITICAL
+    if cause.code == "link_unstable":
+        return not any(each.refuses_connections for each in effect.about)
+    if effect.code == "backup_disk_nearly_full":  # Only a volume of the same size may be shared.
+        return effect.params["size"] == cause.params["size"]
+    if effect.code == "settings_differ":
+        return effect.params["settings"] == "--backup-key-file"
+    return True
+
+
+def _has_same_subject(cause: Found, effect: Found) -> bool:
     if effect.code == "client_certificate_expiring":
         return effect.params["date"] == cause.params["date"]  # They were issued together.
-    if effect.code == "settings_differ" and effect.params["settings"] != "--backup-key-file":
-        return False
     if effect.code == "peer_rejected" and cause.code in _UNEXPLAINED:
         return any(text in cause.problem for text in effect.details)
     if effect.code == "requests_rejected":
@@ -180,5 +187,5 @@ def _affects_same_members(cause: Found, effect: Found) -> bool:
     if effect.code in ("membership_waiting", "peer_rejected"):
         return True  # One member reports these findings about another member.
     if not effect.about:
-        return any(not each.member.isLearner for each in cause.about)
+        return any(not each.is_learner for each in cause.about)
     return not set(cause.about).isdisjoint(effect.about)

@@ -3,7 +3,6 @@
 A check has passed if it yields nothing, and every member has reported the fact that it needs.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime, timedelta
@@ -28,6 +27,7 @@ from petcd.api.doctor.texts import BACKUP_PROBLEMS, FINDINGS
 from petcd.base.go_text.units import format_duration, format_size
 from petcd.storage.disk_space import reserve_bytes
 from petcd.wire.doctor import CertificateExpiry, ConditionFacts, MemberFacts, Volume
+from petcd.wire.maintenance import AlarmType
 
 QUOTA_WARNING_SHARE = 0.8
 QUOTA_CRITICAL_SHARE = 0.95
@@ -41,7 +41,6 @@ REPAIR_REPORTED_S = 86_400
 ROUND_TRIPS_PER_ELECTION_MIN = 10
 """etcd's tuning guide asks for an election timeout of at least ten round trips."""
 
-_ALARM = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)")
 # These releases match results to requests by an ID that has only 16 bits of the member ID.
 _SWAPPING_RELEASES = ("petcd 0.2.0", "petcd 0.3.0")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -66,14 +65,14 @@ def _check_conditions(survey: Survey, _: Options) -> Results:
         yield from pair_findings(code, survey.members, survey.link_conditions(code))
 
 
-def _check_condition(survey: Survey, each: Surveyed, condition: ConditionFacts) -> Results:
-    peers = [peer for peer in survey.members if peer is not each and _is_named(peer, condition)]
+def _check_condition(survey: Survey, member: Surveyed, condition: ConditionFacts) -> Results:
+    peers = [peer for peer in survey.members if peer is not member and _is_named(peer, condition)]
     if condition.code == "lookup_failing" and peers and peers[0].facts is None:
         return  # A stopped pod or container has no DNS record.
     yield finding(
         condition.code,
         condition.severity,
-        each,
+        member,
         *peers,
         path=condition.path,
         message=condition.message,
@@ -83,13 +82,13 @@ def _check_condition(survey: Survey, each: Surveyed, condition: ConditionFacts) 
 
 
 def _describe_peer(peer: Surveyed) -> str:
-    urls = peer.member.peerURLs
+    urls = peer.peer_urls
     return f"peer {peer.name} at {urls[0]}" if urls else f"peer {peer.name}"
 
 
-def _is_named(each: Surveyed, condition: ConditionFacts) -> bool:
+def _is_named(member: Surveyed, condition: ConditionFacts) -> bool:
     """A member with another cluster's data calls its peers under an ID that is not listed."""
-    ids = {each.member.ID, each.state.member_id} - {0}
+    ids = {member.id, member.state.member_id} - {0}
     return condition.peer in ids or any(f"peer id {one:x}," in condition.detail for one in ids)
 
 
@@ -137,13 +136,13 @@ def _check_lag(survey: Survey, _: Options) -> Results:
             yield finding("member_lagging", WARNING, each, entries=entries)
 
 
-def _latency_finding(code: str, each: Surveyed, time_us: int, *peers: Surveyed) -> Found:
+def _latency_finding(code: str, member: Surveyed, time_us: int, *peers: Surveyed) -> Found:
     """Return a finding that is critical if the latency exceeds half of the election timeout."""
-    facts = each.known
+    facts = member.known
     return finding(
         code,
         CRITICAL if time_us / 1000 > facts.election_ms / 2 else WARNING,
-        each,
+        member,
         *peers,
         latency=_duration(time_us / 1e6),
         heartbeat=_duration(facts.heartbeat_ms / 1000),
@@ -214,18 +213,18 @@ def _check_repairs(survey: Survey, options: Options) -> Results:
 
 def _check_network(survey: Survey, _: Options) -> Results:
     """Report the slowest link of each member, and each pair of members only once."""
-    peers = {each.member.ID: each for each, _ in survey.responding}
+    peers = {each.id: each for each, _ in survey.responding}
     reported: set[tuple[int, int]] = set()
     for each, facts in survey.responding:
         trips = [trip for trip in facts.round_trips if trip.ID in peers]
         trip = max(trips, key=lambda trip: trip.time_us, default=None)
         limit_ms = facts.election_ms / ROUND_TRIPS_PER_ELECTION_MIN
-        if trip and trip.time_us / 1000 > limit_ms and (trip.ID, each.member.ID) not in reported:
-            reported.add((each.member.ID, trip.ID))
+        if trip and trip.time_us / 1000 > limit_ms and (trip.ID, each.id) not in reported:
+            reported.add((each.id, trip.ID))
             yield _latency_finding("slow_network", each, trip.time_us, peers[trip.ID])
 
-    def is_measured(each: Surveyed) -> bool:
-        return peers.keys() <= {each.member.ID, *(trip.ID for trip in each.known.round_trips)}
+    def is_measured(member: Surveyed) -> bool:
+        return peers.keys() <= {member.id, *(trip.ID for trip in member.known.round_trips)}
 
     yield from gaps(survey.members, is_measured, "not_measured")
 
@@ -254,17 +253,20 @@ def _check_quota(survey: Survey, _: Options) -> Results:
 
 def _check_alarms(survey: Survey, _: Options) -> Results:
     """Every member lists all alarms in its status, unless the status was derived from metrics."""
-    statuses = [each.status for each in survey.members if each.status and each.status.raftTerm]
-    if not statuses:
-        yield unchecked("needs_root" if any(m.status for m in survey.members) else "not_ready")
-    matches = (_ALARM.search(error) for status in statuses for error in status.errors)
-    by_id = {each.member.ID: each for each in survey.members}
-    for member_id, kind in sorted({(int(one[1] or 0), one[2]) for one in matches if one}):
-        each = by_id.get(member_id)
-        name = f"{member_id:x}" if each is None else each.name
-        about = [each] if each else []
-        details = _quotas(survey, each) if each and kind == "NOSPACE" else ""
-        yield finding(f"alarm_{kind.lower()}", CRITICAL, *about, member=name, details=details)
+    statuses = [each.status for each in survey.members if each.status]
+    if not any(status.raftTerm for status in statuses):
+        yield unchecked("needs_root" if statuses else "not_ready")
+    for member_id, alarm in sorted(survey.alarms):
+        yield _alarm_finding(survey, member_id, alarm)
+
+
+def _alarm_finding(survey: Survey, member_id: int, alarm: int) -> Found:
+    code = "alarm_nospace" if alarm == AlarmType.NOSPACE else "alarm_corrupt"
+    member = next((each for each in survey.members if each.id == member_id), None)
+    if member is None:
+        return finding(code, CRITICAL, member=f"{member_id:x}")
+    details = _quotas(survey, member) if alarm == AlarmType.NOSPACE else ""
+    return finding(code, CRITICAL, member, details=details)
 
 
 def _quotas(survey: Survey, full: Surveyed) -> str:
@@ -295,9 +297,9 @@ def _check_hashes(survey: Survey, _: Options) -> Results:
     yield from gaps(survey.voters, lambda each: each in compared, "no_common_revision")
 
 
-def _shows_certificates(each: Surveyed) -> bool:
-    urls = (*each.member.clientURLs, *each.member.peerURLs)
-    return each.known.is_complete or not any(url.startswith(("https:", "unixs:")) for url in urls)
+def _shows_certificates(member: Surveyed) -> bool:
+    urls = (*member.client_urls, *member.peer_urls)
+    return member.known.is_complete or not any(url.startswith(("https:", "unixs:")) for url in urls)
 
 
 def _check_certificates(survey: Survey, options: Options) -> Results:
@@ -306,10 +308,10 @@ def _check_certificates(survey: Survey, options: Options) -> Results:
     yield from _check_client_certificates(survey)
 
 
-def _check_own_certificates(each: Surveyed, now_s: float) -> Results:
+def _check_own_certificates(member: Surveyed, now_s: float) -> Results:
     """Certificates that expire together are one finding. It names a CA if there is one."""
     batches: dict[tuple[str, str, int], list[CertificateExpiry]] = defaultdict(list)
-    for certificate in each.known.certificates:
+    for certificate in member.known.certificates:
         left_s = certificate.unix_s - now_s
         if left_s < CERTIFICATE_WARNING_S:
             code = "certificate_expiring" if left_s > 0 else "certificate_expired"
@@ -317,7 +319,7 @@ def _check_own_certificates(each: Surveyed, now_s: float) -> Results:
             batches[code, severity, certificate.unix_s // 86_400].append(certificate)
     for (code, severity, _), batch in batches.items():
         first, *others = sorted(batch, key=lambda one: ("trusted" not in one.use, one.use))
-        found = finding(code, severity, each, use=f"--{first.use}", date=_date(first.unix_s))
+        found = finding(code, severity, member, use=f"--{first.use}", date=_date(first.unix_s))
         if flags := ", ".join(f"--{other.use}" for other in others):
             found.add_details(f"the same day applies to {flags}")
         yield found
@@ -361,9 +363,9 @@ def _check_tls(survey: Survey, _: Options) -> Results:
     def is_exposed(urls: Iterable[str]) -> bool:
         return any(url.startswith("http:") for url in urls)
 
-    if exposed := [each for each in survey.members if is_exposed(each.member.clientURLs)]:
+    if exposed := [each for each in survey.members if is_exposed(each.client_urls)]:
         yield finding("client_tls_disabled", SETUP, *exposed)
-    if exposed := [each for each in survey.members if is_exposed(each.member.peerURLs)]:
+    if exposed := [each for each in survey.members if is_exposed(each.peer_urls)]:
         yield finding("peer_tls_disabled", SETUP, *exposed)
 
 
@@ -390,8 +392,8 @@ def _check_versions(survey: Survey, _: Options) -> Results:
 
 
 def _check_id_collisions(survey: Survey, affected: list[Surveyed]) -> Results:
-    for ending in sorted({each.member.ID & 0xFFFF for each in affected if each.member.ID}):
-        similar = [each for each in survey.members if ending == each.member.ID & 0xFFFF]
+    for ending in sorted({each.id & 0xFFFF for each in affected if each.id}):
+        similar = [each for each in survey.members if ending == each.id & 0xFFFF]
         if len(similar) > 1:
             old = [each for each in similar if each in affected]
             yield finding(
@@ -412,9 +414,13 @@ def _check_backups(survey: Survey, options: Options) -> Results:
         if backup.is_verification_failing:
             yield finding("backup_verification_failed", CRITICAL, each)
     yield from _check_backup_directories(survey)
-    unknown = list(gaps(survey.members, lambda each: each.known.is_complete or backups))
+    yield from _check_backup_setup(survey, has_backup=bool(backups))
+
+
+def _check_backup_setup(survey: Survey, *, has_backup: bool) -> Results:
+    unknown = list(gaps(survey.members, lambda each: each.known.is_complete or has_backup))
     yield from unknown
-    is_configured = backups or any("backup-dir" in each.settings for each in survey.members)
+    is_configured = has_backup or any("backup-dir" in each.settings for each in survey.members)
     if survey.is_listed and not is_configured and not unknown:
         yield finding("backup_missing", SETUP)
 

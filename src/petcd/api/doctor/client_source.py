@@ -184,9 +184,9 @@ class ClientSource:
                 clusters.setdefault(header.cluster_id, []).append(endpoint.text)
         return clusters
 
-    async def _usage(self, each: Surveyed | None) -> str:
+    async def _usage(self, member: Surveyed | None) -> str:
         """Return what fills a nearly full quota, if the user may read all keys."""
-        status = each.status if each else None
+        status = member.status if member else None
         if status is None or not 0 < status.dbSizeQuota * QUOTA_WARNING_SHARE < status.dbSizeInUse:
             return ""
         try:
@@ -213,7 +213,7 @@ class ClientSource:
         for contact in self._contacts.values():
             each = _unlisted(contact)
             if each.is_waiting and not any(
-                contact.member_id == m.member.ID or contact.is_starting_as(m.member) for m in listed
+                contact.member_id == m.id or contact.is_starting_as(m.member) for m in listed
             ):
                 if clusters and each.state.cluster_id not in (0, *clusters):
                     clusters[each.state.cluster_id] = [contact.endpoint.text]
@@ -239,15 +239,7 @@ class ClientSource:
         return each
 
     def _surveyed(self, member: Member) -> Surveyed:
-        each, reasons = Surveyed(member), []
-        for url in member.clientURLs or self._silent_urls_on_host_of(member):
-            reason = "not tried, because only some of the URLs use TLS; add it to --endpoints"
-            if contact := self._contacts.get(parse_endpoint(url).address):
-                reason = contact.surveyed(member).error or "another member responds there"
-                each.is_silent |= contact.is_silent
-            each.is_unasked |= contact is None or not contact.error
-            reasons.append(f"{url}: {reason}")
-        each.error = "; ".join(reasons) or "it has no client URL"
+        each = self._as_unreachable(member)
         starting = (one for one in self._contacts.values() if one.is_starting_as(member))
         if (contact := self.contact_of(member.ID) or next(starting, None)) is None:
             return each
@@ -257,6 +249,19 @@ class ClientSource:
         if tried and all(one and one.member_id != member.ID for one in tried):
             found.url_error = "" if found.is_waiting else each.error
         return found
+
+    def _as_unreachable(self, member: Member) -> Surveyed:
+        """Return a member without facts, and with the error of each of its URLs."""
+        each, reasons = Surveyed(member), []
+        for url in member.clientURLs or self._silent_urls_on_host_of(member):
+            reason = "not tried, because only some of the URLs use TLS; add it to --endpoints"
+            if contact := self._contacts.get(parse_endpoint(url).address):
+                reason = contact.surveyed(member).error or "another member responds there"
+                each.is_silent |= contact.is_silent
+            each.is_unasked |= contact is None or not contact.error
+            reasons.append(f"{url}: {reason}")
+        each.error = "; ".join(reasons) or "it has no client URL"
+        return each
 
     def _silent_urls_on_host_of(self, member: Member) -> list[str]:
         """Return the endpoints that may belong to a member that has published no client URL."""
@@ -368,6 +373,9 @@ class ClientSource:
         # Behind a proxy or a load balancer, the page may be another member's.
         if contact.facts and (status is None or _id_of(status) == contact.member_id):
             return
+        await self._read_older_pages(contact, status)
+
+    async def _read_older_pages(self, contact: Contact, status: StatusResponse | None) -> None:
         version, text = await asyncio.gather(
             self.page(contact, "/version"), self.page(contact, "/metrics")
         )
@@ -436,12 +444,12 @@ class ClientSource:
         }
         return max(terms, key=terms.__getitem__, default=None)
 
-    async def status(self, each: Surveyed) -> StatusResponse | None:
+    async def status(self, member: Surveyed) -> StatusResponse | None:
         """Return the current status of a member that has responded, or None on failure."""
-        contact, before = self.contact_of(each.member.ID), each.status
+        contact, before = self.contact_of(member.id), member.status
         if contact is None or before is None:
             return None
-        if each.state.phase and contact.status_error:
+        if member.state.phase and contact.status_error:
             facts = await self._state(contact, self._timeouts.request_s)
             status = facts.status if facts else None
         elif before.raftTerm:
@@ -452,11 +460,11 @@ class ClientSource:
             status.dbSizeQuota = before.dbSizeQuota
         return status
 
-    async def probe(self, each: Surveyed) -> Probe | None:
+    async def probe(self, member: Surveyed) -> Probe | None:
         """Return the result of `/readyz`, or of a read where that page does not exist."""
-        if (contact := self.contact_of(each.member.ID)) is None:
+        if (contact := self.contact_of(member.id)) is None:
             return None
-        timeout_s = max(self._timeouts.request_s, each.probe_timeout_s)
+        timeout_s = max(self._timeouts.request_s, member.probe_timeout_s)
         page = await pages.fetch(contact.endpoint, self._page_tls, pages.READYZ, timeout_s)
         if page.has_timed_out:
             return pages.timed_out(timeout_s)
@@ -485,11 +493,11 @@ class ClientSource:
             return True if error.message in _DENIALS else None
         return response.enabled
 
-    async def hash(self, each: Surveyed, revision: int) -> KeyHash | None:
+    async def hash(self, member: Surveyed, revision: int) -> KeyHash | None:
         """Return a member's hash, or None if the member lacks `revision`. Raises NotCheckable."""
         try:
             found = await self._call(
-                self.contact_of(each.member.ID),
+                self.contact_of(member.id),
                 methods.HASH_KV,
                 HashKVRequest(revision=revision),
                 HashKVResponse,

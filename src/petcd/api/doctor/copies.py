@@ -8,8 +8,8 @@ That is certain only if the other history is empty. Otherwise the operator must 
 
 from typing import NamedTuple
 
-from petcd.api.doctor.data_faults import Fault
 from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.base.data_faults import Fault
 from petcd.core.cluster.startup import SEPARATE_DATA
 from petcd.core.member.timeline import are_conflicting
 from petcd.wire.doctor import BackupHistory
@@ -50,27 +50,22 @@ class Copies:
             self.revision = highest.state.revision
             self.rivals = [each for each in self.holders if each not in better]
             self.unread = [each for each in survey.members if self._is_unread(each)]
-        self.backups = [
-            Backup(each, history)
-            for each, facts in survey.responding
-            if facts.backup_directory
-            for history in facts.backup_directory.histories
-        ]
+        self.backups = _backups_in(survey)
 
-    def _is_unread(self, each: Surveyed) -> bool:
-        fault = self._survey.fault(each)
+    def _is_unread(self, member: Surveyed) -> bool:
+        fault = self._survey.fault(member)
         # A member that has never run in this cluster got its data elsewhere.
-        is_new = self._survey.has_quorum and not self._survey.has_started(each)
-        is_corrupt = fault == Fault.CORRUPT and not each.state.set_aside_for
+        is_new = self._survey.has_quorum and not self._survey.has_started(member)
+        is_corrupt = fault == Fault.CORRUPT and not member.state.set_aside_for
         return fault == Fault.OTHER_HISTORY or (is_corrupt and is_new)
 
-    def _is_separate(self, each: Surveyed) -> bool:
+    def _is_separate(self, member: Surveyed) -> bool:
         """Whether unread data is a separate cluster's, and the backup has the serving history.
 
         Data that contradicts its own leader is different: the majority may have lost those writes.
         """
         is_backed_up = any(has_writes(m) and self.own_backup(m) for m in self.holders)
-        error = self._survey.exit_notice(each).exit_error
+        error = self._survey.exit_notice(member).exit_error
         return is_backed_up and not self.rivals and SEPARATE_DATA in error
 
     def own_backup(self, member: Surveyed) -> Backup | None:
@@ -118,32 +113,40 @@ class Copies:
             return False  # Another copy has, or may have, a better history.
         return any(each.has_leader for each in self.holders if each not in self.rivals)
 
-    def has_lost_data(self, each: Surveyed) -> bool:
+    def has_lost_data(self, member: Surveyed) -> bool:
         """Whether a waiting member has no data, although it is not new."""
-        if has_data(each) or not each.is_waiting or each.state.phase == "loading":
+        if has_data(member) or not member.is_waiting or member.state.phase == "loading":
             return False
-        if not each.settings:  # petcd 0.3.0 does not describe its data.
+        if not member.settings:  # petcd 0.3.0 does not describe its data.
             return False
-        if self._survey.has_quorum and (each.disks.set_aside or each.state.has_leader):
+        if self._survey.has_quorum and (member.disks.set_aside or member.state.has_leader):
             return False  # The member is rejoining.
         if self._survey.is_listed and self.holders:
-            return self._survey.has_started(each)
+            return self._survey.has_started(member)
         return bool(self.holders or self.foreign_backup)
 
 
-def has_data(each: Surveyed) -> bool:
+def _backups_in(survey: Survey) -> list[Backup]:
+    backups = []
+    for member, facts in survey.responding:
+        if facts.backup_directory:
+            backups += [Backup(member, history) for history in facts.backup_directory.histories]
+    return backups
+
+
+def has_data(member: Surveyed) -> bool:
     """Whether a member has loaded the data of a cluster that has run."""
-    return bool(each.state.timeline_id) or has_writes(each)
+    return bool(member.state.timeline_id) or has_writes(member)
 
 
-def has_writes(each: Surveyed) -> bool:
+def has_writes(member: Surveyed) -> bool:
     """Whether clients have written to a member's data. Only v3 and v2 keys raise the revision."""
-    return each.state.revision > EMPTY_REVISION or each.state.has_users_or_leases
+    return member.state.revision > EMPTY_REVISION or member.state.has_users_or_leases
 
 
-def _log_position(each: Surveyed) -> tuple[int, int]:
+def _log_position(member: Surveyed) -> tuple[int, int]:
     """Order logs as a Raft election does."""
-    return each.state.last_term, each.state.last_index
+    return member.state.last_term, member.state.last_index
 
 
 def _share_history(one: Surveyed, other: Surveyed) -> bool:

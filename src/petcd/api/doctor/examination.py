@@ -43,7 +43,7 @@ _FOLLOWING = (UNKNOWN, LAGGING)
 async def examine(source: Source, options: Options) -> DoctorResponse:
     """Run the checks on the cluster behind `source`. Raises the errors of `source.survey`."""
     survey = await source.survey()
-    survey.members.sort(key=lambda each: (each.name, each.member.ID))
+    survey.members.sort(key=lambda each: (each.name, each.id))
     statuses = [each.status for each in survey.members if each.status is not None]
     survey.committed_index = max((status.raftIndex for status in statuses), default=0)
     if survey.is_listed:
@@ -51,16 +51,8 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
     await observe(source.probe, survey)
     if survey.count_voters(HEALTHY) < survey.quorum and survey.has_quorum:
         await _refresh(source, survey)  # shows whether the leader still commits
-    complete = [f for m, f in survey.responding if f.is_complete and (m.status or has_data(m))]
-    if complete:
-        survey.has_auth = all(facts.has_auth for facts in complete)
-    elif survey.has_quorum and "auth" not in options.skipped:
-        survey.has_auth = await source.has_auth()
-    if options.compares_hashes and survey.is_listed and "hashes" not in options.skipped:
-        try:
-            survey.hashes = await compare_hashes(source, survey.voters)
-        except NotCheckable as error:
-            survey.hashes = str(error)
+    await _learn_auth(source, survey, options)
+    await _learn_hashes(source, survey, options)
     if options.ssh_user and report_of(survey, options).verdict != HEALTHY:
         await read_hosts(options.ssh_user, survey)
     return report_of(survey, options)
@@ -75,13 +67,29 @@ async def _let_members_catch_up(source: Source, survey: Survey) -> None:
             await _refresh(source, survey)
 
 
+async def _learn_auth(source: Source, survey: Survey, options: Options) -> None:
+    complete = [f for m, f in survey.responding if f.is_complete and (m.status or has_data(m))]
+    if complete:
+        survey.has_auth = all(facts.has_auth for facts in complete)
+    elif survey.has_quorum and "auth" not in options.skipped:
+        survey.has_auth = await source.has_auth()
+
+
+async def _learn_hashes(source: Source, survey: Survey, options: Options) -> None:
+    if options.compares_hashes and survey.is_listed and "hashes" not in options.skipped:
+        try:
+            survey.hashes = await compare_hashes(source, survey.voters)
+        except NotCheckable as error:
+            survey.hashes = str(error)
+
+
 async def observe(probe: Callable[[Surveyed], Awaitable[Probe | None]], survey: Survey) -> None:
     """Run the health check of every member that has a leader."""
 
-    async def check(each: Surveyed) -> None:
-        each.probe = await probe(each)
-        if each.probe and "leader changed" in each.probe.failure:  # etcd fails such a read.
-            each.probe = await probe(each)
+    async def check(member: Surveyed) -> None:
+        member.probe = await probe(member)
+        if member.probe and "leader changed" in member.probe.failure:  # etcd fails such a read.
+            member.probe = await probe(member)
 
     await asyncio.gather(*(check(m) for m in survey.members if survey.health(m) in _FOLLOWING))
     # Members that do not respond here may still be reachable for the leader.
@@ -92,8 +100,8 @@ async def observe(probe: Callable[[Surveyed], Awaitable[Probe | None]], survey: 
 async def _refresh(source: Source, survey: Survey) -> None:
     """Pause, and replace each status. A member that fails keeps its old status."""
 
-    async def refresh(each: Surveyed, facts: MemberFacts) -> None:
-        facts.status = await source.status(each) or facts.status
+    async def refresh(member: Surveyed, facts: MemberFacts) -> None:
+        facts.status = await source.status(member) or facts.status
 
     await asyncio.sleep(CATCH_UP_S)
     await asyncio.gather(*(refresh(m, facts) for m, facts in survey.responding if facts.status))
@@ -121,11 +129,15 @@ async def compare_hashes(source: Source, voters: list[Surveyed]) -> dict[Surveye
             return group
         best = max(best, group, key=len)
         # The survey keeps the older statuses, because these would hide a lag.
-        latest = await asyncio.gather(*map(source.status, statuses))
-        statuses |= {each: new for each, new in zip(statuses, latest, strict=True) if new}
+        await _update_statuses(source, statuses)
     if has_differed or len(best) < 2:
         raise NotCheckable("no_common_revision")
     return best
+
+
+async def _update_statuses(source: Source, statuses: dict[Surveyed, StatusResponse]) -> None:
+    latest = await asyncio.gather(*map(source.status, statuses))
+    statuses |= {each: new for each, new in zip(statuses, latest, strict=True) if new}
 
 
 def _differ(group: dict[Surveyed, KeyHash]) -> bool:

@@ -122,14 +122,14 @@ def _remove_member(situation: Situation, found: Found) -> Fallback:
     if not situation.copies.is_best_served:
         return Fallback()
     at = situation.survey.leader or found.member
-    steps = situation.call(at, f"etcdctl member remove {found.member.member.ID:x}")
+    steps = situation.call(at, f"etcdctl member remove {found.member.id:x}")
     return Fallback("If the member was added by mistake", steps)
 
 
 def learners_to_promote(survey: Survey) -> list[Surveyed]:
     """Return the healthy learners that give a small cluster three voters, if there are enough."""
     healthy = [each for each in survey.members if survey.health(each) == HEALTHY]
-    learners = [each for each in healthy if each.member.isLearner]
+    learners = [each for each in healthy if each.is_learner]
     missing = _TOLERANT_VOTERS_MIN - len(survey.voters)
     return learners[:missing] if 0 < missing <= len(learners) else []
 
@@ -138,7 +138,7 @@ def _promote_learners(situation: Situation, found: Found) -> Fallback:
     learners = learners_to_promote(situation.survey)
     if not (found.is_setup and learners):
         return Fallback()
-    commands = [f"etcdctl member promote {each.member.ID:x}" for each in learners]
+    commands = [f"etcdctl member promote {each.id:x}" for each in learners]
     steps = situation.call(situation.survey.voters[0], *commands)
     return Fallback(f"If {names(learners)} should vote", steps)
 

@@ -6,10 +6,22 @@ from dataclasses import dataclass, field
 
 from petcd.api.doctor.survey import Surveyed
 from petcd.api.doctor.texts import CONDITION, FINDINGS, REASONS
+from petcd.base.data_faults import Fault
 from petcd.wire.doctor import Unchecked
 
 WARNING, CRITICAL = "warning", "critical"
 INCIDENT, CONSEQUENCE, SETUP = "incident", "consequence", "setup"
+
+CODES: dict[str, str] = {
+    Fault.MISSING: "member_data_missing",
+    Fault.CORRUPT: "member_data_corrupt",
+    Fault.OUTDATED: "member_data_outdated",
+    Fault.DISPLACED: "member_data_displaced",
+    Fault.DISK_FULL: "member_disk_full",
+    Fault.DISK_FAILED: "member_disk_failed",
+    Fault.OTHER: "member_exited",
+}
+"""The finding for each fault. Another history is a finding about several members."""
 
 BACKUP_AGE_MAX_S = 60.0
 SCRUB_DELAY_MAX_S = 86_400.0

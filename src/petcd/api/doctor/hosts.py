@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
+from pathlib import Path
 from subprocess import PIPE, Popen, TimeoutExpired
 
 from petcd.api.doctor.survey import Survey
@@ -26,37 +27,7 @@ LINES_MAX = 4
 LINE_CHARACTERS_MAX = 300
 _OPTIONS = "BatchMode=yes StrictHostKeyChecking=yes ClearAllForwardings=yes ConnectTimeout=20"
 _HOST = re.compile(r"[\w:][\w.:-]*", re.ASCII)
-SETUP_SCRIPT = r"""exec 2>/dev/null; label() { sed "s/^[[:space:]]*/$1: /"; }
-systemctl cat etcd | sed -e :a -e '/\\$/{N;s/\n//;ba' -e '}' | grep -E '^(User|Group|Type|'\
-'Conflicts|Requires|BindsTo|Condition|Limit|Timeout|Watchdog|RuntimeMax|CPU|Memory|IO|Tasks|Nice|'\
-'Protect|Private|Restrict|ReadOnly|Inaccessible|IPAddress)[A-Za-z]*=[^\]*$' |
-  tac | awk -F= '!seen[$1]++' | sed 's/=/: /'
-for f in /etc/etcd/*/.installed; do diff "$f/etcd.yaml" "$f/../etcd.yaml"; done |
-  sed -En 's/^[<>] +(name|[a-z]+(-[a-z0-9]+)+): .*/\1/p' | label 'edited settings'
-for _ in 1 2 3 4 5 6; do
-  echo $(sed -n 's/^State:\s*\(.\).*/\1/p' /proc/$pid/status) $(cat /proc/$pid/schedstat); sleep 0.2
-done | awk 'NR == 1 {run = $2; wait = $3} {n[toupper($1)]++; ran = $2 - run; waited = $3 - wait}
-END {
-  if (n["T"] == 6) print "Process=stopped by a signal"
-  if (run && n["D"] == 6 && !ran) print "Process=blocked in the kernel"
-  if (run && n["R"] > 3 && waited >= 4 * ran) print "Process=waiting for CPU time"
-}'
-ps -eo pid=,pcpu=,etimes=,comm= | awk -v own="$pid" '$1 != own && $2 >= 20 && $3 > 5 {print $4}' |
-  label 'processes with high average CPU use'
-ss -Hltnp | grep -v "pid=$pid," |
-  sed -En 's/.*:(2379|2380) .*"(.*)",pid.*/other process on port \1: \2/p'
-{ nft -s list ruleset; iptables -S; } | grep -iwE 'drop|reject' | label 'firewall rules'
-ip route | grep -E '^(unreachable|blackhole|prohibit)' | label routes
-ip link show up | grep -o 'mtu [0-9]* qdisc [a-z_]*' | label interfaces
-sed -En 's/[[:space:]]+/ /g; s/^([0-9a-f.:]+|nameserver) .*/name resolution: &/p' \
-  /etc/hosts /etc/resolv.conf
-"""
-"""Prints `NAME: VALUE` lines and `Process`, but no commands or values that may be secret."""
-_SCRIPT = f"""systemctl show etcd -p LoadState,ActiveState,SubState,UnitFileState,Result,NRestarts \
--p StatusText,ExecStart,DropInPaths,Job || exit
-pid=$(systemctl show etcd -p MainPID --value); date -d -5min +Since=%s
-echo Listen=$(ss -Hltnp | grep "pid=$pid," | awk '{{print $4}}')
-{SETUP_SCRIPT}echo; journalctl -qb -u etcd -n 500 -o cat"""
+_PRINT_JOURNAL = "echo; journalctl -qb -u etcd -n 500 -o cat"
 _ROUTINE = re.compile(
     r"Start(ed|ing) |Stopp(ed|ing) |Failed to start|Consumed|Scheduled|Deactivated|Succeeded|\s|$"
     r"|Sending signal|a peer has stopped"
@@ -86,12 +57,18 @@ async def read_hosts(user: str, survey: Survey) -> None:
             each.host_differences = f"{name} differs from the other hosts ({found})"
 
 
+def read_script(name: str) -> str:
+    """Return a shell script of this package."""
+    return Path(__file__).with_name(name).read_text(encoding="utf-8")
+
+
 def _run(user: str, host: str) -> str:
-    """Return the output of `_SCRIPT`, or why it has failed."""
+    """Return the output of the scripts, or why they have failed."""
     if not _HOST.fullmatch(host):
         return "the address is unknown"
     command = ["ssh", "-ax", *(f"-o{each}" for each in _OPTIONS.split()), "-l", user, host, "sh"]
-    script = f"echo {_START}{_SCRIPT}".encode()
+    facts = read_script("host_unit.sh") + read_script("host_setup.sh")
+    script = f"echo {_START}{facts}{_PRINT_JOURNAL}".encode()
     try:
         with Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE) as ssh:
             try:
@@ -136,7 +113,7 @@ def _setup(output: str) -> dict[str, set[str]]:
 
 
 def describe_unit(output: str) -> str:
-    """Summarize the output of `_SCRIPT`. The unit's arguments may be secret, and are left out."""
+    """Summarize the output of the scripts. The unit's arguments may be secret, and are left out."""
     properties, _, journal = output.partition("\n\n")
     unit = dict(re.findall(r"(?m)^(\w+)=(.+)$", properties))
     if unit.get("LoadState") != "loaded":
@@ -146,6 +123,14 @@ def describe_unit(output: str) -> str:
     parts = [f"etcd.service is {unit.get('ActiveState')} ({shown})"]
     if "Job" in unit and unit.get("ActiveState") == "inactive":
         parts.append("its start waits for another unit (systemctl list-jobs)")
+    labelled = _describe_runs(unit, journal)
+    parts += [f"{label}: {text}" for label, text in labelled.items() if text]
+    parts.append("" if journal else "the journal is empty, or this user may not read it")
+    return redact_urls("; ".join(filter(None, parts)))
+
+
+def _describe_runs(unit: dict[str, str], journal: str) -> dict[str, object]:
+    """Return what is known about the current and the last process, by its label."""
     # A unit of the type `simple` logs only that it has started.
     runs = re.split(r"(?m)^Starting .*" if "Starting " in journal else r"(?m)^Started .*", journal)
     is_running = unit.get("SubState") in ("running", "start")
@@ -156,7 +141,7 @@ def describe_unit(output: str) -> str:
     since_s = int(unit.get("Since", 0))
     status = unit.get("StatusText", "").removeprefix("serving clients")
     last_lines = _last_lines(ended, "fatal", "panic")
-    labelled = {
+    return {
         "its last status was": "" if status in last_lines else status,
         "its process is": unit.get("Process"),
         "it listens on": unit.get("Listen"),
@@ -165,9 +150,6 @@ def describe_unit(output: str) -> str:
         "ExecStart": "".join(re.findall(r"^\{ path=(\S+)", unit.get("ExecStart", ""))),
         "drop-ins": unit.get("DropInPaths"),
     }
-    parts += [f"{label}: {text}" for label, text in labelled.items() if text]
-    parts.append("" if journal else "the journal is empty, or this user may not read it")
-    return redact_urls("; ".join(filter(None, parts)))
 
 
 def _last_lines(log: str, *levels: str, since_s: int = 0) -> str:

@@ -44,15 +44,15 @@ class Interruptions:
         self._interrupted = absent
         return True
 
-    def _is_dispensable(self, each: Surveyed, cause: Found, absent: set[Surveyed]) -> bool:
+    def _is_dispensable(self, member: Surveyed, cause: Found, absent: set[Surveyed]) -> bool:
         survey = self._survey
-        if each.member.isLearner:
+        if member.is_learner:
             return True
-        if survey.is_down(each):
+        if survey.is_down(member):
             return self._is_confirmed_down(absent)
-        if survey.health(each) in (NO_LEADER, WAITING) and not each.has_leader:
+        if survey.health(member) in (NO_LEADER, WAITING) and not member.has_leader:
             # The next election needs this member, unless its own fault prevents that election.
-            return survey.has_quorum or not each.runs_raft or cause.check == "members"
+            return survey.has_quorum or not member.runs_raft or cause.check == "members"
         return survey.has_majority_without(absent)
 
     def _is_confirmed_down(self, absent: set[Surveyed]) -> bool:

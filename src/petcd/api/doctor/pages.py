@@ -242,12 +242,16 @@ def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
         if _MEMBER_ID.fullmatch(peer)
     ]
     if status_of(metrics) is not None:  # etcd has no sample for a peer that never connected.
-        links = metrics.all("etcd_network_active_peers")
-        peers = [labels.get("Remote", "") for labels, is_active in links if is_active]
-        facts.connected = ConnectedPeers(IDs=[int(p, 16) for p in peers if _MEMBER_ID.fullmatch(p)])
-        known = [labels for labels, value in metrics.all("etcd_network_known_peers") if value]
-        facts.connected.known = sum(each.get("Remote") != each.get("Local") for each in known)
+        _read_connections(facts, metrics)
     return facts
+
+
+def _read_connections(facts: MemberFacts, metrics: Metrics) -> None:
+    links = metrics.all("etcd_network_active_peers")
+    peers = [labels.get("Remote", "") for labels, is_active in links if is_active]
+    facts.connected = ConnectedPeers(IDs=[int(p, 16) for p in peers if _MEMBER_ID.fullmatch(p)])
+    known = [labels for labels, value in metrics.all("etcd_network_known_peers") if value]
+    facts.connected.known = sum(each.get("Remote") != each.get("Local") for each in known)
 
 
 def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:

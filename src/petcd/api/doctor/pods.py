@@ -29,13 +29,13 @@ def for_pods(
     return _convert(survey, commands), fallback._replace(steps=_convert(survey, fallback.steps))
 
 
-def _pod_of(survey: Survey, each: Surveyed | None) -> tuple[str, str] | None:
+def _pod_of(survey: Survey, member: Surveyed | None) -> tuple[str, str] | None:
     """Return the namespace and the pod as shell words. Without a login, they may be unknown."""
-    for url in (*each.member.peerURLs, each.client_url, each.name) if each else ():
+    for url in (*member.peer_urls, member.client_url, member.name) if member else ():
         if found := _CHART_URL.match(url):
             return found[3], found[1]
     # A member that does not respond probably runs like the others.
-    witnesses = [each] if each and each.facts else survey.members
+    witnesses = [member] if member and member.facts else survey.members
     if any("statefulset" in one.settings for one in witnesses):
         return '"${NAMESPACE:?}"', '"${POD:?}"'
     return None
@@ -43,21 +43,27 @@ def _pod_of(survey: Survey, each: Surveyed | None) -> tuple[str, str] | None:
 
 def _convert(survey: Survey, steps: Sequence[Step]) -> list[Step]:
     members = {each.name: each for each in survey.members}
-    edited = {step.host for step in steps if CONFIG_FILE in step.command or EDIT in step.command}
-    needed = {step.host for step in steps if step.command == KEEP_RUNNING}
     converted: list[Step] = []
     for step in steps:
-        each, new = members.get(step.host), step
-        if step.host and (pod := _pod_of(survey, each)):
-            text = _kubectl(step.command, *pod, is_running=bool(each and each.facts))
-            if step.host in needed:
-                text = f"{KEEP_RUNNING} ({pod[1]})"
-            elif step.host in edited:  # The upgrade also restarts the pods.
-                text = f"helm -n {pod[0]} list  # then change the values with helm upgrade"
-            new = Step(command=text)
+        member, new = members.get(step.host), step
+        if step.host and (pod := _pod_of(survey, member)):
+            text = _for_whole_pod(steps, step.host, *pod)
+            is_running = bool(member and member.facts)
+            new = Step(command=text or _kubectl(step.command, *pod, is_running=is_running))
         if new not in converted and not step.command.startswith(("petcd init", "petcd apply")):
             converted.append(new)
     return converted
+
+
+def _for_whole_pod(steps: Sequence[Step], host: str, namespace: str, pod: str) -> str:
+    """Return the command that replaces all steps of a host, or ""."""
+    commands = [step.command for step in steps if step.host == host]
+    if KEEP_RUNNING in commands:
+        return f"{KEEP_RUNNING} ({pod})"
+    if any(CONFIG_FILE in command or EDIT in command for command in commands):
+        # The upgrade also restarts the pods.
+        return f"helm -n {namespace} list  # then change the values with helm upgrade"
+    return ""
 
 
 def _kubectl(command: str, namespace: str, pod: str, *, is_running: bool) -> str:

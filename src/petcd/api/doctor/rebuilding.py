@@ -18,8 +18,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies, has_writes
-from petcd.api.doctor.data_faults import Fault, fault_in
 from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.base.data_faults import Fault, fault_in
 
 
 class Rebuild(NamedTuple):
@@ -40,13 +40,17 @@ def choose_rebuild(survey: Survey, copies: Copies) -> Rebuild | None:
     """Return the most recent copy, or None if a rebuild is unsafe or unnecessary."""
     if not _are_all_copies_known(survey, copies) or not _are_histories_comparable(copies):
         return None
-    survivors = [each for each in copies.holders if each not in copies.rivals]
     corrupt = [each for each in survey.members if fault_in(each.state.reason) == Fault.CORRUPT]
     # In the next two cases, the log is unknown. `petcd recover` reads it, and compares the backup.
     if copies.unread:
         return _from_member(copies.unread[0], corrupt)
     if corrupt and copies.best is None:
         return _from_member(corrupt[0], corrupt)
+    return _choose_among_loaded(survey, copies, corrupt)
+
+
+def _choose_among_loaded(survey: Survey, copies: Copies, corrupt: list[Surveyed]) -> Rebuild | None:
+    survivors = [each for each in copies.holders if each not in copies.rivals]
     backup = copies.newer_backup
     if backup and corrupt:
         return None
@@ -67,24 +71,27 @@ def _from_member(first: Surveyed, with_logs: list[Surveyed]) -> Rebuild:
 
 def _can_regain_quorum(survey: Survey, survivors: list[Surveyed], corrupt: list[Surveyed]) -> bool:
     """A corrupt member votes again once it has copied the database of an intact voter."""
-    intact = [each for each in survivors if each.runs_raft and not each.member.isLearner]
+    intact = [each for each in survivors if each.runs_raft and not each.is_learner]
     return bool(intact) and len(intact) + len(corrupt) >= survey.quorum
 
 
 def _are_all_copies_known(survey: Survey, copies: Copies) -> bool:
     if len(survey.clusters) > 1 or (copies.holders and not survey.is_listed):
         return False  # The survey may lack members.
-    silent = [each for each in survey.members if each.facts is None and not survey.is_stopped(each)]
-    if len(silent) >= survey.quorum:
+    if _count_silent(survey) >= survey.quorum:
         return False  # They may be serving behind a partition.
     if any(survey.fault(each) == Fault.DISK_FULL for each in survey.members):
         return False  # That member's data is intact, and may be the most recent.
     return all(survey.is_down(each) or _has_described_data(each) for each in survey.members)
 
 
-def _has_described_data(each: Surveyed) -> bool:
+def _count_silent(survey: Survey) -> int:
+    return sum(each.facts is None and not survey.is_stopped(each) for each in survey.members)
+
+
+def _has_described_data(member: Surveyed) -> bool:
     """etcd and petcd 0.3.0 report neither their settings nor their data."""
-    return bool(each.state.settings) and each.state.phase != "loading"
+    return bool(member.state.settings) and member.state.phase != "loading"
 
 
 def _are_histories_comparable(copies: Copies) -> bool:

@@ -44,33 +44,31 @@ class Recovery:
         self._copies = situation.copies
         self._stamp = situation.stamp
 
-    def without_data_of(self, each: Surveyed, *, is_guess: bool) -> Fallback:
+    def without_data_of(self, member: Surveyed, *, is_guess: bool) -> Fallback:
         """Return the steps for the case that a member's data is lost."""
-        if each.facts is None and not self._survey.is_down(each):
+        if member.facts is None and not self._survey.is_down(member):
             return Fallback()
         if not self._copies.is_best_served:
             return self._rebuild()
         # A member that has never run in this cluster may hold another history.
-        is_known = each.facts is None and self._survey.has_started(each)
-        return self.replace([each], is_guess=is_guess) if is_known else Fallback()
+        is_known = member.facts is None and self._survey.has_started(member)
+        return self.replace([member], is_guess=is_guess) if is_known else Fallback()
 
-    def _offline(self, command: str, each: Surveyed) -> str:
+    def _offline(self, command: str, member: Surveyed) -> str:
         """Add a member's directories to a command, which finds those of an installed member."""
         if self._survey.is_installed:
             return command
-        if known := flags_of(each, "data-dir", "wal-dir"):
+        if known := flags_of(member, "data-dir", "wal-dir"):
             return command + known
-        return f'{command} --data-dir={setting(each, "data-dir")} --wal-dir="$ETCD_WAL_DIR"'
+        return f'{command} --data-dir={setting(member, "data-dir")} --wal-dir="$ETCD_WAL_DIR"'
 
-    def _rejoin(self, each: Surveyed) -> list[Step]:
-        return on([each], *self._configure_join(each), self._offline(_SET_ASIDE, each), START)
+    def _rejoin(self, member: Surveyed) -> list[Step]:
+        return on([member], *self._configure_join(member), self._offline(_SET_ASIDE, member), START)
 
-    def _configure_join(self, each: Surveyed) -> list[str]:
+    def _configure_join(self, member: Surveyed) -> list[str]:
         """Return the edits that a member needs before it can join without data."""
-        flags = set(each.settings)
-        if not flags:  # A member that does not respond probably has the same flags as the others.
-            flags = {flag for other in self._survey.members for flag in other.settings}
-        yaml = setting(each, "config-file") if "config-file" in flags else ""
+        flags = self._flags_of(member)
+        yaml = setting(member, "config-file") if "config-file" in flags else ""
         edit = EDIT + (yaml or CONFIG_FILE)
         edits = []
         if "join" not in flags:
@@ -86,6 +84,12 @@ class Recovery:
             edits.append(f"{edit}  # remove the discovery settings")
         return edits
 
+    def _flags_of(self, member: Surveyed) -> set[str]:
+        flags = set(member.settings)
+        if not flags:  # A member that does not respond probably has the same flags as the others.
+            flags = {flag for other in self._survey.members for flag in other.settings}
+        return flags
+
     def replace(self, members: Sequence[Surveyed], *, is_guess: bool = False) -> Fallback:
         """With `is_guess`, no member has reported a fault of the data, so a command checks it."""
         if not all(each.settings for each, _ in self._survey.responding):
@@ -97,12 +101,12 @@ class Recovery:
         state = "lost" if is_guess else "lost or unwanted"
         return Fallback(f"If the data of {names(members)} is {state}", steps)
 
-    def _confirm_loss(self, each: Surveyed) -> list[Step]:
+    def _confirm_loss(self, member: Surveyed) -> list[Step]:
         """A member with intact data is started again: it may have returned since the survey."""
-        verify = self._offline("etcdutl verify --expect-lost", each)
+        verify = self._offline("etcdutl verify --expect-lost", member)
         if self._survey.is_installed:
-            return on([each], STOP, f"{verify}  # if this fails, start etcd again and stop here")
-        return on([each], STOP, f"{verify} || {{ {START}; false; }}  # if this fails, stop here")
+            return on([member], STOP, f"{verify}  # if this fails, start etcd again and stop here")
+        return on([member], STOP, f"{verify} || {{ {START}; false; }}  # if this fails, stop here")
 
     def choose_history(self) -> Fallback:
         """Return the steps that leave only one history."""
@@ -136,16 +140,18 @@ class Recovery:
         for each in stopped:
             steps += self._confirm_loss(each)
         steps += on([each for each in members if each not in (*rebuild.witnesses, *stopped)], STOP)
-        if rebuild.backup:
-            steps += self._restore(rebuild.backup)
-        else:
-            steps += on([first], self._recover(first))
+        steps += self._create_first_member(rebuild)
         steps += on(rebuild.witnesses, STOP)
         steps += on([first], START)
         for each in members:
             if each is not first:
                 steps += self._rejoin(each)
         return steps
+
+    def _create_first_member(self, rebuild: Rebuild) -> list[Step]:
+        if rebuild.backup:
+            return self._restore(rebuild.backup)
+        return on([rebuild.first], self._recover(rebuild.first))
 
     def _rebuild_condition(self, rebuild: Rebuild) -> str:
         """Name every copy that the operator gives up."""
@@ -160,12 +166,12 @@ class Recovery:
             condition += f", and you give up all writes that {names(written)} accepted"
         return condition
 
-    def _recover(self, each: Surveyed) -> str:
+    def _recover(self, member: Surveyed) -> str:
         copies = self._copies
-        flags = flags_of(each, *_RECOVER_FLAGS) or f" --data-dir={setting(each, 'data-dir')}"
-        if "peer-auto-tls" in each.settings:
+        flags = flags_of(member, *_RECOVER_FLAGS) or f" --data-dir={setting(member, 'data-dir')}"
+        if "peer-auto-tls" in member.settings:
             flags += " --peer-auto-tls"
-        backup = copies.own_backup(each) or copies.foreign_backup
+        backup = copies.own_backup(member) or copies.foreign_backup
         timeline = f" --timeline={quote(backup.history.label)}" if backup else ""
         if self._survey.is_installed:
             return "petcd recover" + timeline

@@ -54,14 +54,7 @@ def report_of(survey: Survey, options: Options) -> DoctorResponse:
     by_check = {name: _run_check(name, survey, options) for name in CHECKS}
     results = [result for some in by_check.values() for result in some]
     found = [each for each in results if isinstance(each, Found)]
-    _replace_ids_with_names(found, survey)
-    groups = merge_groups(by_cause(found))
-    _add_host_evidence(groups, survey)
-    remove_repeated_evidence(groups)
-    situation, interruptions = Situation(survey, options), Interruptions(survey)
-    findings: list[Finding] = []
-    for group in groups:
-        findings += _advised(group, situation, interruptions)
+    findings = _explained(found, survey, options)
     return DoctorResponse(
         status=_worst(found),
         verdict=_worst(each for each in found if not each.is_setup),
@@ -75,6 +68,19 @@ def report_of(survey: Survey, options: Options) -> DoctorResponse:
         unchecked=[each for each in results if isinstance(each, Unchecked)],
         passed=[name for name, some in by_check.items() if not some],
     )
+
+
+def _explained(found: list[Found], survey: Survey, options: Options) -> list[Finding]:
+    """Return the findings in the order of the report, with their evidence and advice."""
+    _replace_ids_with_names(found, survey)
+    groups = merge_groups(by_cause(found))
+    _add_host_evidence(groups, survey)
+    remove_repeated_evidence(groups)
+    situation, interruptions = Situation(survey, options), Interruptions(survey)
+    findings: list[Finding] = []
+    for group in groups:
+        findings += _advised(group, situation, interruptions)
+    return findings
 
 
 def own_findings(facts: MemberFacts) -> set[tuple[str, str]]:
@@ -116,8 +122,8 @@ def _mark_namesakes(survey: Survey) -> None:
 
 
 def _replace_ids_with_names(found: list[Found], survey: Survey) -> None:
-    members = [each for each in survey.members if each.member.ID > _SHORT_ID_MAX]
-    known = [(each.member.ID, each.name, each.member.peerURLs) for each in members]
+    members = [each for each in survey.members if each.id > _SHORT_ID_MAX]
+    known = [(each.id, each.name, each.peer_urls) for each in members]
     for each in found:
         if "reason" in each.params:
             each.params["reason"] = with_names(each.params["reason"], known)
@@ -166,7 +172,7 @@ def _message(found: Found, kind: str, commands: list[Step]) -> Finding:
         code=found.code,
         check=found.check,
         severity=found.severity,
-        member_id=found.member.member.ID if names_member else 0,
+        member_id=found.member.id if names_member else 0,
         params=[FindingParam(name=name, value=value) for name, value in found.all_params.items()],
         problem=found.problem,
         advice=found.advice,
@@ -175,15 +181,15 @@ def _message(found: Found, kind: str, commands: list[Step]) -> Finding:
     )
 
 
-def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
-    facts, status = each.facts or MemberFacts(), each.status or StatusResponse()
-    lag = survey.lag(each)
+def _member_health(survey: Survey, member: Surveyed) -> MemberHealth:
+    facts, status = member.facts or MemberFacts(), member.status or StatusResponse()
+    lag = survey.lag(member)
     return MemberHealth(
-        ID=each.member.ID,
-        name=each.member.name,
-        is_leader=each is survey.leader,
-        is_learner=each.member.isLearner,
-        health=survey.health(each),
+        ID=member.id,
+        name=member.member.name,
+        is_leader=member is survey.leader,
+        is_learner=member.is_learner,
+        health=survey.health(member),
         lag=-1 if lag is None else lag,
         petcd_version=facts.petcd_version,
         etcd_version=facts.etcd_version,
@@ -196,7 +202,7 @@ def _member_health(survey: Survey, each: Surveyed) -> MemberHealth:
         election_ms=facts.election_ms,
         backup=facts.backup,
         scrub=facts.scrub,
-        state=each.state.phase,
-        reason=each.state.reason,
+        state=member.state.phase,
+        reason=member.state.reason,
         volumes=volumes_of(facts),
     )

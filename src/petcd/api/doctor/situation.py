@@ -9,6 +9,7 @@ from petcd.api.doctor.findings import Found, Options
 from petcd.api.doctor.steps import SLOW_ETCDCTL, on
 from petcd.api.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import Step
+from petcd.wire.maintenance import AlarmType
 
 
 class Situation:
@@ -27,7 +28,7 @@ class Situation:
     @property
     def serving_voter(self) -> Surveyed | None:
         """A member that accepts maintenance requests, preferably the leader."""
-        voters = (each for each in self.survey.members if each.status and not each.member.isLearner)
+        voters = (each for each in self.survey.members if each.status and not each.is_learner)
         return self.survey.leader or next(voters, None)
 
     @property
@@ -58,8 +59,8 @@ class Situation:
         """Return one step for each of the members that can serve a snapshot."""
         steps = []
         for each in members:
-            if each.status and not each.member.isLearner:
-                file = f"{each.member.ID:x}-{self.stamp}.db"
+            if each.status and not each.is_learner:
+                file = f"{each.id:x}-{self.stamp}.db"
                 steps += self.call_member(each, f"etcdctl snapshot save {file}")
         return steps
 
@@ -69,8 +70,6 @@ class Situation:
 
     def disarm_nospace(self, at: Surveyed) -> list[Step]:
         """Return no step during a CORRUPT alarm, because `alarm disarm` clears every alarm."""
-        statuses = [each.status for each in self.survey.members if each.status]
-        alarms = " ".join(error for status in statuses for error in status.errors)
-        if "NOSPACE" not in alarms or "CORRUPT" in alarms:
+        if {alarm for _, alarm in self.survey.alarms} != {AlarmType.NOSPACE}:
             return []
         return self.call(at, "etcdctl alarm disarm")

@@ -20,8 +20,6 @@ LISTENERS = "ss -ltnp"
 SLOW_ETCDCTL = "ETCDCTL_COMMAND_TIMEOUT=5m etcdctl"
 APPLY = "petcd apply  # on the admin machine"
 KEEP_RUNNING = "# the quorum needs this member: keep it running until the cluster can spare it"
-CRASHES_FILE = "member/crashes"
-REPAIRS_FILE = "member/repairs"
 CONFIG_FILE = "/etc/etcd/etcd.conf"
 EDIT = "sudoedit "
 
@@ -44,28 +42,32 @@ def change_description(flags: str) -> list[Step]:
     return [Step(command=f"petcd init {flags}  # on the admin machine"), Step(command=APPLY)]
 
 
-def setting(each: Surveyed, flag: str) -> str:
+def setting(member: Surveyed, flag: str) -> str:
     """Return a member's setting as a shell word."""
-    value, variable = each.settings.get(flag), "ETCD_" + flag.upper().replace("-", "_")
+    value, variable = member.settings.get(flag), "ETCD_" + flag.upper().replace("-", "_")
     if not variable.isidentifier():  # The name of a certificate or a volume comes from the member.
         return quote(flag)
     return quote(value) if value else f'"${{{variable}:?}}"'
 
 
-def edit_settings(each: Surveyed) -> str:
+def edit_settings(member: Surveyed) -> str:
     """Return the command that opens a member's configuration file in an editor."""
-    return EDIT + (setting(each, "config-file") if "config-file" in each.settings else CONFIG_FILE)
+    return EDIT + (
+        setting(member, "config-file") if "config-file" in member.settings else CONFIG_FILE
+    )
 
 
-def flags_of(each: Surveyed, *flags: str) -> str:
+def flags_of(member: Surveyed, *flags: str) -> str:
     """Return those of the flags that a member has, each after a space."""
-    return "".join(f" --{flag}={setting(each, flag)}" for flag in flags if flag in each.settings)
+    return "".join(
+        f" --{flag}={setting(member, flag)}" for flag in flags if flag in member.settings
+    )
 
 
-def backup_words(each: Surveyed) -> str:
+def backup_words(member: Surveyed) -> str:
     """Return the arguments of `petcd backup` for a member's backup."""
-    key = flags_of(each, "backup-key-file").replace("--backup-", "--", 1)
-    return setting(each, "backup-dir") + key
+    key = flags_of(member, "backup-key-file").replace("--backup-", "--", 1)
+    return setting(member, "backup-dir") + key
 
 
 def set_join(survey: Survey, yaml: str) -> str:

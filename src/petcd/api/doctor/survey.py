@@ -1,14 +1,15 @@
 """The facts that the checks examine, and the interface that supplies the facts."""
 
+import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from itertools import combinations, permutations
 from typing import NamedTuple, Protocol
 
-from petcd.api.doctor.data_faults import fault_in
+from petcd.base.data_faults import fault_in
 from petcd.wire.cluster import Member
 from petcd.wire.doctor import CRASHED, DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
-from petcd.wire.maintenance import StatusResponse
+from petcd.wire.maintenance import AlarmType, StatusResponse
 
 LAG_ENTRIES_MAX = 1000
 """A member lags if it has not applied more than this many committed entries."""
@@ -20,6 +21,8 @@ LOOP_PAUSE_S_MAX = 45
 HEALTHY, LAGGING, NO_LEADER = "healthy", "lagging", "no_leader"
 WAITING, UNREACHABLE, NOT_STARTED = "waiting", "unreachable", "not_started"
 FAILING, UNKNOWN = "failing", "unknown"
+_ALARM = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(NOSPACE|CORRUPT)")
+_ALARM_TYPES = {"NOSPACE": AlarmType.NOSPACE, "CORRUPT": AlarmType.CORRUPT}
 
 
 class Probe(NamedTuple):
@@ -87,15 +90,35 @@ class Surveyed:
     host_differences: str = ""  # How that host's setup differs from that of the other hosts.
 
     @property
+    def id(self) -> int:
+        """The member's ID, or 0 if it is unknown."""
+        return self.member.ID
+
+    @property
+    def is_learner(self) -> bool:
+        """Whether the member has no vote."""
+        return self.member.isLearner
+
+    @property
+    def peer_urls(self) -> list[str]:
+        """The advertised peer URLs."""
+        return self.member.peerURLs
+
+    @property
+    def client_urls(self) -> list[str]:
+        """The advertised client URLs."""
+        return self.member.clientURLs
+
+    @property
     def name(self) -> str:
         """The member's name. Without a unique name, its peer URL or its ID."""
         name = "" if self.is_namesake else self.member.name
-        return name or next(iter(self.member.peerURLs), f"{self.member.ID:x}")
+        return name or next(iter(self.peer_urls), f"{self.id:x}")
 
     @property
     def host(self) -> str:
         """The host in the member's first URL, or ""."""
-        url = self.member.peerURLs[0] if self.member.peerURLs else self.client_url
+        url = self.peer_urls[0] if self.peer_urls else self.client_url
         address = url.partition("://")[2]
         return address.rpartition(":")[0]
 
@@ -107,7 +130,7 @@ class Surveyed:
     @property
     def client_url(self) -> str:
         """A client URL of the member, or ""."""
-        return next(iter(self.member.clientURLs), self.url)
+        return next(iter(self.client_urls), self.url)
 
     @property
     def state(self) -> StateFacts:
@@ -172,12 +195,12 @@ class Surveyed:
 
     def link(self, peer: "Surveyed") -> PeerFacts:
         """Return what this member knows about `peer`. The ID is 0 if it knows nothing."""
-        return next((one for one in self.state.peers if one.ID == peer.member.ID), PeerFacts())
+        return next((one for one in self.state.peers if peer.id == one.ID), PeerFacts())
 
     def is_cut_off_from(self, peer: "Surveyed") -> bool:
         """Return whether either member reports its peer connections, and has none to the other."""
         return any(
-            a.facts and a.facts.connected and b.member.ID not in a.facts.connected.IDs
+            a.facts and a.facts.connected and b.id not in a.facts.connected.IDs
             for a, b in ((self, peer), (peer, self))
         )
 
@@ -222,7 +245,7 @@ class Survey:
     @property
     def voters(self) -> list[Surveyed]:
         """The members that are not learners. Empty if the member list is unknown."""
-        return [each for each in self.members if self.is_listed and not each.member.isLearner]
+        return [each for each in self.members if self.is_listed and not each.is_learner]
 
     @property
     def responding(self) -> list[tuple[Surveyed, MemberFacts]]:
@@ -242,8 +265,8 @@ class Survey:
         # A status that was derived from metrics has no term.
         named = {status.leader for status in statuses if status.raftTerm in (term, 0)}
         for each in self.members:
-            has_resigned = each.status is not None and each.status.leader != each.member.ID
-            if each.runs_raft and each.member.ID in named - {0} and not has_resigned:
+            has_resigned = each.status is not None and each.status.leader != each.id
+            if each.runs_raft and each.id in named - {0} and not has_resigned:
                 return each
         return None
 
@@ -259,27 +282,34 @@ class Survey:
         following = self.count_voters(HEALTHY, LAGGING, UNKNOWN)
         return self.is_quorum_confirmed or (self.leader is not None and following >= self.quorum)
 
+    @property
+    def alarms(self) -> set[tuple[int, int]]:
+        """The member ID and the `AlarmType` of each alarm that any member lists."""
+        errors = [error for each in self.members if each.status for error in each.status.errors]
+        matches = filter(None, map(_ALARM.search, errors))
+        return {(int(match[1] or 0), _ALARM_TYPES[match[2]]) for match in matches}
+
     def link_conditions(self, code: str) -> dict[Pair, str]:
         """Return the details of the condition `code`, by the reporting member and its peer."""
         details = {}
         for reporter, peer in permutations(self.members, 2):
             for condition in reporter.known.conditions:
-                if condition.code == code and condition.peer == peer.member.ID:
+                if condition.code == code and condition.peer == peer.id:
                     details[reporter, peer] = condition.detail
         return details
 
-    def restart_loop(self, each: Surveyed) -> str:
+    def restart_loop(self, member: Surveyed) -> str:
         """Return how a member has last stopped if it is restarting repeatedly now, or "".
 
         A member records its own crashes. Its peers count for graceful stops, and for a member that
         is down or keeps no record.
         """
-        ages_s = sorted(each.disks.unclean_start_ages_s)
-        if each.has_crashed_often and ages_s[0] < LOOP_PAUSE_S_MAX:
+        ages_s = sorted(member.disks.unclean_start_ages_s)
+        if member.has_crashed_often and ages_s[0] < LOOP_PAUSE_S_MAX:
             return CRASHED
-        has_no_crashes = each.disks.records_starts and not ages_s
+        has_no_crashes = member.disks.records_starts and not ages_s
         for (_, peer), how in self.link_conditions("member_restarting").items():
-            if peer is each and not (how == CRASHED and has_no_crashes):
+            if peer is member and not (how == CRASHED and has_no_crashes):
                 return how or UNKNOWN
         return ""
 
@@ -301,21 +331,21 @@ class Survey:
             if not any(peer.link(each).is_dialed for peer in running)
         ]
 
-    def fails_peer_tls(self, each: Surveyed) -> bool:
+    def fails_peer_tls(self, member: Surveyed) -> bool:
         """Return whether a peer reaches a member's process, but the TLS handshake fails."""
-        is_reported = any(peer.link(each).has_tls_error for peer in self.members)
-        return is_reported and not each.refuses_connections
+        is_reported = any(peer.link(member).has_tls_error for peer in self.members)
+        return is_reported and not member.refuses_connections
 
-    def is_down(self, each: Surveyed) -> bool:
+    def is_down(self, member: Surveyed) -> bool:
         """Return whether neither this survey nor any member reaches a member."""
         links = [facts.connected for _, facts in self.responding if facts.connected]
-        is_connected = any(each.member.ID in one.IDs for one in links)
-        is_rejected = each.has_tls_error or self.fails_peer_tls(each)
-        return each.facts is None and not (is_connected or each.is_unasked or is_rejected)
+        is_connected = any(member.id in one.IDs for one in links)
+        is_rejected = member.has_tls_error or self.fails_peer_tls(member)
+        return member.facts is None and not (is_connected or member.is_unasked or is_rejected)
 
-    def is_stopped(self, each: Surveyed) -> bool:
+    def is_stopped(self, member: Surveyed) -> bool:
         """Return whether a member is down, and its host refuses connections."""
-        return self.is_down(each) and each.refuses_connections
+        return self.is_down(member) and member.refuses_connections
 
     @property
     def is_installed(self) -> bool:
@@ -323,20 +353,22 @@ class Survey:
         known = [each.settings for each in self.members if each.settings]
         return bool(known) and all("installed" in settings for settings in known)
 
-    def fault(self, each: Surveyed) -> str:
+    def fault(self, member: Surveyed) -> str:
         """Return the `Fault` because of which a member waits or has exited, or ""."""
-        if each.facts is not None:
-            return fault_in(each.state.reason) or each.state.set_aside_for
-        return "" if each.relayed else self.exit_notice(each).exit_fault
+        if member.facts is not None:
+            return fault_in(member.state.reason) or member.state.set_aside_for
+        return "" if member.relayed else self.exit_notice(member).exit_fault
 
-    def exit_notice(self, each: Surveyed) -> PeerFacts:
+    def exit_notice(self, member: Surveyed) -> PeerFacts:
         """Return what a peer knows about the exit of a member."""
-        return max((m.link(each) for m in self.members), key=lambda p: (p.exit_fault, p.exit_error))
+        return max(
+            (m.link(member) for m in self.members), key=lambda p: (p.exit_fault, p.exit_error)
+        )
 
-    def has_started(self, each: Surveyed) -> bool:
+    def has_started(self, member: Surveyed) -> bool:
         """Return whether the member list shows that a member has served this cluster before."""
-        known = (peer.link(each).has_started for peer in self.members if peer is not each)
-        return (self.is_listed and bool(each.member.clientURLs)) or any(known)
+        known = (peer.link(member).has_started for peer in self.members if peer is not member)
+        return (self.is_listed and bool(member.client_urls)) or any(known)
 
     @property
     def failure_tolerance(self) -> int:
@@ -373,24 +405,24 @@ class Survey:
         """Return the number of voters whose health is one of `healths`."""
         return sum(self.health(each) in healths for each in self.voters)
 
-    def lag(self, each: Surveyed) -> int | None:
+    def lag(self, member: Surveyed) -> int | None:
         """Return how many committed entries a member has not applied, or None if unknown."""
-        status = each.status
+        status = member.status
         return None if status is None else max(0, self.committed_index - status.raftAppliedIndex)
 
-    def health(self, each: Surveyed) -> str:
+    def health(self, member: Surveyed) -> str:
         """Return a member's health. Only a passed health check makes a member HEALTHY."""
-        if each.facts is None:
-            return UNREACHABLE if each.member.name else NOT_STARTED
-        if each.is_waiting:
+        if member.facts is None:
+            return UNREACHABLE if member.member.name else NOT_STARTED
+        if member.is_waiting:
             return WAITING
-        if each.status is not None and not each.status.leader:
+        if member.status is not None and not member.status.leader:
             return NO_LEADER
-        if (self.lag(each) or 0) > LAG_ENTRIES_MAX:
+        if (self.lag(member) or 0) > LAG_ENTRIES_MAX:
             return LAGGING
-        if each.probe is None:
+        if member.probe is None:
             return UNKNOWN
-        return FAILING if each.probe.failure or self.restart_loop(each) else HEALTHY
+        return FAILING if member.probe.failure or self.restart_loop(member) else HEALTHY
 
 
 class NotCheckable(Exception):
@@ -403,16 +435,16 @@ class Source(Protocol):
     async def survey(self) -> Survey:
         """Return the members with their facts."""
 
-    async def status(self, each: Surveyed) -> StatusResponse | None:
+    async def status(self, member: Surveyed) -> StatusResponse | None:
         """Return the current status of a member that has responded, or None on failure."""
 
-    async def probe(self, each: Surveyed) -> Probe | None:
+    async def probe(self, member: Surveyed) -> Probe | None:
         """Run the health check of a member that has responded. None means that it cannot run."""
 
     async def has_auth(self) -> bool | None:
         """Return whether authentication is enabled, or None on failure. May need a quorum."""
 
-    async def hash(self, each: Surveyed, revision: int) -> KeyHash | None:
+    async def hash(self, member: Surveyed, revision: int) -> KeyHash | None:
         """Return a member's hash at `revision`, or at its current revision if `revision` is 0.
 
         Returns None if the member does not have the revision. Raises NotCheckable.

@@ -14,8 +14,7 @@ from contextlib import suppress
 from glob import glob
 from typing import Generic, TypeVar
 
-from petcd.api.doctor.data_faults import Fault
-from petcd.api.doctor.steps import REPAIRS_FILE
+from petcd.base.data_faults import REPAIRS_FILE, Fault
 from petcd.base.recent_growth import RecentGrowth
 from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
 from petcd.server.config.settings import ServerConfig

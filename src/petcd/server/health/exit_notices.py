@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from petcd.api.doctor.data_faults import Fault, fault_in
+from petcd.base.data_faults import Fault, fault_in
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.observability.conditions import shareable

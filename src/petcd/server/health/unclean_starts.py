@@ -10,7 +10,7 @@ affects the member. All functions block.
 import os
 from contextlib import suppress
 
-from petcd.api.doctor.steps import CRASHES_FILE
+from petcd.base.data_faults import CRASHES_FILE
 from petcd.storage.datadir import DataDir
 
 RUNNING_FILE = "member/running"

@@ -15,8 +15,8 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
 
-from petcd.api.doctor.data_faults import Fault, fault_in
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
+from petcd.base.data_faults import Fault, fault_in
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig

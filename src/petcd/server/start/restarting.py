@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import TypeVar
 
-from petcd.api.doctor.data_faults import Fault
+from petcd.base.data_faults import Fault
 from petcd.base.frozen import Frozen
 from petcd.base.reasons import CORRUPT_DATABASE, IS_CORRUPT
 from petcd.core.cluster import format_id

@@ -4,6 +4,10 @@ from enum import StrEnum
 
 from petcd.base import reasons
 
+# A member's records of its faults, relative to its data directory.
+CRASHES_FILE = "member/crashes"
+REPAIRS_FILE = "member/repairs"
+
 
 class Fault(StrEnum):
     """Why a member waits, has exited, or has repaired itself."""
@@ -17,17 +21,6 @@ class Fault(StrEnum):
     DISK_FAILED = "disk_failed"
     OTHER = "other"
 
-
-CODES: dict[str, str] = {
-    Fault.MISSING: "member_data_missing",
-    Fault.CORRUPT: "member_data_corrupt",
-    Fault.OUTDATED: "member_data_outdated",
-    Fault.DISPLACED: "member_data_displaced",
-    Fault.DISK_FULL: "member_disk_full",
-    Fault.DISK_FAILED: "member_disk_failed",
-    Fault.OTHER: "member_exited",
-}
-"""The finding for each fault. Another history is a finding about several members."""
 
 _PHRASES = {  # etcd and the operating system define the literals.
     Fault.DISPLACED: (reasons.DISPLACED,),
