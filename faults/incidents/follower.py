@@ -10,9 +10,9 @@ import time
 from collections.abc import Callable
 
 from faults.incidents.site import Json, Site
-from petcd.api.doctor.installed import CORRECTED_ON_HOST
-from petcd.api.doctor.steps import START
 from petcd.base.data_faults import CRASHES_FILE
+from petcd.doctor.installed import CORRECTED_ON_HOST
+from petcd.doctor.steps import START
 
 PATIENCE_S = 20.0
 _NOT_FOLLOWED = ("setup", "consequence")  # A consequence repeats the advice of its cause.

@@ -44,11 +44,11 @@ from released import extract_release
 from secure_members import SecureMember
 
 from petcd.api.console.standalone import Standalone
-from petcd.api.doctor.checks import CHECKS
 from petcd.cli import petcd_runner
 from petcd.client import methods
 from petcd.client.endpoint import parse_endpoint
 from petcd.core.cluster.ids import member_id
+from petcd.doctor.checks import CHECKS
 from petcd.server.observability.log import Logger
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.lmdb.backend import LmdbBackend

@@ -34,10 +34,10 @@ from doctor_reports import (
 )
 from secure_members import SecureMember
 
-from petcd.api.doctor.pages import resolve
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
 from petcd.client.endpoint import parse_endpoint
+from petcd.doctor.pages import resolve
 from petcd.transport.http2.frame_format import PREFACE, frame
 from testkit.clusters import fresh_members
 from testkit.member import SHIM

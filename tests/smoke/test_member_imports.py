@@ -18,7 +18,7 @@ from testkit.servers import Server
 
 OPTIONAL = (
     *("OpenSSL", "cryptography", "importlib.metadata", "opentelemetry", "yaml"),
-    *("petcd.api.doctor.client_source", "petcd.cli.framework", "petcd.embedded"),
+    *("petcd.doctor.client_source", "petcd.cli.framework", "petcd.embedded"),
     *("petcd.client.aio.client", "petcd.client.blocking", "petcd.client.srv", "petcd.client.v2"),
     *("petcd.proxy.gateway", "petcd.proxy.grpc", "petcd.proxy.proxy"),
     *("petcd.server.backup.service", "petcd.server.start.discovery.methods"),

@@ -2,9 +2,9 @@
 
 import re
 
-from petcd.api.doctor.findings import Options
-from petcd.api.doctor.report import report_of
-from petcd.api.doctor.survey import Probe, Survey, Surveyed
+from petcd.doctor.findings import Options
+from petcd.doctor.report import report_of
+from petcd.doctor.survey import Probe, Survey, Surveyed
 from petcd.wire import doctor as d
 from petcd.wire.cluster import Member
 from petcd.wire.maintenance import StatusResponse

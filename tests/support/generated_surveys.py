@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 from doctor_surveys import NEW, NOW_S, REAL, down, empty, frozen, up, with_backup
 
-from petcd.api.doctor.findings import Options
-from petcd.api.doctor.survey import KeyHash, Probe, Survey, Surveyed
 from petcd.base import reasons
 from petcd.base.data_faults import Fault
 from petcd.core.cluster.startup import SEPARATE_DATA
+from petcd.doctor.findings import Options
+from petcd.doctor.survey import KeyHash, Probe, Survey, Surveyed
 from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire import doctor as d
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-from petcd.api.doctor.texts import FINDINGS
+from petcd.doctor.texts import FINDINGS
 from petcd.server.observability.conditions import CONDITIONS, QUIET, Conditions, end_condition
 from petcd.server.observability.log import Logger
 

@@ -18,8 +18,8 @@ SRC = ROOT / "src"
 
 # Each layer may import only the layers before it. Names in one string share a layer.
 LAYERS = (
-    *("base version", "wire", "core", "storage", "transport", "client", "proxy", "api", "server"),
-    *("embedded", "tools", "cli", "errors results compat pytest_plugin __main__"),
+    *("base version", "wire", "core", "storage", "transport", "client", "proxy", "doctor", "api"),
+    *("server", "embedded", "tools", "cli", "errors results compat pytest_plugin __main__"),
 )
 RANKS = {name: rank for rank, names in enumerate(LAYERS) for name in names.split()}
 # What each package of `core` may import from the rest of `core`.

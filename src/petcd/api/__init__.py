@@ -3,7 +3,7 @@
     v3/       the gRPC services, one module each      http     health, version, metrics
     v2/       the v2 API over HTTP                    errors   gRPC status codes and messages
     json_gateway/  the v3 API as JSON                 interceptors/, tenants/  request checks
-    console/, doctor/, usage/  the web console, cluster checks and usage reports
+    console/, usage/  the web console and usage reports
 
 `service_host` defines what the services need from the server process, and `tasks` runs the handlers
 that are coroutines. This package holds no replicated state; the member decides the result of each

@@ -1,6 +1,6 @@
 """`petcd doctor`: checks a cluster, and prints what is wrong and what to do.
 
-The checks themselves are in `petcd.api.doctor`.
+The checks themselves are in `petcd.doctor`.
 """
 
 import asyncio
@@ -13,10 +13,17 @@ from contextlib import aclosing
 from dataclasses import replace
 from itertools import groupby
 
-from petcd.api.doctor.checks import CHECKS
-from petcd.api.doctor.client_source import ClientSource, Timeouts
-from petcd.api.doctor.examination import examine
-from petcd.api.doctor.findings import (
+from petcd.base.go_text.units import SECOND, format_size
+from petcd.base.terminal_text import escaped
+from petcd.cli.ctl.exits import CommandError, Ended
+from petcd.cli.ctl.session import Session
+from petcd.cli.framework.commands import Command, UsageError
+from petcd.cli.framework.flags import DURATION, STRING, STRINGS, Flag
+from petcd.client.errors import STALE_TOKEN, ClientError
+from petcd.doctor.checks import CHECKS
+from petcd.doctor.client_source import ClientSource, Timeouts
+from petcd.doctor.examination import examine
+from petcd.doctor.findings import (
     BACKUP_AGE_MAX_S,
     CONSEQUENCE,
     CRITICAL,
@@ -26,15 +33,8 @@ from petcd.api.doctor.findings import (
     WARNING,
     Options,
 )
-from petcd.api.doctor.steps import CONFIG_FILE
-from petcd.api.doctor.survey import HEALTHY
-from petcd.base.go_text.units import SECOND, format_size
-from petcd.base.terminal_text import escaped
-from petcd.cli.ctl.exits import CommandError, Ended
-from petcd.cli.ctl.session import Session
-from petcd.cli.framework.commands import Command, UsageError
-from petcd.cli.framework.flags import DURATION, STRING, STRINGS, Flag
-from petcd.client.errors import STALE_TOKEN, ClientError
+from petcd.doctor.steps import CONFIG_FILE
+from petcd.doctor.survey import HEALTHY
 from petcd.wire.doctor import DoctorResponse, Finding, MemberHealth, Step
 
 EXIT_CODES = {HEALTHY: 0, WARNING: 1, CRITICAL: 2}

@@ -1,4 +1,4 @@
-"""Messages of the cluster checks that `petcd doctor` and the console share (see `api.doctor`).
+"""Messages of the cluster checks (`petcd.doctor`) that the command and the console share.
 
 A member serves its `MemberFacts` in `/petcd/state` and on the peer port. `DoctorResponse` is the
 report that the console receives as JSON.

@@ -4,12 +4,12 @@ import io
 
 import pytest
 
-from petcd.api.doctor.pages import Metrics
 from petcd.cli.ctl.check import RandomPut, verdict
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.output.progress import Progress
 from petcd.client.dialing import DialError
 from petcd.client.endpoint import parse_endpoint
+from petcd.doctor.pages import Metrics
 from petcd.tools.load_driver import Load, LoadDriver, Outcome
 from petcd.wire.kv import PutRequest
 

@@ -8,9 +8,9 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from petcd.api.doctor.findings import Options
 from petcd.api.errors import status_of
 from petcd.client.errors import ClientError
+from petcd.doctor.findings import Options
 from petcd.wire.codec import DecodeError
 from petcd.wire.doctor import DoctorRequest, DoctorResponse
 

@@ -24,9 +24,6 @@ from petcd.api.console.doctor import MEMBER_TIMEOUT_S, Examinations
 from petcd.api.console.files import PROTECTION
 from petcd.api.console.forwarding import forwarded
 from petcd.api.console.routes import PREFIX, ConsoleRoutes
-from petcd.api.doctor.client_source import ClientSource, Timeouts
-from petcd.api.doctor.examination import examine
-from petcd.api.doctor.findings import Options
 from petcd.api.interceptors import intercepted
 from petcd.api.json_gateway.calls import json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
@@ -36,6 +33,9 @@ from petcd.api.json_gateway.responses import JSON, error_body, send_status
 from petcd.api.tasks import Tasks
 from petcd.client.endpoint import Endpoint
 from petcd.client.tls import ClientTls
+from petcd.doctor.client_source import ClientSource, Timeouts
+from petcd.doctor.examination import examine
+from petcd.doctor.findings import Options
 from petcd.proxy.grpc.forwarding import GrpcForwarding, metadata_of
 from petcd.proxy.log import Log
 from petcd.proxy.member_connections import DialSettings, MemberConnections

@@ -7,7 +7,6 @@ import os
 import signal
 from contextlib import suppress
 
-from petcd.api.doctor.pages import Metrics, fetch
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_FEATURE, ERROR, INVALID_INPUT, CommandError, Ended
 from petcd.cli.ctl.output.progress import Progress, terminal_columns
@@ -17,6 +16,7 @@ from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.dialing import DialError
 from petcd.client.errors import ClientError
+from petcd.doctor.pages import Metrics, fetch
 from petcd.tools.load_driver import Load, LoadDriver, Outcome
 from petcd.wire.kv import (
     CompactionRequest,

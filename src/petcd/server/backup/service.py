@@ -9,9 +9,9 @@ import time
 from functools import partial
 from random import random
 
-from petcd.api.doctor import gauges
 from petcd.base.prometheus import Family, counter, gauge
 from petcd.core.cluster import format_id
+from petcd.doctor import gauges
 from petcd.server.backup.batches import Base
 from petcd.server.backup.capture import Capture
 from petcd.server.backup.member_claim import MemberClaim

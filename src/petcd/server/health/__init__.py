@@ -1,4 +1,4 @@
-"""A member's side of the health model (`petcd.api.doctor`).
+"""A member's side of the health model (`petcd.doctor`).
 
 member_facts       what the member reports about itself, from the start of its process
 disks              free space, self-repairs and old data, sampled on threads

@@ -11,7 +11,7 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from petcd.api.doctor.checks import CERTIFICATE_WARNING_S
+from petcd.doctor.checks import CERTIFICATE_WARNING_S
 from petcd.wire.doctor import ClientCertificate
 
 if TYPE_CHECKING:

@@ -14,14 +14,14 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S
-from petcd.api.doctor.gauges import member_families
-from petcd.api.doctor.report import own_findings
 from petcd.api.v3.maintenance import status_message
 from petcd.base.prometheus import Family, gauge
 from petcd.core.auth import AuthError
 from petcd.core.auth.store import ROLES, ROOT, USERS
 from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
+from petcd.doctor.gauges import member_families
+from petcd.doctor.report import own_findings
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.health.client_certificates import ClientCertificates

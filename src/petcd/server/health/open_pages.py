@@ -9,11 +9,11 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S
-from petcd.api.doctor.examination import observe
-from petcd.api.doctor.findings import SETUP, Options
-from petcd.api.doctor.pages import READYZ, facts_in_state, probe_in, state_target, timed_out
-from petcd.api.doctor.report import report_of
-from petcd.api.doctor.survey import Probe, Survey, Surveyed, stored_members
+from petcd.doctor.examination import observe
+from petcd.doctor.findings import SETUP, Options
+from petcd.doctor.pages import READYZ, facts_in_state, probe_in, state_target, timed_out
+from petcd.doctor.report import report_of
+from petcd.doctor.survey import Probe, Survey, Surveyed, stored_members
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.health.member_facts import OwnFacts, withhold_names

@@ -3,12 +3,12 @@
 from contextlib import suppress
 from dataclasses import dataclass
 
-from petcd.api.doctor.client_source import ClientSource, Contact
-from petcd.api.doctor.examination import compare_hashes, observe
-from petcd.api.doctor.pages import Metrics, arguments_of
-from petcd.api.doctor.survey import NotCheckable
 from petcd.client.errors import ClientError, Unavailable
 from petcd.core.cluster.versions import major_minor
+from petcd.doctor.client_source import ClientSource, Contact
+from petcd.doctor.examination import compare_hashes, observe
+from petcd.doctor.pages import Metrics, arguments_of
+from petcd.doctor.survey import NotCheckable
 from petcd.wire.cluster import Member
 from petcd.wire.maintenance import StatusResponse
 

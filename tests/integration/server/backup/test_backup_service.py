@@ -12,9 +12,9 @@ from dataclasses import replace
 import pytest
 
 from petcd import Client, Put
-from petcd.api.doctor.pages import Metrics, backup_of
 from petcd.base.prometheus import text_of
 from petcd.cli import petcd_runner
+from petcd.doctor.pages import Metrics, backup_of
 from petcd.errors import OutcomeUnknown
 from petcd.server.backup import capture, continuity, service, stream
 from petcd.server.config.flag_texts import ConfigError

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 
 from petcd.api.console.files import files
-from petcd.api.doctor.texts import FINDINGS, REASONS
+from petcd.doctor.texts import FINDINGS, REASONS
 
 _TEXT = r'"(?:[^"\\]|\\.)*"'
 

@@ -1,5 +1,5 @@
 // The Chinese translation of the texts of petcd doctor, keyed by their codes. The server sends the
-// English texts, which are in the module petcd.api.doctor.texts.
+// English texts, which are in the module petcd.doctor.texts.
 
 export const FINDINGS = {
   cluster_unreachable: ["没有任何端点响应({reason})。", "请确认成员正在运行,并检查 --endpoints 和 TLS 参数。"],

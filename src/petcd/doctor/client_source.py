@@ -12,9 +12,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
-from petcd.api.doctor import pages
-from petcd.api.doctor.checks import QUOTA_WARNING_SHARE
-from petcd.api.doctor.survey import KeyHash, NotCheckable, Probe, Survey, Surveyed, stored_members
 from petcd.client import errors as e
 from petcd.client import methods
 from petcd.client.aio.connection import Connection
@@ -23,6 +20,9 @@ from petcd.client.dialing import DialError, DialTimeout
 from petcd.client.endpoint import Endpoint, parse_endpoint
 from petcd.client.methods import Metadata
 from petcd.client.tls import ClientTls
+from petcd.doctor import pages
+from petcd.doctor.checks import QUOTA_WARNING_SHARE
+from petcd.doctor.survey import KeyHash, NotCheckable, Probe, Survey, Surveyed, stored_members
 from petcd.wire import rpcs
 from petcd.wire.auth import (
     AuthenticateRequest,

@@ -11,10 +11,11 @@ Invariants:
 from collections.abc import Callable
 from shlex import quote
 
-from petcd.api.doctor.findings import Found, names
-from petcd.api.doctor.recovery import Recovery
-from petcd.api.doctor.situation import Situation
-from petcd.api.doctor.steps import (
+from petcd.base.reasons import REMOVED, REPLACE
+from petcd.doctor.findings import Found, names
+from petcd.doctor.recovery import Recovery
+from petcd.doctor.situation import Situation
+from petcd.doctor.steps import (
     APPLY,
     RESTART,
     SLOW_ETCDCTL,
@@ -26,8 +27,7 @@ from petcd.api.doctor.steps import (
     on,
     setting,
 )
-from petcd.api.doctor.survey import HEALTHY, Survey, Surveyed
-from petcd.base.reasons import REMOVED, REPLACE
+from petcd.doctor.survey import HEALTHY, Survey, Surveyed
 from petcd.wire.doctor import Step
 
 _TOLERANT_VOTERS_MIN = 3

@@ -6,8 +6,8 @@ Invariant: every finding is in exactly one group, so grouping never changes a re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from petcd.api.doctor.findings import CODES, CRITICAL, Found
-from petcd.api.doctor.texts import FINDINGS
+from petcd.doctor.findings import CODES, CRITICAL, Found
+from petcd.doctor.texts import FINDINGS
 
 _DATA = (*CODES.values(), "member_restarting", "other_history")
 _LINKS = ("link_drops_packets", "link_rejects_connections", "peer_rejects_requests")

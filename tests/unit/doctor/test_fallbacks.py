@@ -14,8 +14,8 @@ from doctor_surveys import (
     with_backup,
 )
 
-from petcd.api.doctor import pages
-from petcd.api.doctor.survey import Surveyed
+from petcd.doctor import pages
+from petcd.doctor.survey import Surveyed
 from petcd.storage.errors import WalSnapshotNotFound
 from petcd.wire import doctor as d
 

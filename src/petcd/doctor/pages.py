@@ -24,10 +24,10 @@ from math import isfinite
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import urlencode
 
-from petcd.api.doctor import gauges
-from petcd.api.doctor.survey import Probe
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.tls import ClientTls
+from petcd.doctor import gauges
+from petcd.doctor.survey import Probe
 from petcd.wire.codec import BOOL, DecodeError, Message
 from petcd.wire.doctor import (
     BackupFacts,

@@ -17,12 +17,12 @@ from doctor_surveys import (
     with_backup,
 )
 
-from petcd.api.doctor import checks
-from petcd.api.doctor.causes import CAUSES
-from petcd.api.doctor.findings import Options
-from petcd.api.doctor.report import own_findings, report_of
-from petcd.api.doctor.survey import Probe, Survey
-from petcd.api.doctor.texts import FINDINGS
+from petcd.doctor import checks
+from petcd.doctor.causes import CAUSES
+from petcd.doctor.findings import Options
+from petcd.doctor.report import own_findings, report_of
+from petcd.doctor.survey import Probe, Survey
+from petcd.doctor.texts import FINDINGS
 from petcd.server.health.disks import Trend
 from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire import doctor as d
@@ -131,7 +131,7 @@ def test_the_metrics_and_the_alert_rules_use_the_findings_of_the_report() -> Non
         == {(f.code, f.severity) for f in incidents(each)}
         == {*found.items()}
     )
-    rules = (Path(__file__).parents[4] / "deploy/helm/petcd/alerts.yaml").read_text()
+    rules = (Path(__file__).parents[3] / "deploy/helm/petcd/alerts.yaml").read_text()
     alerted = set("|".join(re.findall(r'code=~?"(.*?)"', rules)).split("|"))
     assert found.keys() <= alerted <= FINDINGS.keys()
     assert f") > {checks.QUOTA_WARNING_SHARE}\n" in rules

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from shlex import quote
 from typing import NamedTuple
 
-from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import Step
 
 START = "systemctl start --no-block etcd"  # A blocking start would wait for a quorum.

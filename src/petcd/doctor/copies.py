@@ -8,10 +8,10 @@ That is certain only if the other history is empty. Otherwise the operator must 
 
 from typing import NamedTuple
 
-from petcd.api.doctor.survey import Survey, Surveyed
 from petcd.base.data_faults import Fault
 from petcd.core.cluster.startup import SEPARATE_DATA
 from petcd.core.member.timeline import are_conflicting
+from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import BackupHistory
 
 EMPTY_REVISION = 1

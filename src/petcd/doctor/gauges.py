@@ -4,8 +4,8 @@ facts of an older member back through them."""
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from petcd.api.doctor.survey import volumes_of
 from petcd.base.prometheus import Family, counter, gauge
+from petcd.doctor.survey import volumes_of
 from petcd.wire.codec import Message
 from petcd.wire.doctor import DiskFacts, MemberFacts, Volume
 

@@ -10,11 +10,11 @@ Invariants:
 from collections.abc import Sequence
 from shlex import quote
 
-from petcd.api.doctor.copies import Backup
-from petcd.api.doctor.findings import names
-from petcd.api.doctor.rebuilding import Rebuild, choose_rebuild
-from petcd.api.doctor.situation import Situation
-from petcd.api.doctor.steps import (
+from petcd.doctor.copies import Backup
+from petcd.doctor.findings import names
+from petcd.doctor.rebuilding import Rebuild, choose_rebuild
+from petcd.doctor.situation import Situation
+from petcd.doctor.steps import (
     CONFIG_FILE,
     EDIT,
     START,
@@ -26,7 +26,7 @@ from petcd.api.doctor.steps import (
     set_join,
     setting,
 )
-from petcd.api.doctor.survey import Surveyed
+from petcd.doctor.survey import Surveyed
 from petcd.wire.doctor import Step
 
 _SET_ASIDE = "etcdutl set-aside"

@@ -17,9 +17,9 @@ that applies decides:
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from petcd.api.doctor.copies import EMPTY_REVISION, Backup, Copies, has_writes
-from petcd.api.doctor.survey import Survey, Surveyed
 from petcd.base.data_faults import Fault, fault_in
+from petcd.doctor.copies import EMPTY_REVISION, Backup, Copies, has_writes
+from petcd.doctor.survey import Survey, Surveyed
 
 
 class Rebuild(NamedTuple):

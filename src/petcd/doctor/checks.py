@@ -9,8 +9,9 @@ from datetime import UTC, datetime, timedelta
 from itertools import chain
 from typing import NamedTuple
 
-from petcd.api.doctor.availability import check_history, check_members, check_quorum, pair_findings
-from petcd.api.doctor.findings import (
+from petcd.base.go_text.units import format_duration, format_size
+from petcd.doctor.availability import check_history, check_members, check_quorum, pair_findings
+from petcd.doctor.findings import (
     CRITICAL,
     SETUP,
     WARNING,
@@ -22,9 +23,8 @@ from petcd.api.doctor.findings import (
     names,
     unchecked,
 )
-from petcd.api.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, has_room_for_copy, volumes_of
-from petcd.api.doctor.texts import BACKUP_PROBLEMS, FINDINGS
-from petcd.base.go_text.units import format_duration, format_size
+from petcd.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, has_room_for_copy, volumes_of
+from petcd.doctor.texts import BACKUP_PROBLEMS, FINDINGS
 from petcd.storage.disk_space import reserve_bytes
 from petcd.wire.doctor import CertificateExpiry, ConditionFacts, MemberFacts, Volume
 from petcd.wire.maintenance import AlarmType

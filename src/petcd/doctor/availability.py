@@ -4,8 +4,11 @@ from collections import Counter
 from collections.abc import Iterator
 from itertools import combinations, permutations
 
-from petcd.api.doctor.copies import Copies, has_data
-from petcd.api.doctor.findings import (
+from petcd.base.data_faults import Fault
+from petcd.base.go_text.units import SECOND, format_duration
+from petcd.base.reasons import DOES_NOT_RESPOND, NO_DONOR_RESPONDS, NO_PEER_RESPONDS, TIMED_OUT
+from petcd.doctor.copies import Copies, has_data
+from petcd.doctor.findings import (
     CODES,
     CRITICAL,
     SETUP,
@@ -17,7 +20,7 @@ from petcd.api.doctor.findings import (
     names,
     unchecked,
 )
-from petcd.api.doctor.survey import (
+from petcd.doctor.survey import (
     FAILING,
     NO_LEADER,
     NOT_STARTED,
@@ -27,9 +30,6 @@ from petcd.api.doctor.survey import (
     Survey,
     Surveyed,
 )
-from petcd.base.data_faults import Fault
-from petcd.base.go_text.units import SECOND, format_duration
-from petcd.base.reasons import DOES_NOT_RESPOND, NO_DONOR_RESPONDS, NO_PEER_RESPONDS, TIMED_OUT
 from petcd.wire.doctor import CRASHED, SHUT_DOWN
 
 _STOPS = {

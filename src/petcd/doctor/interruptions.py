@@ -7,9 +7,9 @@ voters must still include a majority. `petcd apply` checks the quorum itself bef
 The exception is a cluster that serves the wrong history, whose quorum the advice is meant to end.
 """
 
-from petcd.api.doctor.findings import Found
-from petcd.api.doctor.steps import KEEP_RUNNING, RESTART, STOP, Fallback
-from petcd.api.doctor.survey import NO_LEADER, WAITING, Survey, Surveyed
+from petcd.doctor.findings import Found
+from petcd.doctor.steps import KEEP_RUNNING, RESTART, STOP, Fallback
+from petcd.doctor.survey import NO_LEADER, WAITING, Survey, Surveyed
 from petcd.wire.doctor import Step
 
 

@@ -6,7 +6,7 @@ in a safe order. It keeps an edit that was made on a host, so that case becomes 
 
 from collections.abc import Sequence
 
-from petcd.api.doctor.steps import APPLY, EDIT, KEEP_RUNNING, RESTART, Fallback
+from petcd.doctor.steps import APPLY, EDIT, KEEP_RUNNING, RESTART, Fallback
 from petcd.wire.doctor import Step
 
 CORRECTED_ON_HOST = "you have corrected the settings on the host itself"

@@ -8,13 +8,13 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-from petcd.api.doctor.copies import has_data
-from petcd.api.doctor.findings import (
+from petcd.doctor.copies import has_data
+from petcd.doctor.findings import (
     Options,
 )
-from petcd.api.doctor.hosts import read_hosts
-from petcd.api.doctor.report import report_of
-from petcd.api.doctor.survey import (
+from petcd.doctor.hosts import read_hosts
+from petcd.doctor.report import report_of
+from petcd.doctor.survey import (
     HEALTHY,
     LAGGING,
     NO_LEADER,

@@ -16,9 +16,9 @@ from doctor_surveys import (
     with_backup,
 )
 
-from petcd.api.doctor.findings import Options
-from petcd.api.doctor.report import report_of
-from petcd.api.doctor.survey import Survey
+from petcd.doctor.findings import Options
+from petcd.doctor.report import report_of
+from petcd.doctor.survey import Survey
 from petcd.wire import doctor as d
 
 

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from shlex import quote
 
-from petcd.api.doctor.copies import Copies
-from petcd.api.doctor.findings import Found, Options
-from petcd.api.doctor.steps import SLOW_ETCDCTL, on
-from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.doctor.copies import Copies
+from petcd.doctor.findings import Found, Options
+from petcd.doctor.steps import SLOW_ETCDCTL, on
+from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import Step
 from petcd.wire.maintenance import AlarmType
 

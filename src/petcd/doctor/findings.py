@@ -4,9 +4,9 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from petcd.api.doctor.survey import Surveyed
-from petcd.api.doctor.texts import CONDITION, FINDINGS, REASONS
 from petcd.base.data_faults import Fault
+from petcd.doctor.survey import Surveyed
+from petcd.doctor.texts import CONDITION, FINDINGS, REASONS
 from petcd.wire.doctor import Unchecked
 
 WARNING, CRITICAL = "warning", "critical"

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from petcd.api.doctor.hosts import describe_unit, differences, read_script
+from petcd.doctor.hosts import describe_unit, differences, read_script
 from testkit.polling import wait_until
 
 SETUP_SCRIPT = read_script("host_setup.sh")

@@ -18,9 +18,9 @@ from datetime import datetime
 from pathlib import Path
 from subprocess import PIPE, Popen, TimeoutExpired
 
-from petcd.api.doctor.survey import Survey
 from petcd.base.go_text.redaction import redact_urls
 from petcd.base.process_trees import kill_tree
+from petcd.doctor.survey import Survey
 
 TIMEOUT_S = 40  # An overloaded host is slow, and its output shows the cause.
 LINES_MAX = 4

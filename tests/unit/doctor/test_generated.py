@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 from generated_surveys import Drawn, draw
 
-from petcd.api.doctor.report import report_of
+from petcd.doctor.report import report_of
 from petcd.wire.doctor import DoctorResponse, Step
 
 Cases = list[tuple[int, Drawn, DoctorResponse]]

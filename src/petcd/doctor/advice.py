@@ -12,10 +12,12 @@ Invariants:
 from collections.abc import Callable, Sequence
 from shlex import quote
 
-from petcd.api.doctor.fallbacks import learners_to_promote
-from petcd.api.doctor.findings import Found
-from petcd.api.doctor.situation import Situation
-from petcd.api.doctor.steps import (
+from petcd.base.data_faults import CRASHES_FILE, REPAIRS_FILE
+from petcd.base.reasons import WAITS_FOR_VOLUME
+from petcd.doctor.fallbacks import learners_to_promote
+from petcd.doctor.findings import Found
+from petcd.doctor.situation import Situation
+from petcd.doctor.steps import (
     APPLY,
     KERNEL_LOG,
     LISTENERS,
@@ -30,9 +32,7 @@ from petcd.api.doctor.steps import (
     set_join,
     setting,
 )
-from petcd.api.doctor.survey import Surveyed, has_room_for_copy
-from petcd.base.data_faults import CRASHES_FILE, REPAIRS_FILE
-from petcd.base.reasons import WAITS_FOR_VOLUME
+from petcd.doctor.survey import Surveyed, has_room_for_copy
 from petcd.wire.doctor import Step
 
 

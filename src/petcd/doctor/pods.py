@@ -8,8 +8,8 @@ import re
 from collections.abc import Sequence
 from shlex import quote
 
-from petcd.api.doctor.steps import CONFIG_FILE, EDIT, KEEP_RUNNING, LOG, RESTART, STOP, Fallback
-from petcd.api.doctor.survey import Survey, Surveyed
+from petcd.doctor.steps import CONFIG_FILE, EDIT, KEEP_RUNNING, LOG, RESTART, STOP, Fallback
+from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import Step
 
 _CHART_URL = re.compile(

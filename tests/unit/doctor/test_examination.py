@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from petcd_commands import run_petcd
 
-from petcd.api.doctor import examination, pages
-from petcd.api.doctor.checks import CHECKS
-from petcd.api.doctor.findings import Options
-from petcd.api.doctor.survey import KeyHash, Probe, Survey, Surveyed
-from petcd.api.doctor.texts import FINDINGS
 from petcd.cli import doctor as command
+from petcd.doctor import examination, pages
+from petcd.doctor.checks import CHECKS
+from petcd.doctor.findings import Options
+from petcd.doctor.survey import KeyHash, Probe, Survey, Surveyed
+from petcd.doctor.texts import FINDINGS
 from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire.cluster import Member
 from petcd.wire.doctor import (
@@ -30,7 +30,7 @@ from petcd.wire.doctor import (
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
 
-ROOT = Path(__file__).resolve().parents[4]
+ROOT = Path(__file__).resolve().parents[3]
 Hashes = Callable[[int, int], KeyHash | None]
 
 

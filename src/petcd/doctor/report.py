@@ -3,11 +3,12 @@
 from collections.abc import Iterable, Iterator
 from itertools import permutations
 
-from petcd.api.doctor.advice import commands_for
-from petcd.api.doctor.causes import Group, by_cause
-from petcd.api.doctor.checks import CHECKS
-from petcd.api.doctor.fallbacks import fallback_for
-from petcd.api.doctor.findings import (
+from petcd.base.member_names import with_names
+from petcd.doctor.advice import commands_for
+from petcd.doctor.causes import Group, by_cause
+from petcd.doctor.checks import CHECKS
+from petcd.doctor.fallbacks import fallback_for
+from petcd.doctor.findings import (
     CONSEQUENCE,
     CRITICAL,
     INCIDENT,
@@ -18,19 +19,18 @@ from petcd.api.doctor.findings import (
     gaps,
     unchecked,
 )
-from petcd.api.doctor.installed import for_installed_hosts
-from petcd.api.doctor.interruptions import Interruptions
-from petcd.api.doctor.pods import for_pods
-from petcd.api.doctor.repetition import merge_groups, remove_repeated_evidence
-from petcd.api.doctor.situation import Situation
-from petcd.api.doctor.survey import (
+from petcd.doctor.installed import for_installed_hosts
+from petcd.doctor.interruptions import Interruptions
+from petcd.doctor.pods import for_pods
+from petcd.doctor.repetition import merge_groups, remove_repeated_evidence
+from petcd.doctor.situation import Situation
+from petcd.doctor.survey import (
     HEALTHY,
     UNKNOWN,
     Survey,
     Surveyed,
     volumes_of,
 )
-from petcd.base.member_names import with_names
 from petcd.wire.cluster import Member
 from petcd.wire.doctor import (
     DoctorResponse,

@@ -8,8 +8,8 @@ Invariants:
 
 from collections.abc import Hashable
 
-from petcd.api.doctor.causes import Group
-from petcd.api.doctor.findings import CRITICAL, Found
+from petcd.doctor.causes import Group
+from petcd.doctor.findings import CRITICAL, Found
 
 _SAME_IF_EQUAL: dict[str, tuple[str, ...]] = {
     "alarm_nospace": (),
