@@ -10,11 +10,11 @@ import time
 from collections.abc import Callable
 
 from faults.incidents.site import Json, Site
-from petcd.base.data_faults import CRASHES_FILE
-from petcd.doctor.installed import CORRECTED_ON_HOST
-from petcd.doctor.steps import START
 
 PATIENCE_S = 20.0
+CRASHES_FILE = "member/crashes"
+CORRECTED_ON_HOST = "corrected the settings on the host"
+START = "systemctl start --no-block etcd"
 _NOT_FOLLOWED = ("setup", "consequence")  # A consequence repeats the advice of its cause.
 
 

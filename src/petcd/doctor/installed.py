@@ -9,20 +9,20 @@ from collections.abc import Sequence
 from petcd.doctor.steps import APPLY, EDIT, KEEP_RUNNING, RESTART, Fallback
 from petcd.wire.doctor import Step
 
-CORRECTED_ON_HOST = "you have corrected the settings on the host itself"
+_CORRECTED_ON_HOST = "you have corrected the settings on the host itself"
 _APPLY_SETTINGS = f"{APPLY}; correct a wrong value first, with petcd init --set"
 
 
 def for_installed_hosts(commands: list[Step], fallback: Fallback) -> tuple[list[Step], Fallback]:
     """Return the advice without the steps that edit a setting on a host and restart its member."""
     if _edits(fallback.steps) and (restarts := _restarts(fallback.steps)):
-        fallback = Fallback(f"{fallback.condition}, and {CORRECTED_ON_HOST}", restarts)
+        fallback = Fallback(f"{fallback.condition}, and {_CORRECTED_ON_HOST}", restarts)
     edits, restarts = _edits(commands), _restarts(commands)
     if not edits:
         return commands, fallback
     others = [step for step in commands if step not in edits + restarts]
     if restarts:
-        fallback = Fallback(f"If {CORRECTED_ON_HOST}", restarts)
+        fallback = Fallback(f"If {_CORRECTED_ON_HOST}", restarts)
         others = [step for step in others if step.command != KEEP_RUNNING]
     elif any(step.command == KEEP_RUNNING for step in others):
         return others, fallback
