@@ -4,3 +4,4 @@ from petcd.tools.pyinstaller import PACKAGE, hidden_imports
 
 hiddenimports = hidden_imports(PACKAGE)
 datas = [(str(PACKAGE / "api/console/web"), "petcd/api/console/web")]
+datas += [(str(script), "petcd/doctor") for script in PACKAGE.glob("doctor/*.sh")]
