@@ -31,6 +31,7 @@ class Follower:
         self._site, self._undo = site, undo
         self._tried: set[tuple[str, str]] = set()
         self._acted_s = time.monotonic()
+        self._has_corrected_host = False
         self._previous: set[tuple[str, str]] = set()
 
     def follow(self, report: Json) -> None:
@@ -38,14 +39,13 @@ class Follower:
         findings = {_key(finding): finding for finding in report["findings"]}
         for key, finding in findings.items():
             if is_undone := self._undo(finding):
+                self._has_corrected_host = True
                 self._acted_s = time.monotonic()
             if is_undone or (key not in self._tried and finding["kind"] not in _NOT_FOLLOWED):
                 self._tried.add(key)
                 self._previous.discard(key)
-                for step in finding["commands"]:
+                for step in self._first_steps(finding):
                     self._run(step)
-            if is_undone and CORRECTED_ON_HOST in (finding.get("fallback_if") or ""):
-                all(map(self._run, finding["fallback"]))
         lasting = [each for key, each in findings.items() if key in self._previous]
         self._previous = {key for key, each in findings.items() if each["fallback"]}
         idle_s = time.monotonic() - self._acted_s
@@ -54,6 +54,11 @@ class Follower:
             all(map(self._run, last["fallback"]))
         elif idle_s > 2 * PATIENCE_S:
             self._tried.clear()
+
+    def _first_steps(self, finding: Json) -> list[Json]:
+        if self._has_corrected_host and CORRECTED_ON_HOST in (finding.get("fallback_if") or ""):
+            return list(finding["fallback"])
+        return list(finding["commands"])
 
     def _run(self, step: Json) -> bool:
         print(f"  {step['host']}$ {step['command']}")
