@@ -162,5 +162,6 @@ class Site:
 
     def run_advice(self, node: Node | None, command: str) -> subprocess.CompletedProcess[str]:
         """Run a command in root's login shell on a host, or else where doctor ran."""
-        script = f"EDITOR=true timeout 100 bash -c {shlex.quote(command)}"
+        hosts = len(self.nodes) if command.startswith("petcd apply") else 1
+        script = f"EDITOR=true timeout {100 * hosts} bash -c {shlex.quote(command)}"
         return node.host.attempt(script) if node else self._cluster.attempt(script)

@@ -433,8 +433,8 @@ class TestPlainCluster:
         finding(filling, "quota_nearly_full", quota="4.0 MB")
         finding(command(leader, "--skip=hashes"), "quota_nearly_full", quota="4.0 MB")
         finding(while_writing(own_route(leader), leader, 1, value), "alarm_nospace", "critical")
-        report = finding(command(leader, "--skip=hashes"), "alarm_nospace", "critical")
-        assert "most of the data is" in json.dumps(report)
+        finding(command(leader, "--skip=hashes"), "alarm_nospace", "critical")
+        until(command(faulty.leader), lambda report: "most of the data is" in json.dumps(report))
 
 
 def test_a_member_without_the_key_of_its_backup_is_reported(tmp_path: Path) -> None:

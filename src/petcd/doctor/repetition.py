@@ -6,6 +6,7 @@ Invariants:
 * Causes whose fallback replaces a member's data are never merged. Each needs its own decision.
 """
 
+import re
 from collections.abc import Hashable
 
 from petcd.doctor.causes import Group
@@ -63,10 +64,14 @@ def _identity(found: Found) -> Hashable:
         day = params["date"].split()[0]
         return code, params["use"], day, *found.details
     if code == "member_tls_failed":
-        return code, found.member.error.removeprefix(f"{found.member.client_url}: ")
+        return code, _without_url(params["reason"])
     if found.is_condition:
         return code, params["message"], params["advice"], params.get("path"), *found.details
     return found
+
+
+def _without_url(error: str) -> str:
+    return re.sub(r"^\w+://\S+: ", "", error)
 
 
 def _combine(kept: Found, other: Found) -> Found:
@@ -86,7 +91,7 @@ def remove_repeated_evidence(groups: list[Group]) -> None:
         for found in group.findings:
             if reason := found.params.get("reason"):
                 found.params["reason"] = _without_quotations(reason, shown)
-                shown.append(reason)
+                shown += [reason, _without_url(reason)]
             details, found.details = found.details, []
             for text in details:
                 if not any(text in earlier for earlier in shown):

@@ -59,3 +59,9 @@ def test_the_journal_does_not_repeat_an_exit_notice() -> None:
     witness.state.peers[2].exit_fault, witness.state.peers[2].exit_error = "other", error
     victim.unit = f"its last run ended with: {error}"
     assert incidents(witness, up(2), victim)[0].problem.count(error) == 1
+
+
+def test_an_error_is_shown_once_although_the_urls_differ() -> None:
+    error = "x509: certificate has expired"
+    found = incidents(up(1), *(down(n, f"https://m{n}:2379: {error}") for n in (2, 3)))
+    assert "".join(each.problem for each in found).count(error) == 1
