@@ -1,8 +1,11 @@
 """`petcd console`: serves a local web console for any petcd or etcd cluster."""
 
+from cryptography import x509
+
 from petcd.api.console.standalone import DIAL_TIMEOUT_S, Standalone
 from petcd.base.go_text.numbers import is_digits
 from petcd.base.guards import STRICT
+from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
@@ -12,6 +15,7 @@ from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.errors import InvalidArgument
 from petcd.client.settings import DEFAULT_ENDPOINT, Tls, client_tls, endpoints_of
 from petcd.server.observability.log import Logger
+from petcd.tools.cluster_files.authority import common_name
 
 
 def run(session: Session) -> None:
@@ -26,6 +30,13 @@ def run(session: Session) -> None:
     def announce() -> None:
         session.console.line(f"Open {console.address}")
         session.console.flush()
+        if console.user:
+            session.console.error_line(
+                f"This URL has the permissions of the certificate of {escaped(console.user)}. "
+                "Keep it private, and paste it into the browser's address bar."
+            )
+        elif console.common_name:
+            session.warn("--listen-addr is not a loopback address, so users need their passwords")
 
     try:
         serve(console, _log(), announce)
@@ -41,8 +52,10 @@ def console_of(session: Session) -> Standalone:
     fails.
     """
     flags = session.flags
+    # A blank flag is reset below, but must not select the installed member's root certificate.
     for name in ("endpoints", "cacert", "cert", "key"):
         if not flags.get(name):
+            session.may_use_installed &= name not in flags.given
             flags.unset(name)
     # The flag --insecure-skip-tls-verify implies TLS for endpoints without a scheme. Setting only
     # ETCDCTL_INSECURE_SKIP_TLS_VERIFY does not imply TLS, here or in etcdctl.
@@ -75,7 +88,14 @@ def console_of(session: Session) -> Standalone:
         log=_log(),
         is_read_only=flags.boolean("read-only"),
         dial_timeout_s=flags.seconds("dial-timeout") or DIAL_TIMEOUT_S,
+        common_name=_common_name(flags.string("cert")) if tls.cert else None,
     )
+
+
+def _common_name(path: str) -> str:
+    """Return the common name of the first certificate in a PEM file, or "" if it has none."""
+    with open(path, "rb") as file:
+        return common_name(x509.load_pem_x509_certificate(file.read()).subject)
 
 
 def _log() -> Logger:
@@ -87,7 +107,8 @@ CONSOLE = Command(
     run,
     """
 Serves a web console on this machine for browsing and editing a petcd or etcd cluster, and prints
-the URL to open. If authentication is enabled, log in on the page. Press Ctrl-C to stop.
+the URL to open. The page has the permissions of the client certificate, or of the user who logs in
+there. Press Ctrl-C to stop.
 
 petcd members also serve the console themselves, at /console.""",
     (

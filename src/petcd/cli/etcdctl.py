@@ -2,8 +2,8 @@
 
 `ETCDCTL_API` selects the v2 commands (`ctl2`) or the v3 commands (`ctl`). If the variable is not
 set, v3 is used, unless the command, the first flag, or a flag of `get` or `watch` exists only in
-v2. `ctl.exits` lists the v3 exit codes. Keep this module and its imports small, because they add to
-the startup time of every invocation.
+v2, or the command is `member add NAME URL`. `ctl.exits` lists the v3 exit codes. Keep this module
+and its imports small, because they add to the startup time of every invocation.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ FLAGS_ONLY_IN_SET_2 = frozenset(
 )
 """Global flags that exist only in the v2 API, as in `etcdctl -o extended get /key`."""
 READ_FLAGS_ONLY_IN_SET_2 = frozenset(
-    ("recursive", "r", "forever", "f", "after-index", "sort", "quorum", "q")
+    ("recursive", "r", "forever", "f", "after-index", "sort", "quorum", "q", "consistent")
 )
 """The flags of v2's `get` and `watch`, as in `etcdctl watch --recursive /`."""
 
@@ -112,14 +112,24 @@ def _means_set_2(words: Sequence[str]) -> bool:
     flags = [word.lstrip("-").partition("=")[0] if word[:1] == "-" else "" for word in words]
     in_front = not FLAGS_ONLY_IN_SET_2.isdisjoint(flags[:1])
     has_read_flag = not READ_FLAGS_ONLY_IN_SET_2.isdisjoint(flags)
-    if ONLY_IN_SET_2.isdisjoint(words) and not in_front and not has_read_flag:
+    adds_member = _ends_in_member_add(words)
+    if ONLY_IN_SET_2.isdisjoint(words) and not (in_front or has_read_flag or adds_member):
         return False
     from petcd.cli.ctl2.program import command_words, uses_only_own_flags
 
     name, *rest = command_words(words) or [""]
-    if name in ONLY_IN_SET_2 or (in_front and name):
+    if name in ONLY_IN_SET_2 or (in_front and name) or (adds_member and len(rest) == 3):
         return True
     return has_read_flag and name in ("get", "watch") and uses_only_own_flags(name, rest)
+
+
+def _ends_in_member_add(words: Sequence[str]) -> bool:
+    """Return whether the last words are `member add NAME URL`, which v3 rejects."""
+    return (
+        list(words[-4:-2]) == ["member", "add"]
+        and not words[-2].startswith("-")
+        and words[-1].startswith(("http://", "https://"))
+    )
 
 
 def run_command(root: Group, words: Sequence[str], env: Mapping[str, str], console: Console) -> int:

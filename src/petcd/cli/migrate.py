@@ -98,7 +98,7 @@ def _connection_step(session: Session) -> Iterator[Step]:
     values["user"] = session.credentials.user if session.credentials else ""
     values["insecure-skip-tls-verify"] = "true" * session.flags.boolean("insecure-skip-tls-verify")
     commands = [f"export {variable_of(k)}={shlex.quote(v)}" for k, v in values.items() if v]
-    if variable_of("endpoints") in session.env:  # etcdctl rejects a flag that is also a variable
+    if variable_of("endpoints") in session.env:  # etcd's etcdctl rejects it next to the flag
         commands.append(f"unset {variable_of('endpoints')}")
     if commands:
         prompt = " etcdctl prompts for the password unless ETCDCTL_PASSWORD is set."

@@ -172,5 +172,6 @@ ROOT = Group(
     """
 The options below apply to the commands that connect to a cluster. Each can
 also be set with etcdctl's environment variable, such as ETCDCTL_ENDPOINTS
-for --endpoints. A flag overrides its variable.""",
+for --endpoints. A flag overrides its variable. Without connection settings,
+the commands use the member that is installed on this host.""",
 )

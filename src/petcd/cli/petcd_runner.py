@@ -5,7 +5,7 @@ must behave exactly like the Go etcdctl. The `petcd` subcommands need not, and d
 in four ways:
 
 * An unknown subcommand is always an error, even inside a group such as `petcd queue`.
-* A flag overrides its environment variable. etcdctl fails if both are set.
+* Without connection settings, they use the member that is installed on this host.
 * A mistake in a TLS flag is an error if the connection would be unprotected. etcdctl only warns.
 * A failure prints only `Error: <message>`, without the help text or JSON log lines. The message
   of a connection error names the endpoint and the cause.
@@ -33,6 +33,7 @@ from petcd.cli.framework.commands import (
     find_strictly,
 )
 from petcd.cli.framework.flags import HELP, Flag, FlagError, FlagSet
+from petcd.cli.installed_connection import use_installed_member
 from petcd.cli.petcd_commands import ROOT
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import ClientError, DeadlineExceeded, Unavailable
@@ -44,8 +45,7 @@ INTERRUPTED: Final = 130
 
 
 class PetcdSession(Session):
-    """The session of a `petcd` subcommand. Unlike in etcdctl, a flag overrides its environment
-    variable, and failed request attempts are not logged."""
+    """The session of a `petcd` subcommand. Unlike in etcdctl, failed attempts are not logged."""
 
     MISTAKE_CODE = UsageError.EXIT_CODE
 
@@ -71,10 +71,12 @@ class PetcdSession(Session):
 
     def read_variables(self, known_variables: Sequence[str]) -> None:
         """Set the connection flags that are not on the command line from their `ETCDCTL_*`
-        environment variables."""
+        environment variables, or else from the installed member."""
         known = [*known_variables, *(environment.variable_of(flag.name) for flag in ETCDCTL.flags)]
         for warning in environment.apply_as_defaults(self.flags, self.inherited, self.env, known):
             self.warn(warning)
+        if self.may_use_installed:
+            use_installed_member(self)
 
 
 def run(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:

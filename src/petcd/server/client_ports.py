@@ -111,7 +111,7 @@ class ClientPorts:
     def serve(self, services: ClientServices) -> None:
         """Serve all requests from now on, starting with the requests that have waited."""
         listener, endpoints = self.listener, self.endpoints
-        for method in services.router.methods():
+        for method in services.grpc_methods:
             listener.router.add(method)
         listener.serve_http2()
         for request, respond in endpoints.serve_clients(

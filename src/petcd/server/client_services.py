@@ -133,6 +133,7 @@ class ClientServices:
         pages = OriginPolicy(origins=config.pages.origins, hosts=config.pages.hosts)
         plain = None if gateway is None else PlainMode(gateway, self.router, pages, engine.tasks)
         self.json = None if plain is None else plain.handle
+        self.grpc_methods = self.router.methods()
         self.console = self._console(doctor) if gateway is not None and config.console else None
 
     def close(self, reason: str) -> None:
@@ -196,8 +197,10 @@ class ClientServices:
             Samples=samples.show,
             AuditLog=AuditPage(host, None if self._audit is None else self._audit.read).show,
         )
+        router = intercepted(router, self._interceptors)
+        self.grpc_methods += [m for m in router.methods() if m.path in rpcs.CONSOLE_OVER_GRPC]
         return ConsoleRoutes(
-            intercepted(router, self._interceptors),
+            router,
             asyncio.get_running_loop(),
             transport_limits(config).max_message_bytes,
             OriginPolicy(hosts=config.pages.hosts),

@@ -88,7 +88,8 @@ class AuditLogRequest(Message):
 
     ``user``, ``key`` and ``call`` are substring filters; an empty filter matches every line.
     ``before`` is a byte offset in the audit log file, and only lines that start before it are
-    returned (0 means the end of the file). ``is_refused`` selects only failed calls.
+    returned (0 means the end of the file). ``is_refused`` selects only failed calls. ``member_id``
+    tells `petcd console` whose log to read (0 means any member).
     """
 
     before: int = field(1, INT64)
@@ -97,6 +98,7 @@ class AuditLogRequest(Message):
     key: str = field(4, STRING)
     call: str = field(5, STRING)
     is_refused: bool = field(6, BOOL)
+    member_id: int = field(7, UINT64)
 
 
 class AuditLogResponse(Message):
@@ -106,7 +108,7 @@ class AuditLogResponse(Message):
     the next page, or 0 if this page reaches the start of the file. ``place`` is "file" if the log
     is written to a file that can be read. Otherwise ``place`` says why there are no lines: "off" if
     audit logging is disabled, "stdout" if the log goes to standard output, or "elsewhere" if the
-    console is served by `petcd console` instead of by a member.
+    member does not serve its log to `petcd console`.
     """
 
     header: ResponseHeader | None = field(1, ResponseHeader)

@@ -287,9 +287,9 @@ USAGE: Final = _service(
     Top=(usage.TopRequest, usage.TopResponse,
         UNARY, READ, USER, LIMITED, REJECTED, AUDITED, VOTER, NORMAL, []),
 )  # fmt: skip
-# gRPC clients cannot call these methods. Open consoles poll the unaudited ones. MoveLeader also
-# works on a follower. Only `petcd console` serves Defragment, because a member cannot call another
-# member on behalf of a user.
+# gRPC clients can call only `CONSOLE_OVER_GRPC`. Open consoles poll the unaudited methods.
+# MoveLeader also works on a follower. Only `petcd console` serves Defragment, because a member
+# cannot call another member on behalf of a user.
 CONSOLE: Final = _service(
     "petcd.Console",
     Children=(console.ChildrenRequest, console.ChildrenResponse,
@@ -311,3 +311,5 @@ CONSOLE: Final = _service(
     AuditLog=(console.AuditLogRequest, console.AuditLogResponse,
         UNARY, READ, ROOT, LIMITED, REJECTED, AUDITED, ANY, NORMAL, ["/console/api/audit-log"]),
 )  # fmt: skip
+CONSOLE_OVER_GRPC: Final = (CONSOLE["Samples"].path, CONSOLE["AuditLog"].path)
+"""`petcd console` calls these, because a certificate identifies no user on a JSON route."""

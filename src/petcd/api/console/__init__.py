@@ -9,9 +9,11 @@
     samples       keeps the last hour of a member's rates, latencies and sizes
     routes        the HTTP routes under /console
     forwarding    forwards console and v3 requests to a remote cluster, for `petcd console`
+    local_users   finds the user of this machine who opened a connection
     standalone    the server of `petcd console`
 
 The page uses the v3 JSON API like any other client. The server also offers a few console-only
 methods, for tasks that would otherwise take thousands of v3 requests or be impossible in a browser.
-Every request from the page is limited to the permissions of the logged-in user.
+Every request from the page is limited to the permissions of the logged-in user, or of the
+certificate of `petcd console`.
 """

@@ -3,7 +3,8 @@
 These are the v3 calls that arrive through the JSON gateway, and the console-only methods, such as
 key search. All calls go to the same member for as long as that member responds, so users see their
 own writes. The console-only methods are not part of the v3 API and etcd members do not have them,
-so this module implements them with standard v3 calls, mostly sequences of Range requests.
+so this module implements them with standard v3 calls, mostly sequences of Range requests. Only the
+charts and the audit log need a petcd member.
 """
 
 from __future__ import annotations
@@ -48,6 +49,8 @@ from petcd.wire.maintenance import (
 )
 from petcd.wire.usage import TOP, USAGE, UsageRequest, UsageResponse
 
+SAMPLES: Final = rpcs.CONSOLE["Samples"].path
+AUDIT_LOG: Final = rpcs.CONSOLE["AuditLog"].path
 STATUS_TIMEOUT_S: Final = 4.0
 """How long a member has to accept a connection and return its status. This is slightly longer than
 the console's dial timeout (`standalone.DIAL_TIMEOUT_S`)."""
@@ -70,7 +73,7 @@ def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding], tasks:
             router.add(Method(rpc.path, rpc.kind, partial(pass_on, forwarding, rpc.path)))
     read = partial(forward, RANGE)
     statuses = partial(_query_statuses, each, tasks)
-    router.serve(rpcs.CONSOLE, Top=partial(forward, TOP))
+    router.serve(rpcs.CONSOLE, Top=partial(forward, TOP), Samples=partial(forward, SAMPLES))
     serve_unary(
         router, tasks, rpcs.USAGE, status=error_status, Usage=partial(remote_usage, forward)
     )
@@ -81,7 +84,7 @@ def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding], tasks:
         status=error_status,
         Children=partial(_read_all, read, children),
         Search=partial(_read_all, read, search),
-        AuditLog=_has_no_audit_log,
+        AuditLog=partial(_read_audit_log, forwarding, statuses),
         Members=partial(_show_members, statuses),
         MoveLeader=partial(_move_leader, statuses),
         Defragment=partial(_defragment, statuses),
@@ -89,13 +92,18 @@ def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding], tasks:
     return router
 
 
-async def _has_no_audit_log(call: Any, _: AuditLogRequest) -> AuditLogResponse:
-    """Report that the audit log is unavailable here.
-
-    The audit log can be viewed only in the console that a member serves itself, not through `petcd
-    console`.
-    """
-    return AuditLogResponse(place="elsewhere")
+async def _read_audit_log(
+    forwarder: GrpcForwarding, statuses: QueryStatuses, call: Any, wanted: AuditLogRequest
+) -> AuditLogResponse:
+    if wanted.member_id:
+        forwarder = _forwarder_of(wanted.member_id, await statuses(call))
+    try:
+        body = await inner_call(call, partial(_pass_on, forwarder, AUDIT_LOG), wanted)
+    except CallError as error:
+        if error.code != UNIMPLEMENTED:
+            raise
+        return AuditLogResponse(place="elsewhere")
+    return AuditLogResponse.decode(body)
 
 
 async def _read_all(
@@ -143,10 +151,15 @@ async def _move_leader(
 async def _defragment(
     statuses: QueryStatuses, call: Any, wanted: DefragmentMemberRequest
 ) -> DefragmentResponse:
-    for forwarder, status in await statuses(call):
-        if status.header is not None and status.header.member_id == wanted.ID:
-            await inner_call(call, partial(_pass_on, forwarder, DEFRAGMENT), DefragmentRequest())
-            return DefragmentResponse()
+    forwarder = _forwarder_of(wanted.ID, await statuses(call))
+    await inner_call(call, partial(_pass_on, forwarder, DEFRAGMENT), DefragmentRequest())
+    return DefragmentResponse()
+
+
+def _forwarder_of(member_id: int, statuses: Statuses) -> GrpcForwarding:
+    for forwarder, status in statuses:
+        if status.header is not None and status.header.member_id == member_id:
+            return forwarder
     raise CallError(UNAVAILABLE, "the member does not respond or is not listed in --endpoints")
 
 

@@ -1,20 +1,27 @@
 """The server of `petcd console`: serves the web console locally and forwards requests to members.
 
-If a client certificate is configured, this server presents it to the members, so anyone who can use
-this server gets that certificate's permissions. Requests to this server therefore need an access
-key, which is generated at startup and included in the URL that the command prints. Other users of
-the machine and pages from other sites do not know the access key. The access key is in the URL
-fragment, which browsers do not send, so it does not appear in request logs. If the cluster requires
-a password, the user logs in on the console's web page.
+With a client certificate, a server on a loopback address acts as the certificate's user, until
+someone logs in on the page. These checks keep those permissions with the user who started it:
+
+* A request needs the access key, which is new at each start. The key is in the fragment of the
+  printed URL, which browsers do not send. The page keeps it in the tab's storage and sends it in a
+  header. A cookie would also go to every other port of this host.
+* Other web pages lack the key, and their origin is rejected. So is a rebound DNS name.
+* The command starts no browser, because other users can read a process's arguments. A click on the
+  URL can expose the key in that way, so on Linux other users are rejected even with the key.
+
+On any other address, the key crosses the network unencrypted. Requests are then marked as
+forwarded, so that the members take the user only from a login.
 """
 
 from __future__ import annotations
 
 import asyncio
 import hmac
+import json
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing
 from ipaddress import ip_address
 from typing import Any, Final, NoReturn
@@ -23,24 +30,26 @@ from urllib.parse import urlsplit
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S, Examinations
 from petcd.api.console.files import PROTECTION
 from petcd.api.console.forwarding import forwarded
+from petcd.api.console.local_users import own_users, socket_owner
 from petcd.api.console.routes import PREFIX, ConsoleRoutes
 from petcd.api.doctor.client_source import ClientSource, Timeouts
 from petcd.api.doctor.examination import examine
 from petcd.api.doctor.findings import Options
 from petcd.api.interceptors import intercepted
-from petcd.api.json_gateway.calls import json_bytes_max
+from petcd.api.json_gateway.calls import BY_GATEWAY, json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.api.json_gateway.plain_mode import PlainMode
 from petcd.api.json_gateway.responses import JSON, error_body, send_status
 from petcd.api.tasks import Tasks
-from petcd.client.endpoint import Endpoint
+from petcd.client.endpoint import Endpoint, split_host_port
 from petcd.client.tls import ClientTls
-from petcd.proxy.grpc.forwarding import GrpcForwarding, metadata_of
+from petcd.proxy.grpc.forwarding import PROXIED, GrpcForwarding, metadata_of
 from petcd.proxy.log import Log
 from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.grpc_status import PERMISSION_DENIED
+from petcd.transport.hpack import Field
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
@@ -58,12 +67,18 @@ DIAL_TIMEOUT_S: Final = 3.0
 FAILURE_WAIT_S: Final = 1.0
 STOP_GRACE_S: Final = 0.2
 NO_KEY: Final = "the access key is missing or wrong; open the URL that petcd console printed"
+OTHER_USER: Final = "another user of this machine started this console; run petcd console yourself"
+IDENTITY_PATH: Final = PREFIX + "/api/identity"
+_WITHOUT_CERTIFICATE: Final = (PROXIED[0], b"authorization", b"token")
 AUTH_CACHE_S: Final = 10.0
 """etcd appends a Raft entry for each AuthStatus request, so the response is cached."""
 
 
 class Standalone:
-    """A console server that listens on one address. Call `start` and `stop` once each."""
+    """A console server that listens on one address. Call `start` and `stop` once each.
+
+    `common_name` is that of the client certificate in `tls`, or None without a certificate.
+    """
 
     def __init__(
         self,
@@ -75,7 +90,12 @@ class Standalone:
         log: Log,
         is_read_only: bool = False,
         dial_timeout_s: float = DIAL_TIMEOUT_S,
+        common_name: str | None = None,
     ) -> None:
+        self.common_name = common_name
+        self.user = ""
+        """After `start`, the user of the requests without a login."""
+        self._local_users: set[int] | None = None
         self._dial_timeout_s = dial_timeout_s
         self._is_read_only = is_read_only
         self._urls = [
@@ -102,7 +122,8 @@ class Standalone:
         each = [self._forwarding_to([url]) for url in self._urls]
         tasks = Tasks(loop, _raise)  # It runs only handlers, whose errors are never fatal.
         router = forwarded(self._forwarding_to(self._urls), each, tasks)
-        router.serve(rpcs.CONSOLE, Doctor=remote_doctor(self._endpoints, self._tls).handle)
+        doctor = remote_doctor(self._endpoints, self._tls, self._metadata_of)
+        router.serve(rpcs.CONSOLE, Doctor=doctor.handle)
         router = intercepted(router, [reading_only if self._is_read_only else None])
         self._gateway = JsonGateway(router, loop, MESSAGE_BYTES_MAX)
         pages = self._pages = OriginPolicy(hosts=(self._host,))
@@ -112,12 +133,30 @@ class Standalone:
         )
         limits = TransportLimits(max_http_body_bytes=json_bytes_max(MESSAGE_BYTES_MAX))
         self._listener = Listener(Router(), self.handle, limits)
-        _, self._port = await self._listener.start(self._host, self._port)
+        self._ip, self._port = await self._listener.start(self._host, self._port)
+        if self.common_name is not None and ip_address(self._ip).is_loopback:
+            # Browsers resolve a name themselves, perhaps to an address where another user listens.
+            self._host, self.user = self._ip, self.common_name
+            if socket_owner((self._ip, self._port), (self._ip, 0)) is not None:
+                self._local_users = own_users()
+
+    def _metadata_of(self, fields: Iterable[Field]) -> list[Field]:
+        """Return a call's metadata, without the marks that make members ignore the certificate.
+
+        The marks stay on a call with a token, so that an invalid token gains no permissions.
+        """
+        fields = list(fields)
+        marked = metadata_of(fields)
+        if not self.user or any(name in _WITHOUT_CERTIFICATE for name, _ in fields):
+            return marked
+        return [field for field in marked if field[0] not in (PROXIED[0], BY_GATEWAY)]
 
     def _forwarding_to(self, urls: Sequence[str]) -> GrpcForwarding:
         upstreams = Upstreams(FAILURE_WAIT_S, asyncio.get_running_loop().time, self._log)
         upstreams.replace(urls)
-        return GrpcForwarding(upstreams, self._connections)
+        forwarding = GrpcForwarding(upstreams, self._connections)
+        forwarding.metadata_of = self._metadata_of
+        return forwarding
 
     async def stop(self) -> None:
         """Stop serving."""
@@ -138,6 +177,10 @@ class Standalone:
             self._routes.handle(request, respond)
         elif self._pages.is_cross_origin(request) or not self._has_key(request):
             respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, NO_KEY))
+        elif self._is_from_other_user(request):
+            respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, OTHER_USER))
+        elif path == IDENTITY_PATH:
+            respond.send(200, [*PROTECTION, JSON], json.dumps({"user": self.user}).encode())
         elif path.startswith(PREFIX):
             self._routes.handle(request, respond)
         else:
@@ -145,6 +188,12 @@ class Standalone:
 
     def _has_key(self, request: HttpRequest) -> bool:
         return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
+
+    def _is_from_other_user(self, request: HttpRequest) -> bool:
+        if self._local_users is None:
+            return False
+        host, port = split_host_port(request.peer)
+        return socket_owner((host, int(port)), (self._ip, self._port)) not in self._local_users
 
     def _has_trusted_host(self, request: HttpRequest) -> bool:
         """Return whether the Host header is an IP address, localhost or the host that this server
@@ -192,10 +241,11 @@ def reading_only(method: Method) -> Method:
     return method.with_handler(lambda call: call.finish(PERMISSION_DENIED, READ_ONLY_MESSAGE))
 
 
-def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None) -> Examinations:
+def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None, convert: Callable[[Iterable[Field]], list[Field]]) -> Examinations:
     """Return the handler of the Doctor method in `petcd console`.
 
-    The method examines the cluster through the client URLs, with the token of the page's user.
+    The method examines the cluster through the client URLs, as the page's user. `convert` returns
+    the metadata for the members.
     """
     page_tls = None if tls is None else tls.with_protocol("http/1.1")
     auth: bool | None = None
@@ -214,7 +264,7 @@ def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None) -> Exami
             tls=tls,
             page_tls=page_tls,
             timeouts=Timeouts(MEMBER_TIMEOUT_S, MEMBER_TIMEOUT_S),
-            metadata=tuple(metadata_of(call.head.fields)),
+            metadata=tuple(convert(call.head.fields)),
         )
         async with aclosing(source):
             return await examine(source, options)

@@ -37,12 +37,12 @@ _AUTHORIZATION: Final = b"authorization"
 # services must then not derive the user from the connection, for example from its client
 # certificate. A browser sends its certificate with requests from any web page, so a malicious page
 # could otherwise act as the certificate's user.
-_BY_GATEWAY: Final = b"grpcgateway-accept"
+BY_GATEWAY: Final = b"grpcgateway-accept"
 
 
 def metadata_head(request: HttpRequest) -> RequestHeaders:
     """Return the gRPC metadata carried by the headers of an HTTP request."""
-    fields: list[Field] = [(_BY_GATEWAY, request.header(b"accept") or b"")]
+    fields: list[Field] = [(BY_GATEWAY, request.header(b"accept") or b"")]
     for name, value in request.headers:
         if name.startswith(_METADATA) and not name.endswith(b"-bin"):
             fields.append((name[len(_METADATA) :], value))

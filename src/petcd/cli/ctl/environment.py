@@ -3,17 +3,15 @@
 Only global flags and the flags of a command group can be set through environment variables. Flags
 that belong to a single command cannot.
 
-If a flag and its variable are both set, etcdctl exits with an error, as etcd's etcdctl does. For
-the subcommands of `petcd`, the flag overrides the variable instead. An unrecognized variable or an
-invalid value is ignored with a warning. An empty variable counts as unset. `protection` adds the
-rules for the variables of protective flags.
+A flag overrides its variable, whereas etcd's etcdctl fails if both are set. An unrecognized
+variable or an invalid value is ignored with a warning. An empty variable counts as unset.
+`protection` adds the rules for the variables of protective flags.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from petcd.cli.ctl.exits import ERROR, Ended
 from petcd.cli.framework.flags import Flag, FlagSet
 from petcd.client.log import Log
 
@@ -38,11 +36,10 @@ def apply(
     """Set the global and command-group flags in `inherited` from their `ETCDCTL_*` variables.
 
     This follows etcdctl's rules. An unrecognized `ETCDCTL_*` variable causes a warning, unless it
-    is listed in `known`. If both a flag and its variable are set, this function logs the conflict
-    and raises Ended, which makes the command exit.
+    is listed in `known`.
     """
-    used = {API_VARIABLE, *known}
-    given = {variable_of(flag.name) for flag in inherited if flag.name in flags.given}
+    given = _overridden(flags, inherited, env)
+    used = {API_VARIABLE, *known, *given}
     for flag in inherited:
         variable = variable_of(flag.name)
         text = env.get(variable, "")
@@ -55,11 +52,7 @@ def apply(
             fields: dict[str, str | int] = {"environment-variable": variable, "error": str(error)}
             log("warn", CALLER, "environment variable cannot be read, using the default", fields)
     for variable, text in env.items():
-        if variable in used:
-            continue
-        if variable in given:
-            _reject_conflict(variable, log)
-        if variable.startswith(PREFIX):
+        if variable.startswith(PREFIX) and variable not in used:
             shown: dict[str, str | int] = {"environment-variable": _shown(variable, text)}
             log("warn", CALLER, "unrecognized environment variable", shown)
 
@@ -72,10 +65,10 @@ def apply_as_defaults(
     Returns warnings for invalid values, and for variables that are not listed in `known` and
     belong to no inherited flag.
     """
-    warnings = []
+    warnings, given = [], _overridden(flags, inherited, env)
     for flag in inherited:
         variable = variable_of(flag.name)
-        if env.get(variable) and flag.name not in flags.given:
+        if env.get(variable) and variable not in given:
             try:
                 flags.set(flag, env[variable], variable)
             except ValueError as error:
@@ -98,10 +91,10 @@ def _shown(variable: str, text: str) -> str:
     return f"{_name(variable)}={text if text in _HARMLESS_VALUES else 'xxxxx'}"
 
 
-def _reject_conflict(variable: str, log: Log) -> None:
-    message = (
-        "conflicting environment variable is shadowed by corresponding command-line flag "
-        "(either unset environment variable or disable flag))"
-    )
-    log("fatal", CALLER, message, {"environment-variable": variable})
-    raise Ended(ERROR)
+def _overridden(flags: FlagSet, inherited: Sequence[Flag], env: Mapping[str, str]) -> set[str]:
+    """Return the variables that the command line overrides."""
+    found = {variable_of(flag.name) for flag in inherited if flag.name in flags.given}
+    user = env.get("ETCDCTL_USER")
+    if user and "ETCDCTL_USER" in found and ":" in flags.string("user"):
+        found.add("ETCDCTL_PASSWORD")  # It belongs to the overridden user.
+    return found

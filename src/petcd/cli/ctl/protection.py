@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from petcd.base.go_text.strings import trim_space
 from petcd.base.guards import blank_text
 from petcd.cli.ctl.environment import API_VARIABLE, PREFIX, variable_of
-from petcd.cli.framework.flags import Flag, FlagSet
+from petcd.cli.framework.flags import STRING, Flag, FlagSet
 
 
 def check_variables(flags: FlagSet, inherited: Sequence[Flag], env: Mapping[str, str]) -> None:
@@ -18,6 +18,8 @@ def check_variables(flags: FlagSet, inherited: Sequence[Flag], env: Mapping[str,
         if not name.startswith(PREFIX) or name == API_VARIABLE:
             continue
         if (flag := known.get(name)) is not None:
+            if text and flag.kind == STRING:  # applied, or overridden by a flag
+                continue
             problem = f"{name} is invalid; use true or false" if text else blank_text(name)
         else:
             from petcd.base.go_text.redaction import redact_name  # slow to import

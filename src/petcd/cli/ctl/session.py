@@ -64,6 +64,8 @@ class Session:
         self.inherited = list(inherited)
         self.env = env
         self.console = console
+        self.may_use_installed = True
+        """A `petcd` command clears this if it connects to endpoints that no flag shows."""
         self._is_prepared = False
         self._warnings: set[str] = set()
         self._printer: Printer | None = None
@@ -92,10 +94,7 @@ class Session:
         """Leave the error as etcd's etcdctl words it. `channel_log` has reported the cause."""
 
     def read_variables(self, known_variables: Sequence[str]) -> None:
-        """Set the global and command-group flags from their `ETCDCTL_*` variables.
-
-        Raises Ended if a flag and its variable are both set.
-        """
+        """Set the global and command-group flags from their `ETCDCTL_*` variables."""
         environment.apply(self.flags, self.inherited, self.env, self.log(), known_variables)
 
     def warn(self, message: str) -> None:
@@ -124,16 +123,18 @@ class Session:
         """Apply the environment variables and global flags. Later calls do nothing.
 
         `known_variables` names further `ETCDCTL_*` variables that the command reads itself, and
-        that must not cause a warning. Raises CommandError or Ended.
+        that must not cause a warning. Raises CommandError.
         """
         if self._is_prepared:
             return
         self._is_prepared = True
         flags = self.flags
+        has_endpoint_flag = "endpoints" in flags.given and "discovery-srv" not in flags.given
         self.read_variables(known_variables)
         if flags.boolean("debug"):
             self._show_flags()
-        self._endpoints = self._discovered() if flags.string("discovery-srv") else []
+        if flags.string("discovery-srv") and not has_endpoint_flag:
+            self._endpoints = self._discovered()
         if not self._endpoints:
             self._endpoints = [_masked(trim_space(text)) for text in flags.strings("endpoints")]
         for name in ("cert", "key", "cacert"):

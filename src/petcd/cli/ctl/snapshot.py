@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import closing
 
 from petcd.base.go_text.units import format_size
 from petcd.base.guards import STRICT
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, CommandError
+from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.output.printers import SnapshotStatus, load_printer
 from petcd.cli.ctl.output.progress import BYTES, Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
+from petcd.cli.ctl.snapshot_source import choose_endpoint
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.client import methods
+from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Stream
 from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
 from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
@@ -49,17 +52,17 @@ def run_save(session: Session) -> None:
     if len(session.args) != 1:
         raise CommandError(BAD_ARGUMENTS, "snapshot save expects one argument")
     path = session.args[0]
-    endpoints = session.endpoint_texts
-    if len(endpoints) != 1:
-        text = (
-            f"snapshot must be requested to one selected node, not multiple [{' '.join(endpoints)}]"
-        )
-        raise CommandError(INTERRUPTED, text)
+    endpoint = choose_endpoint(session)
     try:
-        _save(session, path)
+        channel = session.open_channel([endpoint])
+    except ClientError as error:
+        raise CommandError(BAD_CONNECTION, str(error)) from None
+    try:
+        with closing(channel):
+            _save(session, channel, endpoint, path)
     except (ClientError, SnapshotCorrupt) as error:
         if isinstance(error, DeadlineExceeded):  # Its text names neither endpoint nor cause.
-            session.console.error_line(f"No snapshot from {endpoints[0]}: {error.explain()}")
+            session.console.error_line(f"No snapshot from {endpoint}: {error.explain()}")
         raise CommandError(INTERRUPTED, str(error)) from None
     except OSError as error:
         raise CommandError(INTERRUPTED, _failed_on_disk(path, error)) from None
@@ -70,11 +73,11 @@ def run_save(session: Session) -> None:
         session.console.line(saved)
 
 
-def _save(session: Session, path: str) -> None:
+def _save(session: Session, channel: Channel, endpoint: str, path: str) -> None:
     until = None
     if "command-timeout" in session.flags.given:
         until = time.monotonic() + session.timeout_s
-    log, channel = session.log(), session.channel
+    log = session.log()
 
     def log_info(message: str, **fields: str | int) -> None:
         log("info", CALLER, message, fields)
@@ -83,7 +86,7 @@ def _save(session: Session, path: str) -> None:
         log_info("created temporary db file", path=file.part)
         stream = channel.stream(methods.SNAPSHOT, until=until)
         stream.send(SnapshotRequest().encode(), last=True)
-        log_info("fetching snapshot", endpoint=session.endpoint_texts[0])
+        log_info("fetching snapshot", endpoint=endpoint)
         log_info("fetched snapshot", size=format_size(fetch(stream, file, until, session.console)))
     log_info("saved", path=path)
 
@@ -230,8 +233,9 @@ SAVE = Command(
     "save <filename>",
     run_save,
     """
-Saves a point-in-time copy of one member's database, followed by a SHA-256 checksum. --endpoints
-must name exactly one member. There is no timeout unless --command-timeout is given.""",
+Saves a point-in-time copy of one member's database, followed by a SHA-256 checksum. Of several
+endpoints, the first healthy and current member is used. The download has no timeout unless
+--command-timeout is given.""",
     (
         ("% snapshot save backup.db", "save a snapshot of the member given by --endpoints"),
         (

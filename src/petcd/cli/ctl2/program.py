@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl2 import go_flags, help
+from petcd.cli.ctl2.connection import misplaced_flag
 from petcd.cli.ctl2.exits import ERROR, NO_SUCH_COMMAND, SERVER_ERROR, SUCCESS, CommandFailed
 from petcd.cli.ctl2.table import HELP, ROOT
 from petcd.cli.framework.commands import Command, Entry, Group
@@ -117,6 +118,9 @@ def _run_command(
     if flags.boolean("help"):
         _show(console, help.of_command(path, command))
         return SUCCESS
+    if entry.name != "exec-watch" and (misplaced := misplaced_flag(list(words), env)):
+        console.error_line(f"Error:  a v2 command ignores {misplaced} here; put it first")
+        return ERROR
     return _execute(command, flags, global_flags, env, console)
 
 

@@ -17,6 +17,7 @@ QUORUM = Flag(
     "q",
     guard=None,
 )
+CONSISTENT = Flag("consistent", BOOL, False, "alias for --quorum", guard=None)
 
 
 def run_get(session: Session) -> None:
@@ -25,7 +26,7 @@ def run_get(session: Session) -> None:
         session.key(),
         session.deadline(),
         sort=flags.boolean("sort"),
-        quorum=flags.boolean("quorum"),
+        quorum=flags.boolean("quorum") or flags.boolean("consistent"),
     )
     if event.node.is_dir:
         raise CommandFailed(f"{event.node.key}: is a directory", ERROR)
@@ -55,7 +56,7 @@ def run_ls(session: Session) -> None:
         left += reversed(node.nodes or [])
 
 
-GET = Command("<key>", run_get, flags=(SORT, QUORUM))
+GET = Command("<key>", run_get, flags=(SORT, QUORUM, CONSISTENT))
 LS = Command(
     "[key]",
     run_ls,

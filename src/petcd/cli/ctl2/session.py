@@ -10,8 +10,8 @@ from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.environment import variable_of
 from petcd.cli.ctl.protection import check_plaintext, check_variables
+from petcd.cli.ctl2.connection import TLS_FLAGS, ConnectionSettings
 from petcd.cli.ctl2.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, SERVER_ERROR, CommandFailed
-from petcd.cli.ctl2.table import DEFAULT_ENDPOINTS
 from petcd.cli.framework.flags import STRING, FlagSet
 from petcd.client.v2.cluster import Cluster, Settings
 from petcd.client.v2.errors import ClusterUnavailable, NoEndpoints, V2Failure, is_connecting
@@ -43,6 +43,7 @@ class Session:
         self.global_flags = global_flags
         self.env = env
         self.console = console
+        self._connection = ConnectionSettings(global_flags, env)
         self._clusters: list[Cluster] = []
 
     def close(self) -> None:
@@ -62,15 +63,6 @@ class Session:
     def deadline(self) -> float:
         """Return the monotonic time at which a command that starts now times out."""
         return time.monotonic() + self.global_flags.seconds("total-timeout")
-
-    def string(self, flag: str, *variables: str) -> str:
-        """Return the value of a global flag.
-
-        If the flag is empty, fall back to the environment variables named in `variables`, and
-        return the first value that is not empty.
-        """
-        texts = [self.global_flags.string(flag), *[self.env.get(name, "") for name in variables]]
-        return next(filter(None, texts), "")
 
     # -- the cluster -------------------------------------------------------------------------------
 
@@ -112,7 +104,7 @@ class Session:
 
     def open_cluster(self) -> Cluster:
         """Create a client without sending a request. Raises CommandFailed."""
-        endpoints = self._discovered() or self._given().split(",")
+        endpoints = self._discovered() or self._connection.endpoints
         if not self._clusters:
             self._warn_of_mistakes(endpoints)
         cluster = Cluster(endpoints, self._settings())
@@ -127,25 +119,19 @@ class Session:
             variable = variable_of(flag.name)
             if self.env.get(variable) and not flags.string(flag.name):
                 flags.set(flag, self.env[variable], variable)
+        if self._connection.user and not flags.string("username"):
+            flags.set(flags.flags["username"], self._connection.user, "ETCDCTL_USER")
         check_variables(flags, protective, self.env)
-        check_plaintext(flags, endpoints, ("ca-file", "cert-file", "key-file"))
+        check_plaintext(flags, endpoints, TLS_FLAGS)
         for text in dict.fromkeys([text for _, text in flags.mistakes]):
             self.console.error_line(f"Warning: {text}")
-
-    def _given(self) -> str:
-        return (
-            self.string("endpoints", "ETCDCTL_ENDPOINTS")
-            or self.string("endpoint", "ETCDCTL_ENDPOINT")
-            or self.string("peers", "ETCDCTL_PEERS")
-            or DEFAULT_ENDPOINTS
-        )
 
     def _discovered(self) -> list[str]:
         """Return the endpoints from DNS discovery, or [] if no `--discovery-srv` domain is set.
 
         Raises CommandFailed.
         """
-        domain = self.string("discovery-srv", "ETCDCTL_DISCOVERY_SRV")
+        domain = self._connection.domain
         if not domain:
             return []
         from petcd.client.srv import LookupFailed, discover_endpoints
@@ -170,7 +156,7 @@ class Session:
         )
 
     def _credentials(self) -> tuple[str, str] | None:
-        text = self.string("username", "ETCDCTL_USERNAME")
+        text = self._connection.user
         return self.name_and_password(text, "Password: ") if text else None
 
     def name_and_password(self, text: str, prompt: str) -> tuple[str, str]:
@@ -185,13 +171,13 @@ class Session:
     def _tls(self) -> ClientTls:
         from petcd.client.tls import ClientTls, TlsError
 
-        certificate = self.string("cert-file", "ETCDCTL_CERT_FILE")
         try:
             return ClientTls(
                 "http/1.1",
-                ca_file=self.string("ca-file", "ETCDCTL_CA_FILE"),
-                cert_file=certificate,
-                key_file=self.string("key-file", "ETCDCTL_KEY_FILE") or certificate,
+                ca_file=self._connection.ca_file,
+                cert_file=self._connection.cert_file,
+                key_file=self._connection.key_file,
+                verify=self._connection.verifies,
             )
         except TlsError as error:
             raise CommandFailed(str(error)) from None

@@ -50,6 +50,9 @@ GLOBAL_FLAGS = (
     Flag("cert-file", STRING, "", "TLS client certificate file", guard=LENIENT),
     Flag("key-file", STRING, "", "private key file for --cert-file", guard=LENIENT),
     Flag("ca-file", STRING, "", "CA certificate file for verifying servers", guard=LENIENT),
+    Flag("cert", STRING, "", "alias for --cert-file", guard=LENIENT),
+    Flag("key", STRING, "", "alias for --key-file", guard=LENIENT),
+    Flag("cacert", STRING, "", "alias for --ca-file", guard=LENIENT),
     Flag(
         "username",
         STRING,
@@ -85,7 +88,7 @@ ROOT = Group(
         Entry("get", "show the value of a key", _HERE + "read:GET"),
         Entry("ls", "list a directory", _HERE + "read:LS"),
         Entry("set", "write a key", _HERE + "write:SET"),
-        Entry("setdir", "create a directory", _HERE + "write:SETDIR"),
+        Entry("setdir", "create a directory, or change its TTL", _HERE + "write:SETDIR"),
         Entry("update", "update a key; fails if it does not exist", _HERE + "write:UPDATE"),
         Entry("updatedir", "change the TTL of a directory", _HERE + "write:UPDATEDIR"),
         Entry("watch", "wait for a key to change", _HERE + "watch:WATCH"),

@@ -6,7 +6,10 @@ from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, Flag
+from petcd.client.v2.errors import KeysError
+from petcd.client.v2.keys import Event
 
+KEY_NOT_FOUND, NOT_A_FILE = 100, 102
 TTL = Flag("ttl", INT, 0, "time to live in seconds; 0 means no expiry", guard=None)
 DASHES = """
 If <value> is omitted, all of stdin is used as the value. If the value starts with a dash, put
@@ -50,16 +53,30 @@ def run_mkdir(session: Session) -> None:
 
 
 def run_setdir(session: Session) -> None:
-    _write_directory(session, prev_exist=None)
+    keys, ttl_s = session.keys(), session.flags.integer("ttl")
+    key, until = session.key(), session.deadline()
+    exists = False
+    while True:  # The directory can expire between two requests. The deadline ends the loop.
+        try:
+            _show_directory(session, keys.set(key, None, until, ttl_s, exists or None))
+            return
+        except KeysError as error:
+            expected = KEY_NOT_FOUND if exists else NOT_A_FILE
+            if "ttl" not in session.flags.given or error.code != expected:
+                raise
+        exists = not exists
 
 
 def run_updatedir(session: Session) -> None:
     _write_directory(session, prev_exist=True)
 
 
-def _write_directory(session: Session, prev_exist: bool | None) -> None:
+def _write_directory(session: Session, prev_exist: bool) -> None:
     keys, ttl_s = session.keys(), session.flags.integer("ttl")
-    event = keys.set(session.key(), None, session.deadline(), ttl_s, prev_exist)
+    _show_directory(session, keys.set(session.key(), None, session.deadline(), ttl_s, prev_exist))
+
+
+def _show_directory(session: Session, event: Event) -> None:
     if session.output != "simple":
         show_event(session.console, event, session.output)
 

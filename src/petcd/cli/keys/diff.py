@@ -27,6 +27,7 @@ FAILED: Final = 2
 def run(session: Session) -> None:
     if len(session.args) != 2:
         raise CommandError(FAILED, "diff takes two arguments: clusters, dumps or snapshots")
+    session.may_use_installed = False
     is_json = wants_json(session.flags)
     try:
         with ExitStack() as files:

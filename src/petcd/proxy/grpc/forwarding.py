@@ -79,6 +79,8 @@ class GrpcForwarding:
         self.rewritings = rewritings
         self.passed: Callable[[Call, bytes], None] | None = None
         """Optional callback that receives every response message from a member."""
+        self.metadata_of: Callable[[Iterable[Field]], list[Field]] = metadata_of
+        """Converts a client's metadata to the metadata that the member receives."""
         self._rejection = rejection
 
     def router(self) -> Router:
@@ -152,7 +154,8 @@ class _ForwardedCall:
             return
         call = self._call
         left_s = member_timeout_s(call.deadline, self._forwarding.time())
-        upstream = connection.engine.open(self._path, metadata_of(call.head.fields), left_s)
+        metadata = self._forwarding.metadata_of(call.head.fields)
+        upstream = connection.engine.open(self._path, metadata, left_s)
         self._connection = connection
         self._upstream = upstream
         upstream.on_headers = self._member_began

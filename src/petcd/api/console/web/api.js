@@ -31,9 +31,14 @@ export class LoginError extends ApiError {}
 export const session = {
   get token() { return sessionStorage.getItem("token") ?? ""; },
   get user() { return sessionStorage.getItem("user") ?? ""; },
+  /** The user of `petcd console`'s certificate, while the page acts as that user. */
+  certificate: "",
+  /** The user whose permissions the page has. */
+  get name() { return this.user || this.certificate; },
   /** Whether `petcd console` serves this page, and not a member. */
   get isStandalone() { return Boolean(sessionStorage.getItem("key")); },
   begin(user, token) {
+    this.certificate = ""; // An expired login must not continue with the certificate's permissions.
     sessionStorage.setItem("user", user);
     sessionStorage.setItem("token", token);
   },
@@ -50,6 +55,7 @@ function send(path, body, signal) {
   const headers = { "content-type": "application/json" };
   if (session.token) headers.authorization = session.token;
   if (sessionStorage.getItem("key")) headers["x-console-key"] = sessionStorage.getItem("key");
+  if (session.isStandalone && !session.certificate) headers["grpc-metadata-petcd-proxied"] = "true"; // ignore the certificate
   return fetch(new URL(path, ROOT), { method: "POST", headers, body: [body].flat().map(toJson).join("\n"), signal });
 }
 
@@ -241,12 +247,27 @@ export async function permissionsOf(role) {
   return perm.map(({ permType = "READ", key, range_end }) => ({ kind: permType, key: fromBase64(key), end: fromBase64(range_end) }));
 }
 
+/** Act as the user of `petcd console`'s certificate, unless somebody is logged in. */
+export async function useCertificate() {
+  if (session.isStandalone && !session.user) session.certificate = (await call("console/api/identity").catch(() => ({}))).user ?? "";
+}
+
+/** A certificate without a user or without roles only opens the connection, so a login is needed. */
+async function checkCertificate() {
+  const { roles } = await call("v3/auth/user/get", { name: session.certificate }, { isBackground: true }).catch((error) => {
+    if (error instanceof LoginError || /not found|permission denied/.test(error.message)) return {};
+    throw error;
+  });
+  if (!roles?.length) session.certificate = "";
+}
+
 /** Return the permissions of all the user's roles, or null for root or without authentication. */
 async function ownPermissions() {
-  if (!session.user) return null;
+  if (session.certificate) await checkCertificate();
+  if (!session.name) return null;
   const { enabled } = await call("v3/auth/status").catch(() => ({ enabled: true })); // before etcd 3.7, only root may ask
   if (!enabled) return null;
-  const { roles = [] } = await call("v3/auth/user/get", { name: session.user });
+  const { roles = [] } = await call("v3/auth/user/get", { name: session.name });
   return roles.includes("root") ? null : (await Promise.all(roles.map(permissionsOf))).flat();
 }
 

@@ -1,6 +1,6 @@
-// The audit log page: requests to the member that serves the console, newest first.
+// The audit log page: the requests to one member, newest first. In `petcd console`, the user chooses the member.
 
-import { call } from "./api.js";
+import { call, session } from "./api.js";
 import { bytesOf, fromBase64, show, toPath } from "./bytes.js";
 import { button, fill, h, select } from "./dom.js";
 import { parseJson } from "./integers.js";
@@ -15,6 +15,8 @@ const TYPING_MS = 250;
 export class AuditPage {
   #asked = 0; // request counter; only the latest response is used
   #shown = 0;
+  #memberId = "0";
+  #members = h("span", {});
   #rows = h("tbody", {});
   #foot = h("div", { class: "bar", role: "status" });
 
@@ -27,7 +29,7 @@ export class AuditPage {
       h("div", { class: "scroll" }, h("table", { class: "audit" }, h("thead", {}, h("tr", {}, heads)), this.#rows)), this.#foot);
     this.none = h("section", { class: "card", hidden: true });
     this.element = h("div", { class: "page" },
-      h("header", { class: "bar" }, h("h1", {}, t("Audit log")), button(t("Refresh"), () => this.show())), this.none, this.table);
+      h("header", { class: "bar" }, h("h1", {}, t("Audit log")), this.#members, button(t("Refresh"), () => this.show())), this.none, this.table);
   }
 
   #typed() {
@@ -41,7 +43,15 @@ export class AuditPage {
     this.none.hidden = true;
     fill(this.#rows);
     if (!may.administer) return this.#explain("denied");
-    return this.#more(0);
+    await this.#more(0);
+    if (session.isStandalone) await this.#showMembers();
+  }
+
+  async #showMembers() {
+    const { members } = await call("v3/cluster/member/list", { linearizable: false });
+    const choose = (id) => { this.#memberId = id; this.show(); };
+    const options = members.filter(({ name }) => name).map(({ ID, name }) => [ID, name]).sort((a, b) => a[1].localeCompare(b[1]));
+    fill(this.#members, select(options, this.#memberId, choose, { "aria-label": t("Member") }));
   }
 
   /** Load another page of records. Each request scans a bounded part of the file. */
@@ -52,8 +62,9 @@ export class AuditPage {
     fill(this.#foot, h("span", { class: "quiet" }, t("Loading…")));
     try {
       do {
-        const page = await call("console/api/audit-log", { ...filters, before, limit: until - this.#shown, is_refused: this.outcome.value !== "" });
+        const page = await call("console/api/audit-log", { ...filters, member_id: this.#memberId, before, limit: until - this.#shown, is_refused: this.outcome.value !== "" });
         if (asked !== this.#asked || !this.element.isConnected) return; // superseded, or the user left the page
+        this.#memberId = page.header?.member_id ?? this.#memberId; // `before` is an offset in this member's file
         if (page.place !== "file") return this.#explain(page.place);
         const lines = page.lines ?? [];
         this.#rows.append(...lines.map((line) => row(parseJson(line))));
@@ -73,7 +84,7 @@ export class AuditPage {
       denied: t("Only users with the root role can read the audit log."),
       off: t("Audit logging is disabled on this member. To record client requests, start the member with this flag:"),
       stdout: t("This member writes its audit log to standard output, which the console cannot read. To view the log here, write it to a file:"),
-      elsewhere: t("Each member shows its audit log in its own console, at /console on its client port. To enable audit logging, start the member with this flag:"),
+      elsewhere: t("This page needs petcd 0.6.0 or later on the member, with its console enabled and with this flag:"),
     };
     this.table.hidden = true;
     this.none.hidden = false;

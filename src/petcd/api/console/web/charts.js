@@ -66,7 +66,7 @@ export class Charts {
       [this.#settings, this.#memberId] = [settings, response.header.member_id];
       this.#draw();
     } catch (error) {
-      this.#remark.textContent = [404, 405].includes(error.status) ? t("Charts are available only in the console that a petcd member serves.") : error.message;
+      this.#remark.textContent = error.status === 501 ? t("Charts need petcd 0.6.0 or later on the member, with its console enabled.") : error.message;
     }
     return EVERY_MS;
   }

@@ -1,6 +1,6 @@
 // The application shell: navigation, login and connection status. The URL fragment selects the page.
 
-import { call, hooks, session } from "./api.js";
+import { call, hooks, session, useCertificate } from "./api.js";
 import { ask, attempt, button, fill, h, icon, iconButton, labelled, note } from "./dom.js";
 import { AuditPage } from "./audit.js";
 import { ClusterPage } from "./cluster.js";
@@ -76,6 +76,7 @@ function changeTheme() {
 const isBlocked = () => health.isStarting || (health.needsLogin && keysState !== "ready");
 
 async function route() {
+  if (location.hash.startsWith("#key=")) return location.reload(); // the URL of a restarted `petcd console`
   const [, name, path] = /^#\/(\w+)\/?(.*)$/s.exec(location.hash) ?? [null, "overview", ""];
   if (!(name in PAGES)) return location.replace("#/overview");
   document.querySelectorAll("nav a[data-page]").forEach((link) =>
@@ -103,6 +104,7 @@ async function askForLogin(why) {
   await hasHealth;
   if (health.isLoginImpossible) return false;
   const before = lastUser;
+  const { certificate } = session;
   session.end();
   const name = h("input", { type: "text", name: "username", autocomplete: "username", value: before, required: true });
   const password = h("input", { type: "password", name: "password", autocomplete: "current-password" });
@@ -116,13 +118,14 @@ async function askForLogin(why) {
   const isIn = await ask(t("Log in"), body, [[t("Log in"), "primary", enter]]);
   isLoginCanceled = !isIn;
   if (isIn) health.refresh();
-  if (isIn && before !== session.user) setTimeout(reloadForUser, 0, before);
+  if (isIn && before !== session.user) setTimeout(reloadForUser, 0, before || certificate);
   return Boolean(isIn);
 }
 
 function showUser() {
   const leave = () => { session.end(); location.reload(); };
   if (health.needsLogin) update(who, !health.isLoginImpossible && button(t("Log in"), () => needLogin(""), "primary"));
+  else if (session.certificate) update(who, [h("b", {}, session.certificate), " ", button(t("Log in"), () => needLogin(""), "link")]);
   else update(who, session.user && [h("b", {}, session.user), " ", button(t("Log out"), leave, "link")]);
 }
 
@@ -174,11 +177,12 @@ live.onstate = showState;
 health.listen(showHealth);
 live.ondenied = () => attempt(() => made.keys.start());
 if (localStorage.getItem("theme")) document.documentElement.dataset.theme = localStorage.getItem("theme");
-const key = /^#key=([\w-]+)$/.exec(location.hash);
+const key = /^#key=([\w-]*)/.exec(location.hash);
 if (key) {
   sessionStorage.setItem("key", key[1]);
   history.replaceState(null, "", "#/overview");
 }
+await useCertificate();
 frame();
 showUser();
 showMode();

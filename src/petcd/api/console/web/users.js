@@ -47,7 +47,7 @@ export class UsersPage {
 
   async show() {
     await attempt(async () => {
-      const { enabled = false } = await call("v3/auth/status").catch(() => ({ enabled: Boolean(session.user) }));
+      const { enabled = false } = await call("v3/auth/status").catch(() => ({ enabled: Boolean(session.name) }));
       await this.#read();
       this.#draw(enabled);
     });
@@ -56,8 +56,8 @@ export class UsersPage {
   /** Load all users and roles for root, or only the current user's roles otherwise. */
   async #read() {
     const names = (path, field) =>
-      call(path).then((response) => response[field] ?? [], (error) => { if (!session.user) throw error; return null; });
-    const users = (await names("v3/auth/user/list", "users")) ?? [session.user];
+      call(path).then((response) => response[field] ?? [], (error) => { if (!session.name) throw error; return null; });
+    const users = (await names("v3/auth/user/list", "users")) ?? [session.name];
     this.#users = new Map(await Promise.all(users.map(async (name) => [name, (await call("v3/auth/user/get", { name })).roles ?? []])));
     const roles = (await names("v3/auth/role/list", "roles")) ?? [...this.#users.values()].flat();
     this.#roles = new Map(await Promise.all(roles.map(async (role) => [role, await permissionsOf(role)])));
@@ -144,7 +144,7 @@ function allow(name) {
 }
 
 function revokeRole(name, role) {
-  const isOwn = name === session.user;
+  const isOwn = name === session.name;
   const body = h("div", {}, h("p", {}, t("Clients that are logged in as {name} immediately lose the permissions that only this role gives them.", { name })),
     isOwn && h("p", {}, h("b", {}, t("You are logged in as this user. Without the root role, you cannot undo this change."))));
   const revoke = async () => {
