@@ -23,12 +23,13 @@ from article import (
     HEALTHY,
     MEMBER_OF_ONE,
     MESSAGES,
+    OPTIONS,
     REMOVE_MEMBER,
     SNAPSHOT,
     WITH_KEYS,
     Step,
     backup_to,
-    pattern_of,
+    matches,
     status_of_cluster,
 )
 from etcdctl_runs import StartServer, program
@@ -70,7 +71,7 @@ class Terminal:
             line = line.replace("{" + name + "}", value)
         env = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
         env["ETCDCTL_API"] = api
-        if api == "2":
+        if api != "3":
             urls = [f"http://127.0.0.1:{server.port}" for server in self.servers]
             env["ETCDCTL_ENDPOINTS"] = ",".join(urls)
         pipe = subprocess.PIPE
@@ -151,21 +152,6 @@ def watched(players: Sequence[Player]) -> bool:
 until = partial(wait_until, timeout_s=STEP_TIMEOUT_S)
 
 
-def matches(step: Step, expected: str | None, seen: str) -> bool:
-    """Whether an output of a step is as it should be."""
-    if expected is None:
-        return True
-    if not step.unordered:
-        return re.fullmatch(pattern_of(expected), seen) is not None
-    left = [pattern_of(line) for line in expected.splitlines()]
-    for line in seen.splitlines():
-        fitting = [pattern for pattern in left if re.fullmatch(pattern, line)]
-        if not fitting:
-            return False
-        left.remove(fitting[0])
-    return step.fewer or not left
-
-
 class FromFile(Server):
     """A member with all its settings in the environment, as systemd reads them from a file."""
 
@@ -209,7 +195,7 @@ def test_on_one_member(start_server: StartServer, home: Path, kind: str) -> None
     terminal.saved["member"] = terminal.output("member list").partition(":")[0]
     terminal.type(WITH_KEYS)
     terminal.type([backup_to("{backup_dir}", 1, 1)])
-    terminal.type([*status_of_cluster(1), *MEMBER_OF_ONE, *MESSAGES])
+    terminal.type([*status_of_cluster(1), *MEMBER_OF_ONE, *MESSAGES, *OPTIONS])
     terminal.type([backup_to("{backup_dir}2", 1, 1), *SNAPSHOT])
     if kind == "petcd":
         assert_copies_start(terminal)

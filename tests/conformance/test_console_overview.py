@@ -258,7 +258,7 @@ def test_the_printed_command_starts_a_member_of_a_cluster_with_tls(
             assert process.poll() is None and time.monotonic() < until_s
             time.sleep(0.05)
         page.go(address[1])
-        page.see("Charts are available only", ".overview")
+        page.see("WAL fsync", ".charts")
         page.click("Cluster", "nav a")
         page.click("Defragment", ".members button")
         page.click("Defragment", "dialog button")

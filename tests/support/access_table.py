@@ -229,7 +229,11 @@ AUTH = (
         *(ONLY_ROOT, "permission is not granted"),
     ),
 )
-RPCS = (*KEYS, *COMPARISONS, *OTHERS, *AUTH)
+CONSOLE_OVER_GRPC = (
+    Row("Console/AuditLog", AuditLogRequest(), ONLY_ROOT),
+    Row("Console/Samples", SamplesRequest(), USERS),
+)
+RPCS = (*KEYS, *COMPARISONS, *OTHERS, *AUTH, *CONSOLE_OVER_GRPC)
 # Those of the console, which have a path and nothing else.
 CONSOLE = (
     *(
@@ -239,10 +243,8 @@ CONSOLE = (
     Row("Console/Children", ChildrenRequest(range_end=BEHIND, prefix=b"w/"), ONLY_ROOT),
     Row("Console/Search", SearchRequest(range_end=BEHIND), ONLY_ROOT),
     Row("Console/Search", SearchRequest(key=b"a", in_values=True), (READER, ROOT)),
-    Row("Console/AuditLog", AuditLogRequest(), ONLY_ROOT),
     Row("Console/Doctor", DoctorRequest(), USERS),
     Row("Console/Members", MembersRequest(), USERS),
-    Row("Console/Samples", SamplesRequest(), USERS),
     Row("Console/MoveLeader", m.MoveLeaderRequest(targetID=1), ONLY_ROOT, "bad leader"),
 )
 # By path of the JSON gateway: the rows of a method hold for its paths, too.

@@ -39,13 +39,28 @@ def pattern_of(text: str) -> str:
     for name, pattern in (
         ("<id>", r"[0-9a-f]{1,16}"),
         ("<n>", r"\d+"),
-        ("<url>", r"http://[\w.:]+"),
+        ("<url>", r"https?://[\w.:]+"),
         ("<time>", r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6}"),
         ("<name>", r"[\w-]+"),
-        ("<cluster>", r"(?:[\w-]+=http://[\w.:]+,?)+"),
+        ("<cluster>", r"(?:[\w-]+=https?://[\w.:]+,?)+"),
     ):
         shown = shown.replace(name, pattern)
     return shown
+
+
+def matches(step: Step, expected: str | None, seen: str) -> bool:
+    """Whether an output of a step is as it should be."""
+    if expected is None:
+        return True
+    if not step.unordered:
+        return re.fullmatch(pattern_of(expected), seen) is not None
+    left = [pattern_of(line) for line in expected.splitlines()]
+    for line in seen.splitlines():
+        fitting = [pattern for pattern in left if re.fullmatch(pattern, line)]
+        if not fitting:
+            return False
+        left.remove(fitting[0])
+    return step.fewer or not left
 
 
 HELLO = "set /testdir/testkey 'Hello world'"
@@ -181,6 +196,27 @@ MESSAGES = [
         during=("update /msg1 xxx",),
         lines=1,
     ),
+]
+# The options of the commands above, which have no example.
+NOT_IN_3_5 = "3.5 rejects this option"
+EXTENDED = "Key: /o/k\nCreated-Index: <n>\nModified-Index: <n>\nTTL: <n>\nIndex: <n>\n\n"
+OPTIONS = [
+    Step("mkdir /o --ttl 900"),
+    Step("-o extended mk /o/k a --ttl 900", EXTENDED + "a\n", names=("index", r"d-Index: (\d+)")),
+    Step("set /o/k b --swap-with-index {index}", "b\n"),
+    Step("watch /o/k --after-index {index}", "b\n"),
+    Step("setdir /o --ttl 800", only_petcd=NOT_IN_3_5),
+    Step("updatedir /o --ttl 700", only_petcd=BUG_OF_3_5),
+    Step("get --consistent /o/k", "b\n", only_petcd=NOT_IN_3_5, api=""),
+    Step("get --sort /o/k", "b\n"),
+    Step("ls -p --sort /o", "/o/d/\n/o/k\n", before=("mkdir /o/d",)),
+    Step(
+        "rm /o/k --with-index {index}",
+        err="Error:  101: Compare failed ([<n> != <n>]) [<n>]\n",
+        code=4,
+    ),
+    Step("rm /o/k --with-value b", "PrevNode.Value: b\n"),
+    Step("rm --dir /o", before=("rmdir /o/d",)),
 ]
 
 MEMBER = "<id>: name=<name> peerURLs=<url> clientURLs=<url> isLeader={leads}\n"

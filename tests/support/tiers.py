@@ -45,6 +45,7 @@ LONG_FIRST = (
     "robustness/test_systemd_hosts.py",
     "robustness/test_incidents.py",
     "robustness/test_lifecycle.py",
+    "robustness/test_production_commands.py",
     "robustness/test_deployments.py",
     "robustness/test_cluster.py",
     "conformance/test_article.py",

@@ -75,12 +75,9 @@ def _read_shell_file(path: str) -> dict[str, str]:
 
 def _read_configuration() -> dict[str, str]:
     """Return the flag values for the unit's member, unless the default endpoint reaches it."""
-    from petcd.cli.installed_member import find_member  # slow to import
+    from petcd.cli.installed_member import find_readable_member  # slow to import
 
-    try:
-        member = find_member()
-    except CommandError:  # Every host with the package has this file, and only root can read it.
-        return {}
+    member = find_readable_member()  # Every host with the package has a file that only root reads.
     if member is None or not _DEFAULT_URLS.isdisjoint(member.config.listen_client_urls):
         return {}
     urls = member.config.advertise_client_urls

@@ -33,6 +33,19 @@ def find_member() -> InstalledMember | None:
         raise CommandError(ERROR, f"cannot read the installed member's settings: {error}") from None
 
 
+def find_readable_member() -> InstalledMember | None:
+    """Return this host's member, or None if there is none or its settings cannot be read."""
+    try:
+        return find_member()
+    except CommandError:
+        return None
+
+
+def is_member_path(given: str, configured: str) -> bool:
+    """Return whether a path on the command line is a path in the member's settings."""
+    return os.path.realpath(given) == os.path.realpath(os.path.join(STATE_DIR, configured))
+
+
 def check_data_volumes(member: InstalledMember) -> None:
     """Raise CommandError if a later mount would hide a command's changes to the member's data."""
     _reject_missing(missing_member_volume(member.data_dir, member.wal_dir))

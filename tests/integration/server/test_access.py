@@ -30,7 +30,7 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
 )
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
-from petcd.wire.rpcs import BY_KEY, CONSOLE, IN_CALL, OPEN, ROOT, RPCS
+from petcd.wire.rpcs import BY_KEY, CONSOLE, CONSOLE_OVER_GRPC, IN_CALL, OPEN, ROOT, RPCS
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 ALL = b"/etcdserverpb."
@@ -101,7 +101,7 @@ def secured(plain) -> Secured:
 
 def test_every_method_has_a_row_and_authenticates_the_caller(secured) -> None:
     methods = secured.member.server._resources.client_ports.listener.router.methods()
-    console = {rpc.path for rpc in CONSOLE.values()}
+    console = {rpc.path for rpc in CONSOLE.values()} - {*CONSOLE_OVER_GRPC}
     assert {method.path for method in methods} == RPCS.keys() - console
     for method in methods:
         path = method.path.removeprefix(ALL).decode()

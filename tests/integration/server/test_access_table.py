@@ -39,6 +39,7 @@ WHY_NOT = {
 SERVICES = {
     "health": b"/grpc.health.v1.Health/",
     "Usage": b"/petcd.Usage/",
+    "Console": b"/petcd.Console/",
     "Lock": b"/v3lockpb.Lock/",
     "Election": b"/v3electionpb.Election/",
 }

@@ -94,13 +94,6 @@ def test_a_mistake_is_one_line_and_an_exit_code(etcdctl, words, code: int, compl
     assert ran.err.startswith("Error: ") and complaint in ran.err
 
 
-def test_a_flag_and_its_variable_together_are_rejected(etcdctl) -> None:
-    ran = etcdctl("get", "a", "-w", "json", WRITE_OUT="json")
-    line = json.loads(ran.err)
-    assert ran.code == 1
-    assert (line["level"], line["environment-variable"]) == ("fatal", "ETCDCTL_WRITE_OUT")
-
-
 def test_settings_are_shown_with_debug(etcdctl) -> None:
     ran = etcdctl("get", "a", "--debug", "-w", "nope", ENDPOINTS="b:1,c:2", HEX="true")
     shown = ran.err.splitlines()

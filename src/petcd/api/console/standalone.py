@@ -95,7 +95,7 @@ class Standalone:
         self.common_name = common_name
         self.user = ""
         """After `start`, the user of the requests without a login."""
-        self._local_users: set[int] | None = None
+        self._is_personal = self._knows_owners = False
         self._dial_timeout_s = dial_timeout_s
         self._is_read_only = is_read_only
         self._urls = [
@@ -134,11 +134,11 @@ class Standalone:
         limits = TransportLimits(max_http_body_bytes=json_bytes_max(MESSAGE_BYTES_MAX))
         self._listener = Listener(Router(), self.handle, limits)
         self._ip, self._port = await self._listener.start(self._host, self._port)
-        if self.common_name is not None and ip_address(self._ip).is_loopback:
+        self._is_personal = self.common_name is not None and ip_address(self._ip).is_loopback
+        if self._is_personal:
             # Browsers resolve a name themselves, perhaps to an address where another user listens.
-            self._host, self.user = self._ip, self.common_name
-            if socket_owner((self._ip, self._port), (self._ip, 0)) is not None:
-                self._local_users = own_users()
+            self._host, self.user = self._ip, self.common_name or ""
+            self._knows_owners = socket_owner((self._ip, self._port), (self._ip, 0)) is not None
 
     def _metadata_of(self, fields: Iterable[Field]) -> list[Field]:
         """Return a call's metadata, without the marks that make members ignore the certificate.
@@ -190,10 +190,14 @@ class Standalone:
         return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
 
     def _is_from_other_user(self, request: HttpRequest) -> bool:
-        if self._local_users is None:
+        if not self._is_personal:
             return False
         host, port = split_host_port(request.peer)
-        return socket_owner((host, int(port)), (self._ip, self._port)) not in self._local_users
+        if not self._knows_owners:
+            return not ip_address(host).is_loopback
+        # `localhost` binds one address of each family, and each is also its clients' address.
+        own = self._ip if (":" in host) == (":" in self._ip) else host
+        return socket_owner((host, int(port)), (own, self._port)) not in own_users()
 
     def _has_trusted_host(self, request: HttpRequest) -> bool:
         """Return whether the Host header is an IP address, localhost or the host that this server
@@ -241,7 +245,11 @@ def reading_only(method: Method) -> Method:
     return method.with_handler(lambda call: call.finish(PERMISSION_DENIED, READ_ONLY_MESSAGE))
 
 
-def remote_doctor(endpoints: Sequence[Endpoint], tls: ClientTls | None, convert: Callable[[Iterable[Field]], list[Field]]) -> Examinations:
+def remote_doctor(
+    endpoints: Sequence[Endpoint],
+    tls: ClientTls | None,
+    convert: Callable[[Iterable[Field]], list[Field]],
+) -> Examinations:
     """Return the handler of the Doctor method in `petcd console`.
 
     The method examines the cluster through the client URLs, as the page's user. `convert` returns

@@ -13,7 +13,13 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import UsageError
 from petcd.cli.framework.flags import STRING, Flag, FlagSet
-from petcd.cli.installed_member import become_owner, check_backup_volume, find_member
+from petcd.cli.installed_member import (
+    become_owner,
+    check_backup_volume,
+    find_member,
+    find_readable_member,
+    is_member_path,
+)
 from petcd.storage.backup.candidates import explain
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import Ambiguous, BackupError
@@ -58,9 +64,17 @@ def directory_or_installed(session: Session) -> str:
 
 
 def keys_of(session: Session) -> Keys | None:
-    """Return the keys from `--key-file`, or None without that flag. Raises KeyRejected."""
-    path = session.flags.string("key-file")
+    """Return the keys of `--key-file` or of this host's own backup, or None. Raises KeyRejected."""
+    path = session.flags.string("key-file") or _installed_key_file(directory_of(session))
     return load_keys(path) if path else None
+
+
+def _installed_key_file(directory: str) -> str:
+    member = find_readable_member()
+    backup = member.config.backup if member else None
+    if backup and backup.key_file and is_member_path(directory, backup.directory):
+        return os.path.join(STATE_DIR, backup.key_file)
+    return ""
 
 
 def scratch_of(session: Session) -> str | None:

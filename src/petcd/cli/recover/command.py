@@ -17,6 +17,8 @@ from petcd.cli.installed_member import (
     become_owner,
     check_data_volumes,
     find_member,
+    find_readable_member,
+    is_member_path,
 )
 from petcd.core.cluster import format_id
 from petcd.core.member.apply import UnreadableEntry
@@ -26,6 +28,7 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import DataDirLocked, StorageError
+from petcd.tools.cluster_files.installed import InstalledMember
 from petcd.tools.recover.backup import check_backup
 from petcd.tools.recover.checks import RecoveryRejected, check, with_reports
 from petcd.tools.recover.directory import SurvivorDirectory, locked_survivor
@@ -136,12 +139,24 @@ def _parse_survivor(text: str) -> tuple[str, LogPosition]:
     return found[1], LogPosition(int(found[2]), int(found[3]))
 
 
+def _installed_member(session: Session, given: list[str]) -> InstalledMember | None:
+    """Return this host's member, if the command names no member or only that member's directory.
+
+    Without its settings, the command could query neither the other survivors nor the backup.
+    """
+    if MEMBER_VARIABLES & set(session.env):
+        return None
+    if given == ["data-dir"] and not any(name.startswith("ETCD_") for name in session.env):
+        member, path = find_readable_member(), session.flags.string("data-dir")
+        return member if member and path and is_member_path(path, member.data_dir) else None
+    return None if given or os.path.isdir("default.etcd") else find_member()
+
+
 def _member_config(session: Session) -> ServerConfig:
     """Read the member's settings as `etcd` does, except that a flag overrides its variable."""
     flags = session.flags
     given = [flag for flag in MEMBER_FLAGS if flag.name in flags.given]
-    names_member = given or MEMBER_VARIABLES & set(session.env)
-    if not names_member and not os.path.isdir("default.etcd") and (member := find_member()):
+    if member := _installed_member(session, [flag.name for flag in given]):
         check_data_volumes(member)
         become_owner(member)
         return member.config

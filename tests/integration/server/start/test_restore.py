@@ -30,6 +30,7 @@ from petcd.storage.wal.reader import read_wal
 from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse, SnapshotResponse
+from testkit.ports import free_port
 
 PUT = b"/etcdserverpb.KV/Put"
 RANGE = b"/etcdserverpb.KV/Range"
@@ -291,8 +292,9 @@ def test_command_line_errors_are_reported() -> None:
         (("save",), "snapshot save expects one argument"),
     ):
         assert etcdctl("snapshot", *words)[::2] == (128, f"Error: {text}\n")
-    code, _, err = etcdctl("--endpoints", "a:1,b:2", "snapshot", "save", "x")
-    assert code == 5 and err.endswith("to one selected node, not multiple [a:1 b:2]\n")
+    down = f"--endpoints=127.0.0.1:{free_port()},127.0.0.1:{free_port()}"
+    code, _, err = etcdctl(down, "--command-timeout=100ms", "snapshot", "save", "x")
+    assert code == 5 and "no endpoint is healthy and current" in err
     assert etcdctl("snapshot", "status", "/nowhere")[::2] == (
         1,
         "Error: stat /nowhere: no such file or directory\n",
