@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 import article
 import pytest
 from doc_examples import DOCS, blocks, examples
-from production_pages import INIT_FLAGS, WORK, HostShell, ProductionPage
+from production_pages import INIT, WORK, HostShell, ProductionPage
 from real_hosts import require_hosts
 
 from devtools.packaging.development import current_deb
@@ -38,7 +38,10 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProductionCl
     require_hosts()
     with production_hosts(tmp_path_factory.mktemp("production"), current_deb(), 4) as cluster:
         cluster.operator.run(f"install -d -o etcd {WORK}")
-        cluster.install(INIT_FLAGS)
+        for command in re.findall(
+            r"(?m)^  (.*petcd (?:install|apply).*)", cluster.operator.run(INIT)
+        ):
+            cluster.operator.run(command)
         cluster.wait_until_healthy()
         yield cluster
 

@@ -15,7 +15,10 @@ from doc_pages import Page
 from testkit.hosts.production import ProductionCluster
 
 WORK = "/mnt/work"
-INIT_FLAGS = f"--data-dir {WORK} --backup-dir {WORK}/backups"
+INIT = (
+    "petcd init --member m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3 "
+    f"--data-dir {WORK} --backup-dir {WORK}/backups"
+)
 ADDRESSES = {
     f"{scheme}127.0.0.1:{port + offset}": f"https://10.0.0.{number}:{2379 + offset}"
     for scheme in ("http://", "")

@@ -40,6 +40,12 @@ def test_commands_unique_to_one_api_version_are_recognized() -> None:
     assert names_2 - ONLY_IN_SET_2 == names_2 & names_3 == both
 
 
+def test_member_add_selects_v2_only_with_a_url_as_its_second_argument() -> None:
+    assert _means_set_2(["--cacert", "ca.pem", "member", "add", "m4", "https://m4:2380"])
+    for start in "member add --peer-urls", "member add m4 --peer-urls", "lock a -- member add m4":
+        assert not _means_set_2([*start.split(), "https://m4:2380"])
+
+
 def test_leading_v2_only_flags_select_v2_without_the_variable(etcdctl, http: Http) -> None:
     server = http(one_member)
     ran = etcdctl("-o", "extended", "--peers", server.url, "get", "/a")
@@ -178,8 +184,8 @@ def test_an_invalid_flag_is_reported(words, complaint: str) -> None:
     "given",
     [
         ({"ENDPOINTS": "{good}", "ENDPOINT": "bad:1", "PEERS": "bad:1"}, ()),
-        ({"ENDPOINTS": "{good}"}, ("--endpoint", "bad:1")),
-        ({"ENDPOINT": "{good}"}, ("--peers", "bad:1")),
+        ({"ENDPOINTS": "bad:1"}, ("--endpoint", "{good}")),
+        ({"ENDPOINT": "bad:1"}, ("--peers", "{good}")),
         ({"PEERS": "bad:1"}, ("--endpoint", "{good}")),
         ({"ENDPOINTS": "bad:1"}, ("--endpoints", "{good}")),
         ({}, ("-C", "{good}")),

@@ -49,7 +49,7 @@ def choose_endpoint(session: Session) -> str:
 def _problem(session: Session, endpoint: str, status: StatusResponse) -> str:
     """Return why the member is unsuitable, or "". A NOSPACE alarm does not affect the data."""
     own = f"memberID:{status.header.member_id if status.header else 0}"
-    if any({own, "alarm:CORRUPT"} <= set(text.split()) for text in status.errors):
+    if any({own, "alarm:CORRUPT"} <= set(text.split(" ")) for text in status.errors):
         return "the member has a CORRUPT alarm"
     if status.isLearner:
         return "the member is a learner"

@@ -63,5 +63,10 @@ def misplaced_flag(words: list[str], env: Mapping[str, str]) -> str:
     if not (env.get("ETCDCTL_ENDPOINTS") or env.get("ETCDCTL_CERT")):
         return ""
     spellings = [f"--{name}" for name in (*ENDPOINT_FLAGS, *TLS_FLAGS, "user", "username")]
-    names = [word.partition("=")[0] for word in words[: [*words, "--"].index("--")]]
-    return next((name for name in names if name in spellings), "")
+    for word, following in zip(words, [*words[1:], ""], strict=False):
+        if word == "--":
+            break
+        name, _, value = word.partition("=")
+        if name in spellings and (value or following) != env.get(variable_of(name[2:])):
+            return name
+    return ""
