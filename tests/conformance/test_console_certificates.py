@@ -17,6 +17,8 @@ from certificate_users import SecuredMember, secured_member
 
 from petcd.api.console.local_users import socket_owner
 
+pytestmark = pytest.mark.timeout(400)
+
 USERS = "/v3/auth/user/list"
 
 

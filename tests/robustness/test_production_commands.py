@@ -20,7 +20,7 @@ from testkit.polling import wait_until
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.
 
-# The lifecycle test runs the first page. The others describe alternatives to the production setup.
+# The lifecycle test runs operating/production.md. The others are alternatives to that setup.
 OTHER_PAGES = ("production.md", "helm.md", "containers.md")
 PAGES = {
     path.name: path.read_text()
