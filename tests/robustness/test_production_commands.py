@@ -177,9 +177,9 @@ def restore(page: ProductionPage) -> None:
 
 
 def authentication(page: ProductionPage) -> None:
-    page.omit("etcd --initial-root")
+    page.omit("openssl rand", "etcd --initial-root")  # The installation has set up root.
     page.cluster.operator.run(f"cp petcd-tls/root-password {WORK}")
-    page.omit("user add root")  # The installation has done that.
+    page.omit("user add root")
     page.run_until(None)
     page.do("rm -r petcd-tls")
 

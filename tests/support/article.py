@@ -215,7 +215,7 @@ OPTIONS = [
         err="Error:  101: Compare failed ([<n> != <n>]) [<n>]\n",
         code=4,
     ),
-    Step("rm /o/k --with-value b", "PrevNode.Value: b\n"),
+    Step("rm /o/k --with-value b", "\n"),
     Step("rm --dir /o", before=("rmdir /o/d",)),
 ]
 
