@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 import article
 import pytest
 from doc_examples import DOCS, blocks, examples
-from production_pages import INIT, WORK, HostShell, ProductionPage
+from production_pages import INIT, PATIENCE, WORK, HostShell, ProductionPage
 from real_hosts import require_hosts
 
 from devtools.packaging.development import current_deb
@@ -29,7 +29,7 @@ PAGES = {
 }
 FILES = "/etc/etcd/m1"
 # Whether doctor warns depends on the disk and the load of the machine that runs the test.
-DOCTOR = "petcd doctor -w json --skip disk,space"
+DOCTOR = "petcd doctor -w json --skip disk,space --dial-timeout 20s --command-timeout 30s"
 HEALTHY = '"healthy_voters": 3'
 
 
@@ -48,7 +48,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProductionCl
 
 @pytest.fixture
 def cluster(installed: ProductionCluster) -> ProductionCluster:
-    installed.admin("etcdctl del --prefix ''; etcdctl put greeting hello")
+    installed.admin(f"export {PATIENCE}; etcdctl del --prefix ''; etcdctl put greeting hello")
     return installed
 
 
@@ -57,19 +57,20 @@ def cluster(installed: ProductionCluster) -> ProductionCluster:
 
 def follow_article(cluster: ProductionCluster, step: article.Step, saved: dict[str, str]) -> None:
     host = cluster.members["m1"]
-    setup = f". /etc/etcd/etcdctl.env; export ETCDCTL_API={step.api}; cd article\n"
+    setup = f". /etc/etcd/etcdctl.env; export ETCDCTL_API={step.api} {PATIENCE}; cd article\n"
+    etcdctl = "etcdctl --timeout 30s --total-timeout 60s" if step.api == "2" else "etcdctl"
     for line in step.before:
         if line.startswith("(wait"):
-            host.wait_for(f"{setup}! etcdctl {line.partition(') ')[2]}")
+            host.wait_for(f"{setup}! {etcdctl} {line.partition(') ')[2]}")
         else:
-            host.run(f"{setup}etcdctl {line}")
-    script = f"etcdctl {step.line.format(**saved)}"
+            host.run(f"{setup}{etcdctl} {line}")
+    script = f"{etcdctl} {step.line.format(**saved)}"
     if step.during:  # Repeat the change until the watch has started and seen it.
         count = step.out.count("\n")
         script = (
             f": >../seen; {script} >../seen &\n"
-            f"until etcdctl {step.during[0]} >/dev/null; [ $(wc -l <../seen) -ge {count} ]; do :; "
-            f"done; {'wait' if step.lines is None else 'kill'} $!; head -n {count} ../seen"
+            f"until {etcdctl} {step.during[0]} >/dev/null; [ $(wc -l <../seen) -ge {count} ]\n"
+            f"do :; done; {'wait' if step.lines is None else 'kill'} $!; head -n {count} ../seen"
         )
     outputs = []
 
@@ -124,7 +125,7 @@ def test_the_tools_find_the_cluster(cluster: ProductionCluster) -> None:
 def test_the_guide_connects_the_python_client_and_the_console(cluster: ProductionCluster) -> None:
     for block in manual.blocks("Connect"):
         if block.where == "On the admin machine":
-            cluster.operator.run(block.script)
+            cluster.operator.run(f"export {PATIENCE}\n{block.script}")
     [program] = manual.blocks("Connect", language="python")
     assert cluster.operator.run("/usr/lib/petcd/bin/python", stdin=program.script) == "hello\n"
     cluster.admin("etcdctl role delete app")  # authentication.md adds it
@@ -299,7 +300,11 @@ REPLACEMENTS = {
         f"--peer-key-file {FILES}/peer.pem --peer-trusted-ca-file {FILES}/peer-ca.pem",
     },
     "restore.md": {"backup.log 2>&1 &": "backup.log 2>&1 & echo $! >run.pid"},
-    "tls.md": {":12379": ":2389", "10.0.0.8": "10.0.0.1"},
+    "tls.md": {
+        "init --member": "init --data-dir /root --member",
+        ":12379": ":2389",
+        "10.0.0.8": "10.0.0.1",
+    },
 }
 
 
