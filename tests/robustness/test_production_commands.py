@@ -278,7 +278,10 @@ STEPS: dict[str, Callable[[ProductionPage], None]] = {
     "backup.md": backup,
 }
 REPLACEMENTS = {
-    "backup.md": {"backup --data-dir /var/lib/etcd": "backup --data-dir m1.etcd"},
+    "backup.md": {
+        "backup --data-dir /var/lib/etcd": "backup --data-dir m1.etcd",
+        "prune /srv/etcd": f"prune /srv/etcd --key-file {FILES}/backup.key",
+    },
     "config-files.md": {"/usr/sbin/nginx -t -c": "test -s", "/usr/sbin/service nginx": "echo"},
     "disaster-recovery.md": {
         "after revision 2,": "after revision ...,",
