@@ -71,6 +71,8 @@ def test_a_wheel_serves_outside_the_checkout(made: Path | None, tmp_path: Path) 
     assert (REASON in own.stderr and "petcd compile" in own.stderr) == (not made)
     for name in ("index.html", "vendor/js-yaml.mjs", "vendor/js-yaml.LICENSE"):
         assert list(programs.parent.glob(f"lib/*/site-packages/petcd/api/console/web/{name}"))
+    for name in ("host_setup.sh", "host_unit.sh"):
+        assert list(programs.parent.glob(f"lib/*/site-packages/petcd/doctor/{name}"))
     [notice] = programs.parent.glob("lib/*/site-packages/petcd-*.dist-info/licenses/NOTICE")
     assert "The etcd Authors" in notice.read_text()
     client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))

@@ -185,10 +185,11 @@ def _save_all_members(situation: Situation, found: Found) -> list[Step]:
 
 
 def _verify_backup(situation: Situation, found: Found) -> list[Step]:
-    snapshot = situation.save_snapshots(found.about)[:1]
-    if situation.survey.is_installed:
-        return snapshot + on([found.member], "petcd backup verify")
-    return snapshot + on([found.member], f"petcd backup verify {backup_words(found.member)}")
+    steps = situation.save_snapshots(found.about)[:1]
+    for each in found.about:  # Each host may have its own backup directory.
+        words = "" if situation.survey.is_installed else f" {backup_words(each)}"
+        steps += on([each], f"petcd backup verify{words}")
+    return steps
 
 
 def _probe_peers(situation: Situation, found: Found) -> list[Step]:

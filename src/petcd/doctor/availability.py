@@ -32,6 +32,7 @@ from petcd.doctor.survey import (
 )
 from petcd.wire.doctor import CRASHED, SHUT_DOWN
 
+_ONE_ENDPOINT = "only one member was asked; before a restore, pass all members in --endpoints"
 _STOPS = {
     SHUT_DOWN: "its last peer connections ended with a graceful shutdown",
     CRASHED: "its last peer connections ended abruptly, as when a process crashes or is killed",
@@ -117,7 +118,8 @@ def check_members(survey: Survey, _: Options) -> Results:
     for each in survey.members:
         yield from _check_fault(survey, copies, each)
     if _is_every_copy_missing(survey, copies):
-        yield finding("cluster_data_missing", CRITICAL)
+        details = _ONE_ENDPOINT if len(survey.members) == 1 else ""
+        yield finding("cluster_data_missing", CRITICAL, details=details)
     yield from _check_links(survey)
     if len(survey.responding) == len(survey.members):  # Otherwise, a stray may be an alias.
         for each in survey.strays:

@@ -69,6 +69,8 @@ def _restore_copied_backup(situation: Situation, found: Found) -> Fallback:
     survey = situation.survey
     if len(survey.responding) < len(survey.members):
         return Fallback()  # A member that does not respond may have the data.
+    if len(survey.members) == 1:
+        return Fallback()  # A new host that cannot reach its running cluster looks the same.
     restore = 'petcd backup restore "${BACKUP_COPY:?}"'
     steps = on(survey.members, STOP, "etcdutl set-aside")
     steps += on(survey.members[:1], restore) + on(survey.members, START)

@@ -78,10 +78,14 @@ def _combine(kept: Found, other: Found) -> Found:
     """Return the more severe finding, with the members of both."""
     if other.severity == CRITICAL and kept.severity != CRITICAL:
         kept, other = other, kept
-    named = dict.fromkeys([*kept.also, other.params["member"], *other.also])
-    kept.also = [name for name in named if name != kept.params["member"]]
+    named = dict.fromkeys([*kept.also, *_names_in_text(other), *other.also])
+    kept.also = [name for name in named if name not in _names_in_text(kept)]
     kept.about = list(dict.fromkeys([*kept.about, *other.about]))
     return kept
+
+
+def _names_in_text(found: Found) -> list[str]:
+    return [found.params[name] for name in ("member", "peer") if name in found.params]
 
 
 def remove_repeated_evidence(groups: list[Group]) -> None:

@@ -15,6 +15,8 @@ LAG_ENTRIES_MAX = 1000
 """A member lags if it has not applied more than this many committed entries."""
 CRASHES_MIN = 3
 """The unclean starts in one day that are a finding. A single power cut needs no operator."""
+LOOP_SPAN_S_MAX = 600
+"""Crashes that are spread over a longer time do not make a running member unhealthy."""
 LOOP_PAUSE_S_MAX = 45
 """A member that has crashed often counts as healthy again once it has run for this long."""
 
@@ -305,7 +307,8 @@ class Survey:
         is down or keeps no record.
         """
         ages_s = sorted(member.disks.unclean_start_ages_s)
-        if member.has_crashed_often and ages_s[0] < LOOP_PAUSE_S_MAX:
+        is_rapid = member.has_crashed_often and ages_s[CRASHES_MIN - 1] < LOOP_SPAN_S_MAX
+        if is_rapid and ages_s[0] < LOOP_PAUSE_S_MAX:
             return CRASHED
         has_no_crashes = member.disks.records_starts and not ages_s
         for (_, peer), how in self.link_conditions("member_restarting").items():

@@ -205,3 +205,9 @@ def test_replaced_hosts_are_advised_to_restore_the_backup() -> None:
     assert hosts(found[0].fallback, "backup restore") == ["m1"]
     members[2] = frozen(3)
     assert not report_of(Survey(members, is_listed=False), Options()).findings[0].fallback
+
+
+def test_one_empty_endpoint_is_not_advised_to_start_a_second_cluster() -> None:
+    survey = Survey([*installed(empty(4, "joining"))], is_listed=False)
+    found = report_of(survey, Options()).findings[0]
+    assert not found.fallback and "--endpoints" in found.problem

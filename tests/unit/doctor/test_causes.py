@@ -294,6 +294,7 @@ def test_a_rejected_peer_certificate_is_evidence_for_an_unreachable_member() -> 
     [
         ([5, 65], []),
         ([5, 65, 125], ["member_restarting", "+no_failure_tolerance"]),
+        ([5, 8000, 80_000], ["member_restarting"]),
         ([4000, 8000, 80_000], ["member_restarting"]),
     ],
 )

@@ -65,3 +65,20 @@ def test_an_error_is_shown_once_although_the_urls_differ() -> None:
     error = "x509: certificate has expired"
     found = incidents(up(1), *(down(n, f"https://m{n}:2379: {error}") for n in (2, 3)))
     assert "".join(each.problem for each in found).count(error) == 1
+
+
+def test_merged_slow_links_name_both_ends_of_each_link() -> None:
+    members = [up(n) for n in (1, 2, 3, 4)]
+    for each in members[::2]:
+        each.facts.election_ms = 1000
+        each.facts.round_trips = [d.RoundTrip(ID=each.id + 1, time_us=200_000)]
+    (found,) = (each for each in incidents(*members) if each.code == "slow_network")
+    assert [found.problem.count(each.name) for each in members] == [1] * 4
+
+
+def test_every_backup_that_has_failed_is_verified() -> None:
+    members = up(1), up(2), up(3)
+    for each in members[1:]:
+        each.facts.backup = d.BackupFacts(is_verification_failing=True)
+    (found,) = incidents(*members)
+    assert hosts(found.commands, "backup verify") == ["m2", "m3"]

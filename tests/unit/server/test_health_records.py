@@ -1,8 +1,10 @@
 """What a member remembers about its crashes, its clients' certificates and its verifications."""
 
+import resource
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
@@ -10,7 +12,7 @@ from petcd.base.reasons import BACKUP_FILES_BAD
 from petcd.server.backup.verifier import is_inconclusive
 from petcd.server.health.client_certificates import IDLE_S_MAX, TRACKED_MAX, ClientCertificates
 from petcd.server.health.disks import Volumes, read_disks
-from petcd.server.health.unclean_starts import unclean_start_ages_s
+from petcd.server.health.unclean_starts import record_start, unclean_start_ages_s
 
 DAY_S = 86_400
 
@@ -100,3 +102,45 @@ def test_only_a_set_aside_directory_with_data_is_reported(tmp_path: Path) -> Non
         file.parent.mkdir(parents=True)
         file.touch()
     assert read_disks(str(tmp_path), Volumes()).set_aside == ["member.old-1", "member.old-2"]
+
+
+def test_short_lived_certificates_do_not_displace_one_that_is_due() -> None:
+    clients = Clients()
+    clients.connect(5)
+    for number in range(3 * TRACKED_MAX):
+        clients.connect(1, str(number))
+    assert clients.hosts() == ["a"]
+
+
+def test_a_full_table_is_not_searched_for_each_new_client() -> None:
+    clients = Clients()
+    with patch.object(clients, "_forget_unused", wraps=clients._forget_unused) as search:
+        for number in range(4 * TRACKED_MAX):
+            clients.closed(clients.connect(365, str(number)))
+            assert len(clients._uses) <= 2 * TRACKED_MAX
+    assert search.call_count < 4
+
+
+def start_at(path: Path, *times_s: int) -> None:
+    """Start a member at each of the times, and never stop it gracefully."""
+    (path / "member").mkdir(exist_ok=True)
+    lock = SimpleNamespace(path_of=lambda name: str(path / name))
+    for time_s in times_s:
+        record_start(SimpleNamespace(path=str(path), lock=lock), time_s)
+
+
+def test_a_start_with_a_wrong_clock_keeps_the_earlier_crashes(tmp_path: Path) -> None:
+    start_at(tmp_path, 999_000, 999_900, 5, 9_000_000, 999_990)
+    assert unclean_start_ages_s(str(tmp_path), 1_000_000) == [100, 10]
+
+
+def test_a_failed_write_keeps_the_earlier_crashes(tmp_path: Path) -> None:
+    start_at(tmp_path, 10, 20)
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
+    try:
+        start_at(tmp_path, 30)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    assert unclean_start_ages_s(str(tmp_path), 100) == [80]
+    assert sorted(each.name for each in (tmp_path / "member").iterdir()) == ["crashes", "running"]

@@ -4,7 +4,8 @@ A certificate is in use while it has a connection, and for `IDLE_S_MAX` afterwar
 has since connected with a later certificate of the same name. A connection outlasts the expiry of
 its certificate, so such an application fails only when it has to reconnect.
 
-Invariant: at most `TRACKED_MAX` certificates are tracked, preferably those that expire first.
+Invariant: the `TRACKED_MAX` most urgent certificates are kept. The table may grow to twice that
+size before it is sorted, so that a new connection rarely costs a sort.
 """
 
 from collections.abc import Callable, Hashable
@@ -54,10 +55,8 @@ class ClientCertificates:
         use.connections.add(connection)
         use.opened_s = self._now_s()
         self._by_connection[connection] = use
-        if len(self._uses) > TRACKED_MAX:
-            self._forget_unused()
-        if len(self._uses) > TRACKED_MAX:
-            del self._uses[max(self._uses)]
+        if len(self._uses) > 2 * TRACKED_MAX:
+            self._trim()
 
     def closed(self, connection: Hashable) -> None:
         """Record the end of any connection."""
@@ -67,13 +66,20 @@ class ClientCertificates:
 
     def expiring(self) -> list[ClientCertificate]:
         """Return the certificates to report."""
-        self._forget_unused()
+        self._trim()
         return [
             ClientCertificate(name=key.name, source=key.host, unix_s=key.expiry_s)
             for key, use in self._uses.items()
             if key.expiry_s - self._now_s() < CERTIFICATE_WARNING_S
             if not use.is_renewed_automatically
         ]
+
+    def _trim(self) -> None:
+        self._forget_unused()
+        uses = self._uses
+        by_urgency = sorted(uses, key=lambda key: (uses[key].is_renewed_automatically, key))
+        for key in by_urgency[TRACKED_MAX:]:
+            del uses[key]
 
     def _forget_unused(self) -> None:
         now_s = self._now_s()

@@ -197,7 +197,7 @@ class OwnFacts:
 
     def note_stop(self, data_dir: DataDir | None) -> None:
         """Record a graceful stop. Blocks."""
-        if data_dir is not None:
+        if self._disks is not None and data_dir is not None:
             record_stop(data_dir)
 
     def _written(self) -> str | None:

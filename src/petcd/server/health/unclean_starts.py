@@ -3,15 +3,17 @@
     member/running   exists from the opening of the data until a graceful stop
     member/crashes   the Unix time of each start that has found that file, one per line
 
-Only `petcd doctor` uses the record. The files are therefore not synced, and no error in them
-affects the member. All functions block.
+Only `petcd doctor` uses the record, so no error in it affects the member. Old times are kept,
+because the clock may be wrong just after a power cut. All functions block.
 """
 
 import os
 from contextlib import suppress
+from pathlib import Path
 
 from petcd.base.data_faults import CRASHES_FILE
 from petcd.storage.datadir import DataDir
+from petcd.storage.files import replace_file
 
 RUNNING_FILE = "member/running"
 REPORTED_S = 86_400
@@ -23,11 +25,12 @@ def record_start(data_dir: DataDir, now_s: float) -> None:
     """Mark the member as running, and record this start if it was already marked."""
     with suppress(OSError):
         marker = data_dir.lock.path_of(RUNNING_FILE)
-        if not os.path.exists(marker):
-            _write(marker, "")
+        if not os.path.lexists(marker):
+            Path(marker).touch(0o600, exist_ok=False)
             return
-        times_s = [*_recent_times_s(data_dir.path, now_s), int(now_s)][-RECORDS_MAX:]
-        _write(data_dir.lock.path_of(CRASHES_FILE), "".join(f"{each}\n" for each in times_s))
+        times_s = [*_read_times_s(data_dir.path), int(now_s)][-RECORDS_MAX:]
+        lines = b"".join(b"%d\n" % each for each in times_s)
+        replace_file(data_dir.lock.path_of(CRASHES_FILE), lines)
 
 
 def record_stop(data_dir: DataDir) -> None:
@@ -41,19 +44,14 @@ def unclean_start_ages_s(data_dir: str, now_s: float) -> list[int]:
 
     After a step back of the clock, a start lies in the future. Its distance then counts as its age.
     """
-    return [int(abs(now_s - each)) for each in _recent_times_s(data_dir, now_s)]
+    ages_s = (int(abs(now_s - each)) for each in _read_times_s(data_dir))
+    return [each for each in ages_s if each < REPORTED_S]
 
 
-def _recent_times_s(data_dir: str, now_s: float) -> list[int]:
+def _read_times_s(data_dir: str) -> list[int]:
     try:
         with open(os.path.join(data_dir, CRASHES_FILE), "rb") as file:
             lines = file.read(RECORDS_MAX * _LINE_BYTES_MAX).split()
     except OSError:
         return []
-    times_s = [int(line) for line in lines if line.isdigit() and len(line) < _LINE_BYTES_MAX]
-    return [each for each in times_s if abs(now_s - each) < REPORTED_S]
-
-
-def _write(path: str, text: str) -> None:
-    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
-        file.write(text)
+    return [int(line) for line in lines if line.isdigit() and len(line) < _LINE_BYTES_MAX]
