@@ -98,6 +98,8 @@ async def _restart(cluster: ProxiedCluster, member: Server) -> None:
 async def _generate_state(cluster: ProxiedCluster, faults: tuple[str, ...]) -> int:
     """Heal the cluster, inject `faults`, and return the tolerance that doctor reports."""
     members, random = cluster.members, cluster.random
+    for member in members:  # After three kills, doctor would claim no tolerance for a while.
+        (member.folder / "data/member/crashes").unlink(missing_ok=True)
     cluster.heal()
     async with asyncio.timeout(START_TIMEOUT_S):  # A doctor that always reports 0 must not pass.
         while not await asyncio.to_thread(_tolerance, members[0]):
