@@ -145,6 +145,19 @@ def apply_while_host_is_down(site: Site) -> None:
 
 
 @_mistake
+def retire_wrong_host(site: Site) -> None:
+    """Of three members, one is down. The admin retires another one, and takes that back."""
+    down, name = site.pick(2)
+    site.members[down].power_off()
+    retire, apply = admin.commands("Retire a host", {"m4": name})
+    site.run(site.operator, retire)
+    admin.expect_refusal(site, apply, "cannot reach")
+    site.members[down].power_on()
+    add, _ = admin.commands("Add a host", {"m4=10.0.0.4": f"{name}={site.members[name].address}"})
+    site.run(site.operator, add)
+
+
+@_mistake
 def interrupt_change(site: Site) -> None:
     site.quota = admin.change_quota(site)
     with site.interrupting(1.0):

@@ -8,6 +8,14 @@ from faults.lifecycle.site import Site
 from testkit.hosts import manual
 from testkit.hosts.host import Host
 
+# Only in TLS 1.2 does the client's handshake fail if the server rejects its certificate.
+_HANDSHAKE = """python3 -c 'import socket, ssl, sys
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+context.maximum_version = ssl.TLSVersion.TLSv1_2
+context.load_cert_chain(sys.argv[1])
+context.wrap_socket(socket.create_connection(sys.argv[2:]))'"""
+
 
 def connect(site: Site) -> None:
     site.run_block(manual.blocks("Connect")[0])
@@ -83,7 +91,7 @@ def respond_to_stolen_host(site: Site) -> None:
     stolen.run(f"rm -rf /mnt/stolen; cp -r /etc/etcd/{name} /mnt/stolen")
     stolen.power_off()
     requests = [
-        f"curl -sSk -m 30 --cert /mnt/stolen/{pair} https://{host.address}:{port}/version"
+        f"{_HANDSHAKE} /mnt/stolen/{pair} {host.address} {port}"
         for host in site.members.values()
         for pair, port in (("root.pem", 2379), ("peer.pem", 2380))
     ]
@@ -92,7 +100,7 @@ def respond_to_stolen_host(site: Site) -> None:
     _replace_ca(site, admin.commands("Respond to a stolen host", {"m3": name}, limit=6))
     assert not before.items() & site.starts().items(), "a member has kept its connections"
     for request in requests:
-        site.expect_refusal(site.operator, request, "curl: ")
+        site.expect_refusal(site.operator, request, "do_handshake")
     restore_file = "rm -f new.db; petcd backup restore --snapshot new.db"
     host = site.members[site.pick()[0]]
     host.wait_for(f"if {restore_file} --key-file /mnt/stolen/backup.key; then sleep 3; false; fi")

@@ -81,6 +81,7 @@ NAMED = {
         (
             *(origins.install, mistakes.omit_confirmation, mistakes.set_every_wrong_value),
             *(without_apply.install_while_member_is_down, without_apply.install_in_parallel),
+            mistakes.retire_wrong_host,
         ),
     ),
     "interruptions": Sequence(_PLAIN, tuple(map(mistakes.interrupted, _ROLLOUTS)), is_bare=True),
