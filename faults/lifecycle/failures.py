@@ -59,11 +59,12 @@ def replace_machine(site: Site) -> None:
 
 
 def _reinstall(site: Site, name: str) -> None:
-    """The operator first tries to create a cluster on the empty host, which must only join."""
-    if site.has_package(site.members[name]):
+    """Follows the manual, or repeats the command that creates a cluster, which must only join."""
+    if site.rng.random() < 0.25 and site.has_package(site.members[name]):
         line = f"{site.install_line(name)} --new-cluster"
-        assert "created the cluster" not in site.run(site.operator, line)
-    admin.follow(site, "Replace a host", limit=1)
+        assert "the member joins it" in site.run(site.operator, line)
+    else:
+        admin.follow(site, "Replace a host", limit=1)
 
 
 def move_to_another_address(site: Site) -> None:
