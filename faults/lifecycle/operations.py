@@ -4,7 +4,7 @@ import re
 
 from devtools.packaging.development import next_deb
 from faults.lifecycle import admin, exposure
-from faults.lifecycle.site import Site
+from faults.lifecycle.site import Site, substituted
 from testkit.hosts import manual
 from testkit.hosts.host import Host
 
@@ -18,7 +18,10 @@ context.wrap_socket(socket.create_connection(sys.argv[2:]))'"""
 
 
 def connect(site: Site) -> None:
-    site.run_block(manual.blocks("Connect")[0])
+    """On a busy machine, `petcd doctor` may warn, or time out and be retried."""
+    doctor = {"petcd doctor\n": "petcd doctor || [ $? = 1 ]\n"}
+    script, [name] = substituted(manual.blocks("Connect")[0].script, doctor), site.pick()
+    assert "NAME" in site.members[name].wait_for(script), "petcd doctor has printed no report"
 
 
 def change_setting(site: Site) -> None:

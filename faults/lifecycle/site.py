@@ -14,7 +14,6 @@ from testkit.hosts import manual
 from testkit.hosts.host import Host, Volume
 from testkit.hosts.image import CommandFailed
 from testkit.hosts.production import ProductionCluster
-from testkit.polling import wait_until
 
 DATA_VOLUME = "/data/etcd"
 BACKUP_VOLUME = "/backup"
@@ -113,21 +112,9 @@ class Site:
         return ended
 
     def run(self, host: Host, script: str) -> str:
-        """Runs a script, and returns its output. Raises CommandFailed.
-
-        On a busy machine, `petcd doctor` may warn, which is accepted, or time out, which is
-        retried.
-        """
-        is_doctor = script.rstrip().endswith("petcd doctor")
-
-        def final() -> subprocess.CompletedProcess[str] | None:
-            ended = self.attempt(host, script)
-            return None if is_doctor and ended.returncode == 2 else ended
-
-        ended = wait_until(final, f"this keeps failing: {script}", interval_s=2)
-        if ended.returncode and not (
-            is_doctor and ended.returncode == 1 and "NAME" in ended.stdout
-        ):
+        """Runs a script, and returns its output. Raises CommandFailed."""
+        ended = self.attempt(host, script)
+        if ended.returncode:
             raise CommandFailed(f"{host.name}: {script}\n{ended.stdout[-1500:]}")
         return ended.stdout
 
@@ -146,7 +133,6 @@ class Site:
             self.run(self.operator, block.script)
             return
         for name in {
-            "On any host": self.pick(),
             "On one host": [chosen],
             "On the surviving host": [chosen],
             "On each other host": [name for name in self.members if name != chosen],
