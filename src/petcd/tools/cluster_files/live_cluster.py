@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from http.client import HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
 
-from petcd.api.doctor.pages import facts_in_state, state_target
 from petcd.client.blocking.client import Client
 from petcd.client.blocking.leases import Lease
 from petcd.client.errors import ClientError, FailedPrecondition, InvalidArgument, ResourceExhausted
@@ -19,6 +18,7 @@ from petcd.client.requests.leases import grant
 from petcd.client.settings import Tls
 from petcd.client.transactions import Key, Put
 from petcd.core.member.quota import Quota
+from petcd.doctor.pages import facts_in_state, state_target
 from petcd.server.config.settings import ServerConfig
 from petcd.tools.cluster_files.folder import ROOT_CERTIFICATE
 from petcd.tools.cluster_files.installation import InstallError
