@@ -22,13 +22,15 @@ LOCKS: dict[str, MakeLock] = {
 }
 
 
-async def locks(make: MakeLock, trial: Trial, size: int, *, fails: bool = False) -> None:
+async def locks(
+    make: MakeLock, trial: Trial, size: int, *, fails: bool = False, hold_s: float = HOLD_S
+) -> None:
     """Each waiter gets the lock once. A failing holder raises an exception."""
 
     async def hold(number: int) -> None:
         with suppress(ArithmeticError):
             async with make(trial.client, number):
-                await asyncio.sleep(HOLD_S)
+                await asyncio.sleep(hold_s)
                 if fails:
                     raise ArithmeticError
 
@@ -133,6 +135,9 @@ CASES = {
         partial(locks, LOCKS["lock"], fails=True), "waiters", 20, 10, is_race=True
     ),
     "semaphore": Case(partial(locks, LOCKS["semaphore"]), "waiters", 20, 20, is_race=True),
+    "semaphore-brief": Case(
+        partial(locks, LOCKS["semaphore"], hold_s=0), "waiters", 20, 20, is_race=True
+    ),
     "read-write-lock": Case(
         partial(locks, LOCKS["read-write-lock"]), "waiters", 20, 10, is_race=True
     ),

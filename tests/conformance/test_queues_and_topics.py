@@ -13,6 +13,7 @@ from watched_client import WatchedClient
 
 import petcd
 from petcd import JobCounts, errors
+from petcd.client.requests import kv
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600
@@ -88,12 +89,12 @@ def test_the_last_error_follows_its_job(client: petcd.Client) -> None:
         assert job.last_error == "OSError: refused \\udc80" and job.again(error="x" * 5000)
         job = queue.pull(0)
         assert job.last_error == "x" * 997 + "..." and job.done()
-        assert not client.range(prefix="q/errors/")
+        assert not client.range(prefix="q/writers/last-errors/")
         queue.push("expires while it runs")
         job = queue.pull(0)
         expire(client, "q/jobs/")
         assert job.again(LONG, error="late")
-    assert not client.range(prefix="")
+    assert [each.key for each in client.range(prefix="")] == ["q/writers/lost"]
 
 
 def test_a_lone_worker_notices_jobs_before_its_run(client: petcd.Client) -> None:
@@ -189,9 +190,9 @@ def test_concurrent_publishes_overlap_and_survive_lost_responses(
             return positions
 
     positions, kept = asyncio.run(main()), client.range(prefix="t/messages/")
-    assert len(set(positions)) == client.get("t/published").version == 60 and len(kept) == 5
+    assert len(set(positions)) == client.get("t/writers/published").version == 60 and len(kept) == 5
     assert all(positions[int(each.value)] == each.create_revision for each in kept)
-    assert not client.range(prefix="t/writers/")
+    assert len(client.range(prefix="t/writers/")) == 1
 
 
 def test_a_pull_that_times_out_in_an_outage_leaves_an_error(
@@ -286,8 +287,132 @@ def test_readers_learn_of_missed_messages_that_were_not_counted(
 def test_a_reader_without_time_to_count_still_gets_its_messages(
     client: petcd.Client, caplog, monkeypatch
 ) -> None:
-    monkeypatch.setattr("petcd.client.blocking.recipes.message_log.HISTORY_TIME_SHARE", -1)
+    monkeypatch.setattr("petcd.client.blocking.recipes.message_reader.HISTORY_TIME_SHARE", -1)
     position = publish_uncounted(client, 1)
     publish_uncounted(client, 5)
     assert next(client.topic("t").subscribe(after=position)).value == "old"
     assert "may have skipped uncounted" in caplog.text
+
+
+@pytest.mark.parametrize("later", [0, 1])
+def test_readers_learn_of_uncounted_messages_that_all_expired(
+    client: petcd.Client, later: int
+) -> None:
+    with client.topic("t", ttl=LONG) as topic, topic.group("g") as group:
+        position = topic.publish("read")
+        assert drain(group) == ["read"]
+        for _ in range(2):
+            publish_uncounted(client, 7)
+            client.delete(prefix="t/messages/")
+        for _ in range(later):
+            topic.publish("new")
+        assert len(drain(group)) == later and group.counts().skipped == 14
+        topic.publish("last")
+        assert drain(group) == ["last"] and group.counts().skipped == 14
+        assert next(topic.subscribe(after=position)).skipped == 14
+
+
+def test_a_group_scans_a_backlog_only_a_few_times(client: petcd.Client, monkeypatch) -> None:
+    scans, page = [], kv.page
+
+    def recording(view, wanted):
+        if wanted.prefix == "t/messages/" and wanted.min_create_revision:
+            scans.append(wanted.keys_only)
+        return page(view, wanted)
+
+    monkeypatch.setattr("petcd.client.blocking.recipes.group.BATCH_CALLS", 2)
+    monkeypatch.setattr(kv, "page", recording)
+    with client.topic("t", ttl=LONG) as topic, topic.group("g", after=0) as group:
+        for number in range(30):
+            topic.publish(str(number))
+        assert all(group.pull(0).done() for _ in range(5))
+        client.put(f"t/messages/{1:016x}-slow-publisher", "30")
+        assert drain(group) == [str(number) for number in range(5, 31)]
+    assert 0 < len(scans) <= 4 and all(scans)
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+def test_expired_jobs_are_counted_once(client: petcd.Client, caplog, is_compacted: bool) -> None:
+    with client.queue("q", ttl=LONG, attempts=1) as queue:
+        for _ in range(3):
+            queue.push("purged")
+        assert queue.purge() == 3
+        for value in ("done", "revived", "waiting", "waiting"):
+            queue.push(value)
+        queue.push("delayed", delay=LONG)
+        queue.push("dead", priority=0)
+        dead = queue.pull(0)
+        assert queue.pull(0).done() and queue.pull(0).again(error="why") and queue.revive()
+        assert dead.again(error="why")
+    client.queue("q", ttl=LONG, max_age=LONG).push("on another lease")
+    expire(client, "q/jobs/")
+    if is_compacted:
+        client.compact(client.put("other", "").revision)
+    expected = JobCounts(1, 0, 0, 0, **{"unaccounted" if is_compacted else "expired": 4})
+    for _ in range(2):
+        with client.queue("q", ttl=LONG) as queue:
+            assert queue.counts() == expected and queue.pull(0).again()
+        client.compact(client.put("other", "").revision)
+    assert caplog.text.count("4 job(s) of 'q' expired") == 1
+
+
+@pytest.mark.parametrize("cause", ["expired", "expired while running", "deleted", "copied"])
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_a_stale_claim_delays_no_job(client: petcd.Client, cause: str, is_busy: bool) -> None:
+    with client.queue("q", ttl=LONG) as queue, client.queue("q", max_age=LONG) as brief:
+        for number in range(24):
+            (brief if number == 15 else queue).push(str(number))
+        jobs = [queue.pull(0) for _ in range(24)]
+        if is_busy:
+            queue.push("newer")
+        if cause != "expired while running":
+            jobs[15].again(LONG / 2)
+        if cause == "copied":
+            tallies = [each.key for each in client.range(prefix="q/") if "/timer" in each.key]
+            for key in (queue.claim_of(jobs[16].pair.key), *tallies):
+                client.put(key, "")
+        else:
+            jobs[16].again()
+            if cause == "deleted":
+                client.delete(jobs[15].pair.key)
+            else:
+                client.leases.revoke(jobs[15].pair.lease)
+        with client.queue("q", ttl=LONG) as worker:
+            assert worker.pull(0).value == "16"
+        assert jobs[15].done() == (cause == "expired while running")
+
+
+@pytest.mark.parametrize("server", ["petcd", "etcd"])
+def test_the_roles_of_earlier_releases_suffice(server: str) -> None:
+    parts = ("jobs/", "writers/", "dead/", "waiters/")
+    roles = {
+        "producer": ["q/jobs/", "q/writers/", "t/messages/", "t/writers/"],
+        "worker": [
+            *(name + part for name in ("q/", "t/groups/g/") for part in (*parts, "claims/")),
+            *("t/groups/g/position", "t/messages/"),
+        ],
+        "creator": ["t/groups/g/position"],
+        "monitor": ["t/groups/g/jobs/"],
+        "root": [],
+    }
+    with contextlib.ExitStack() as stack:
+        peer = stack.enter_context(contextlib.closing(start(server, "--bcrypt-cost=4")))
+        endpoint = f"127.0.0.1:{peer.server.port}"
+        admin = stack.enter_context(petcd.Client(endpoint, timeout=60))
+        for name, prefixes in roles.items():
+            admin.users.add(name, "secret"), admin.roles.add(name), admin.users.grant(name, name)
+            for prefix in prefixes:
+                admin.roles.grant(name, "readwrite", prefix=prefix)
+        admin.users.enable()
+        producer, worker, creator, monitor, _ = (
+            stack.enter_context(petcd.Client(endpoint, user=name, password="secret", timeout=60))
+            for name in roles
+        )
+        with creator.topic("t").group("g"):
+            producer.queue("q").push("job"), producer.topic("t").publish("job")
+        for queue in (worker.queue("q", ttl=LONG), worker.topic("t", ttl=LONG).group("g")):
+            with queue:
+                assert queue.size() == 1 and queue.pull(0).again(error="why")
+                job = queue.pull(0)
+                assert job.last_error == "why" and job.done() and queue.pull(0) is None
+        assert monitor.topic("t").group("g").size() == 0

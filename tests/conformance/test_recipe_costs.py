@@ -15,6 +15,7 @@ from peers import start
 import petcd
 from petcd.client import methods
 from petcd.client.aio.channel import Channel
+from petcd.client.aio.recipes.lock_queue import _ranges
 from petcd.client.aio.watches import Watch
 from petcd.wire.kv import RangeResponse, TxnResponse
 from testkit.polling import async_wait_until
@@ -109,6 +110,12 @@ def test_a_release_wakes_few_waiters(endpoint: str, cost: Cost, seats: int) -> N
         return size
 
     assert_flat(cost, measure)
+
+
+def test_a_waiter_watches_close_keys_with_one_request() -> None:
+    first, second, third, far = (b"s/694d%012x" % number for number in (1, 2, 5, 900))
+    assert _ranges([first, second, third, far]) == [(first, third), (far, far)]
+    assert _ranges([b"s/data", b"s/more"]) == [(b"s/data", b"s/data"), (b"s/more", b"s/more")]
 
 
 def test_a_job_wakes_few_idle_workers(endpoint: str, cost: Cost) -> None:

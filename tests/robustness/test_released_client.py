@@ -301,6 +301,22 @@ def test_workers_of_two_releases_finish_each_job_once(
         new(f"assert {queue}.counts() == petcd.JobCounts(0, 0, 0, 0)")
 
 
+@pytest.mark.parametrize("version", ["0.5.0"], indirect=True)
+@pytest.mark.parametrize("finished", [2, 5])
+def test_jobs_that_a_released_worker_finished_do_not_count_as_expired(
+    version: str, released, server: Server, finished: int
+) -> None:
+    endpoint = emptied(server)
+    with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
+        for _ in range(5):
+            queue.push("job")
+        lease = client.range(prefix="name/jobs/")[0].lease
+        with forked(released, endpoint) as run:
+            run(f'assert all(client.queue("name").pull(0).done() for _ in range({finished}))')
+        client.leases.revoke(lease)
+        assert queue.counts() == petcd.JobCounts(0, 0, 0, 0, expired=5 - finished)
+
+
 @pytest.mark.parametrize("old", "ab")
 @pytest.mark.parametrize("recipe", SHARED)
 def test_both_versions_share_a_recipe(

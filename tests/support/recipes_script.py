@@ -358,7 +358,7 @@ async def many_at_a_time_share_one_queue(ann: petcd.AsyncClient, bob: petcd.Asyn
         for pushing in [io.spawn(lambda: queue.push("1")) for _ in range(8)]:
             await pushing.join()
         assert await queue.size() == 8
-        assert len(await bob.range(prefix="q/writers/")) == 1
+        assert len(await bob.range(start="q/writers/", end="q/writers/g")) == 1
         writers = {kv.key.split("-")[-2][-16:] for kv in await bob.range(prefix="q/jobs/")}
         assert len(writers) == 1
 

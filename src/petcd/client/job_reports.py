@@ -22,6 +22,10 @@ class JobCounts:
         dead (int): Jobs in the dead-letter queue.
         skipped (int): Messages that were deleted before the consumer group read them, since the
             group was created. Always 0 for a queue.
+        expired (int): Jobs that reached `max_age` before they were finished or dead-lettered.
+        unaccounted (int): Jobs whose expiry could not be confirmed, because the store's history was
+            compacted first. They expired, unless they were deleted by hand, or finished by a worker
+            older than 0.6.0 or while the store was full.
     """
 
     waiting: int
@@ -29,6 +33,8 @@ class JobCounts:
     running: int
     dead: int
     skipped: int = 0
+    expired: int = 0
+    unaccounted: int = 0
 
     @property
     def lag(self) -> int:

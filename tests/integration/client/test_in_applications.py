@@ -132,7 +132,7 @@ def test_requeueing_an_interrupted_job_does_not_reopen_a_closing_queue(server, m
             end = job._lease.end
             monkeypatch.setattr(job._lease, "end", requeue_and_end)
         assert not cleanups
-        assert not client.range(prefix="jobs/writers/")
+        assert not client.range(start="jobs/writers/", end="jobs/writers/g")
 
 
 def test_an_interrupted_watch_neither_skips_nor_repeats_an_event(server) -> None:

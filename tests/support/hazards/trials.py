@@ -153,7 +153,15 @@ class Trials:
         async def no_key_is_leased():
             for kv in await self.rival.range(prefix=scenario.name):
                 if kv.lease and not any(
-                    part in kv.key for part in ("/jobs/", "/errors/", "/messages/", "/partner")
+                    part in kv.key
+                    for part in (
+                        "/jobs/",
+                        "/last-errors/",
+                        "/tally/",
+                        "/verified",
+                        "/messages/",
+                        "/partner",
+                    )
                 ):
                     raise AssertionError(f"leaked the key {kv.key}")
 

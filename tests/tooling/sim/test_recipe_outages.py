@@ -65,6 +65,7 @@ def test_many_clients_of_one_counter_rarely_lose_a_race(monkeypatch) -> None:
     async def add(client: SimClient) -> None:
         async with client.counter("sum", ttl=600) as counter:
             totals.extend([await counter.add(timeout=60) for _ in range(15)])
+        assert sim.schedule.now_s < 3 + 7  # One client needs 5.4 simulated seconds for all writes.
 
     async def main() -> None:
         await clients[0].io.sleep(3)

@@ -10,7 +10,7 @@ import pytest
 from sortedcontainers import SortedDict
 
 from petcd.client.aio.recipes.backlog import Backlog
-from petcd.client.aio.recipes.candidates import SPREAD_MAX, Candidate, Candidates
+from petcd.client.aio.recipes.candidates import Candidate, Candidates
 from petcd.client.aio.recipes.job_keys import QueueKeys
 from petcd.client.codecs import BYTES
 from petcd.client.results import KeyValue, Page
@@ -140,6 +140,8 @@ def drain(workers: int, jobs: int, batch: int, gap: int = 1) -> dict[str, float]
     store, order = Store(), []
     ranks = {KEYS.jobs + place: n for n, place in enumerate(store.push(jobs, batch=batch, gap=gap))}
 
+    store.keys.update({f"q/writers/{number:x}": 1 for number in range(workers)})
+
     async def work() -> None:
         search = Search(store)
         candidates = Candidates(store, KEYS, search)
@@ -180,9 +182,10 @@ def test_one_worker_keeps_the_order_with_two_requests_per_job() -> None:
 
 
 @pytest.mark.parametrize("batch", [1, 50])
-def test_fifty_workers_rarely_want_the_same_job(batch: int) -> None:
-    cost = drain(50, 5000, batch)
-    assert cost["requests"] < 3.7 and max(cost["early"], cost["late"]) < 3 * SPREAD_MAX
+@pytest.mark.parametrize("workers", [2, 5, 50])
+def test_the_order_is_bounded_by_the_number_of_workers(workers: int, batch: int) -> None:
+    cost = drain(workers, 1500, batch)
+    assert cost["early"] <= 4 * workers and cost["late"] <= 8 * workers and cost["requests"] < 5.5
 
 
 def test_a_worker_that_keeps_losing_still_chooses_the_oldest_job() -> None:
@@ -194,7 +197,7 @@ def test_a_worker_that_keeps_losing_still_chooses_the_oldest_job() -> None:
     for _ in range(400):
         chosen.append(complete(candidates.choose(search.front, inf)))
         candidates.lost(chosen[-1])
-    assert [each.pair.key for each in chosen[10:]].count(oldest) > 10
+    assert [each.pair.key for each in chosen[10:]].count(oldest) == 390
 
 
 def test_a_competing_worker_notices_the_end_of_an_urgent_delay() -> None:

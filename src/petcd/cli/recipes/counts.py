@@ -15,8 +15,10 @@ def print_counts(session: Session, counts: Mapping[str, JobCounts], *, are_group
     for name, each in counts.items():
         fields = asdict(each)
         skipped = fields.pop("skipped")
+        losses = {kind: fields.pop(kind) for kind in ("expired", "unaccounted")}
         if are_groups:
             fields |= {"lag": each.lag, "skipped": skipped}
+        fields |= {kind: number for kind, number in losses.items() if number}
         if wants_json(session.flags):
             session.console.line(json_record({"name": name, **fields}))
         else:

@@ -9,7 +9,10 @@ jobs from one search, and claims each of them in a later pull with a single requ
   claim requires that no more urgent job exists, because even a claimed one can become free at any
   time. The offsets grow with each lost claim, and shrink with each complete run.
 
-A run reserves nothing: its jobs stay available to every worker.
+A run reserves nothing: its jobs stay available to every worker. It lies within the first
+SPREAD_PER_CLIENT jobs per client of the queue, or the first SEARCH_JOBS. Larger offsets would save
+requests, but applications rely on the order. A worker that keeps finding the same oldest job claims
+it, so no job depends on chance.
 
 `petcd.client.blocking.recipes.candidates` is generated from this file.
 """
@@ -17,11 +20,11 @@ A run reserves nothing: its jobs stay available to every worker.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from math import inf, isqrt
+from math import inf
 from typing import Any, NamedTuple
 
 from petcd.client.aio.recipes import job_keys
-from petcd.client.aio.recipes.backlog import Backlog, Front
+from petcd.client.aio.recipes.backlog import PROBE_JOBS, Backlog, Front
 from petcd.client.aio.recipes.batching import BATCH_CALLS
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import QueueKeys
@@ -30,10 +33,18 @@ from petcd.client.transactions import Comparison, Key
 
 SEARCH_JOBS, RUN_JOBS = 8, 24
 """The number of jobs that an ordinary search reads, and the length of the longest run."""
-SPREAD_MIN, SPREAD_MAX = 4, 1000
-"""The number of jobs among which a worker chooses after its first lost claim, and at most."""
-SPREAD_PER_CLAIM = 64
-"""Limits the offsets by the claims that a worker sees, so few workers stay near the front."""
+SPREAD_MIN = 4
+"""The number of jobs among which a worker chooses after its first lost claim."""
+SPREAD_PER_CLIENT = 4
+"""Each worker needs room for one run."""
+SPREAD_RUN_JOBS, SAMPLE_JOBS = 4, 4
+"""The longest run of a competing worker, and the number of jobs that it reads at its offset."""
+WIDE_SPREAD = 16
+"""With larger offsets, a worker rarely wants the first jobs, and reads fewer of them."""
+PASSES_MAX = 2
+"""How often a worker passes over the same oldest job."""
+COUNT_SEARCHES = 16
+"""A competing worker counts the clients once in this many searches."""
 PAUSE_CLAIMS = 8
 """A worker returns to the front if it has not pulled for this many times a claim's duration."""
 
@@ -58,6 +69,9 @@ class Candidates:
         self._is_alone = False
         self._spread = 0
         self._spread_until = inf
+        self._spread_max = SEARCH_JOBS
+        self._searches = COUNT_SEARCHES
+        self._oldest, self._passes = "", 0
         self._chosen_at = 0.0
         self._revisions_per_job = 0.0
         """An estimate that converts an offset to a place, because etcd has no offsets."""
@@ -69,7 +83,9 @@ class Candidates:
         if self._spread and self._io.now() > self._spread_until:
             self._run, self._spread = [], 0
         if not self._run:
-            front = await search(RUN_JOBS if self._is_alone else SEARCH_JOBS, until)
+            is_wide = min(self._spread, self._spread_max) > WIDE_SPREAD
+            limit = PROBE_JOBS if is_wide else SEARCH_JOBS
+            front = await search(RUN_JOBS if self._is_alone else limit, until)
             if not front.free:
                 self._spread = 0
                 return front.revision
@@ -82,12 +98,12 @@ class Candidates:
         now = self._io.now()
         self._spread_until = now + PAUSE_CLAIMS * (now - self._chosen_at)
         if not self._run:
-            self._spread = self._spread * 2 // 3 if self._spread > SPREAD_MIN else 0
+            self._spread = self._spread * 7 // 8 if self._spread > SPREAD_MIN else 0
 
     def lost(self, candidate: Candidate) -> None:
         """Record that the claim failed."""
         if not candidate.when:  # The job was free a moment ago.
-            self._spread = min(max(4 * self._spread, SPREAD_MIN), SPREAD_MAX)
+            self._spread = max(4 * self._spread, SPREAD_MIN)
         self._run, self._is_alone, self._spread_until = [], False, inf
 
     def _first(self, front: Front) -> list[Candidate]:
@@ -103,32 +119,49 @@ class Candidates:
     async def _spread_out(self, front: Front, until: float) -> list[Candidate]:
         priority = front.free[0].key.rpartition("/")[0] + "/"
         free = [pair for pair in front.free if pair.key.startswith(priority)]
-        self._spread = min(self._spread, SPREAD_PER_CLAIM * (front.claims + 1))
-        spread = max(min(self._spread, front.available), 1)
-        length = min(isqrt(spread), RUN_JOBS) if front.head.startswith(priority) else 1
-        # A sample rarely starts at the oldest job, so the first jobs get their share without one.
-        if self._io.random() * spread > max(len(free), length):
-            free = await self._sample(free, spread, length, until) or free
-        start = int(self._io.random() * min(len(free), spread))
-        start -= start % length  # Otherwise, few runs would include the oldest job.
-        first, *others = free[start : start + length]
+        if self._spread > SEARCH_JOBS:
+            await self._count_clients(until)
+        self._spread = min(self._spread, self._spread_max)
+        self._passes = self._passes + 1 if free[0].key == self._oldest else 0
+        self._oldest = free[0].key
+        spread = max(min(self._spread, front.available), 1) if self._passes < PASSES_MAX else 1
+        length = SPREAD_RUN_JOBS if front.head.startswith(priority) else 1
+        offset = int(self._io.random() * spread)
+        offset -= offset % length  # Otherwise, few runs would include the oldest job.
+        run = free[offset:spread] or await self._sample(free, offset, until)
+        first, *others = (run or free[offset % len(free) :])[:length]
         is_next = Key(start=self._keys.jobs, end=priority + "\0").version == 0
         return [Candidate(first), *(Candidate(pair, (is_next,)) for pair in others)]
 
+    async def _count_clients(self, until: float) -> None:
+        self._searches += 1
+        if self._searches >= COUNT_SEARCHES:
+            limit = max(SPREAD_PER_CLIENT * await self._backlog.clients(until), SEARCH_JOBS)
+            if limit <= self._spread_max:  # Otherwise, more workers may be starting.
+                self._searches = 0
+            self._spread_max = limit
+
     async def _sample(
-        self, free: list[KeyValue[bytes]], spread: int, length: int, until: float
+        self, free: list[KeyValue[bytes]], wanted: int, until: float
     ) -> list[KeyValue[bytes]]:
-        """Return consecutive free jobs from a random offset below about `spread`, or no jobs."""
+        """Return consecutive free jobs about `wanted` jobs after the first, or no jobs.
+
+        A revision leads to the start of a batch of jobs, and an index to a job within the batch.
+        """
         first, last = self._keys.place(free[0].key), self._keys.place(free[-1].key)
-        scale = self._revisions_per_job or job_keys.distance(first, last, 0) / len(free)
-        scale = max(scale, 1 / BATCH_CALLS)
-        revisions = int(self._io.random() * spread * scale)
-        # The jobs of one revision can only be reached by reading them all.
-        limit = max(length, min(int(1 / scale), spread), SEARCH_JOBS)
-        start = job_keys.later(first, revisions)
-        span, offset = await self._backlog.sample(first, start, limit, until)
-        if not span.jobs:
-            self._revisions_per_job = scale / 2
-        elif revisions:
-            self._revisions_per_job = min(revisions / max(offset, 1), 2 * scale)
-        return span.free if offset <= 2 * spread else []
+        (batch, index), offset = job_keys.batch(last), len(free) - 1
+        if not index or index + wanted - offset >= BATCH_CALLS:
+            scale = self._revisions_per_job or job_keys.distance(first, last, 0) / len(free)
+            scale, skipped = max(scale, 1 / BATCH_CALLS), job_keys.batch(first)[1]
+            revisions = max(int((skipped + wanted) * scale), 1)
+            start = job_keys.later(first, revisions)
+            span, offset = await self._backlog.sample(first, start, SAMPLE_JOBS, until)
+            measured = revisions / max(skipped + offset, 1) if span.jobs else scale / 2
+            self._revisions_per_job = min(measured, 16 * scale)
+            batch, index = job_keys.batch(span.last)
+            if not index or offset + SAMPLE_JOBS > wanted:
+                return span.free[: max(self._spread_max - offset, 0)]
+            offset += SAMPLE_JOBS - 1
+        start = f"{batch}.{(index + wanted - offset) % BATCH_CALLS:02}"
+        span, offset = await self._backlog.sample(first, max(start, first), SAMPLE_JOBS, until)
+        return span.free[: max(self._spread_max - offset, 0)]

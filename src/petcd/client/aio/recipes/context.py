@@ -190,19 +190,18 @@ class RecipeContext(Generic[V]):
         return self.shared.batchers.setdefault((self.raw.key(name), settings), Batcher(self.io))
 
     async def back_off(
-        self, conflicts: float, started: float, until: float, *, rivals_max: int = 0
+        self, conflicts: float, started: float, until: float, *, longest_s: float = 0
     ) -> None:
         """Pause after losing `conflicts` races in a row. The last attempt began at `started`.
 
         The pause is random, and its limit grows with each conflict. The unit is the duration of
         the attempt, so the pause suits both a local and a distant cluster. The limit can reach
-        BACKOFF_MAX_S, or the time for one attempt by each of `rivals_max` clients.
+        BACKOFF_MAX_S or `longest_s`, whichever is more.
         """
         now = self.io.now()
-        attempt_s = now - started
         limit_s = min(
-            attempt_s * BACKOFF_GROWTH ** min(conflicts, 16),
-            max(BACKOFF_MAX_S, rivals_max * attempt_s),
+            (now - started) * BACKOFF_GROWTH ** min(conflicts, 16),
+            max(BACKOFF_MAX_S, longest_s),
             (until - now) / 2,
         )
         await self.io.sleep(self.io.random() * limit_s)

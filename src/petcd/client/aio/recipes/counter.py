@@ -5,14 +5,20 @@ not count twice. Concurrent calls through one client are combined into one write
 loses a race backs off. The backoff carries over to the next calls, because each call would
 otherwise lose several races before its pauses suit the number of clients.
 
+A long pause saves requests, but can outlast the competition and leave the counter unused. A pause
+is therefore limited to a share of the time that the call has already taken. While its rivals pause,
+a client that adds again immediately skips the read. It does so only a few times in a row, because
+a rival can only win during a read.
+
 `petcd.client.blocking.recipes.counter` is generated from this file.
 """
 
 from __future__ import annotations
 
 from itertools import accumulate
+from math import inf
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
@@ -23,9 +29,21 @@ from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Key, Put, Txn
 
-RIVALS_MAX = 256
+WAIT_SHARE = 0.3
+UNREAD_WRITES_MAX = 3
+CROWDED_CONFLICTS = 2
 CONFLICTS_MAX = 6
 CONFLICTS_FORGOTTEN = 0.1  # by each successful write
+
+
+class _Known(NamedTuple):
+    """The counter's last known state."""
+
+    value: int
+    revision: int
+    writes: int = 0
+    """The number of writes since the state was read."""
+    fresh_until: float = -inf
 
 
 class Counter:
@@ -37,6 +55,7 @@ class Counter:
         self._writer = Writer(context, name, ttl)
         self._batcher = context.batcher(name, "add")
         self._conflicts = 0.0
+        self._known = _Known(0, 0)
 
     async def add(self, number: int = 1, *, timeout: Duration | None = None) -> int:
         """Atomically add to the counter. Internal retries never count twice.
@@ -61,17 +80,25 @@ class Counter:
 
     async def _add_all(self, numbers: list[int], until: float) -> list[int]:
         """Add `numbers` in one write, and return the counter's value after each."""
+        now = self._context.io.now
+        began = now()
         while True:
-            started = self._context.io.now()
-            now = await self._read(until)
-            totals = list(accumulate(numbers, initial=_number(now)))[1:]
-            revision = 0 if now is None else now.revision
-            put = Put(self._name, b"%d" % totals[-1], keep_lease=now is not None)
-            if await self._writer.write(Txn([Key(self._name).revision == revision], [put]), until):
+            started, known, self._known = now(), self._known, _Known(0, 0)
+            if started > known.fresh_until:
+                pair = await self._read(until)
+                known = _Known(_number(pair), 0 if pair is None else pair.revision)
+            totals = list(accumulate(numbers, initial=known.value))[1:]
+            put = Put(self._name, b"%d" % totals[-1], keep_lease=known.revision > 0)
+            swapping = Txn([Key(self._name).revision == known.revision], [put])
+            if written := await self._writer.write(swapping, until):
+                if self._conflicts > CROWDED_CONFLICTS and known.writes < UNREAD_WRITES_MAX:
+                    fresh = now() + (now() - started) / 2  # A read would take as long.
+                    self._known = _Known(totals[-1], written.revision, known.writes + 1, fresh)
                 self._conflicts = max(0.0, self._conflicts - CONFLICTS_FORGOTTEN)
                 return totals
             self._conflicts = min(self._conflicts + 1, CONFLICTS_MAX)
-            await self._context.back_off(self._conflicts, started, until, rivals_max=RIVALS_MAX)
+            longest_s = (now() - began) * WAIT_SHARE
+            await self._context.back_off(self._conflicts, started, until, longest_s=longest_s)
 
     async def value(self) -> int:
         """Read the counter.

@@ -1,9 +1,9 @@
 """A consumer group: a queue whose jobs are the messages of a topic.
 
-    TOPIC/groups/GROUP/position   the position of the last message copied to the group's queue
-    TOPIC/groups/GROUP/progress   "POSITION PASSED SKIPPED": the numbers of messages that were
-                                  published up to POSITION, and that the group has missed
-    TOPIC/groups/GROUP/...        the group's queue, with the key layout of the `queue` module
+    TOPIC/groups/GROUP/position           the position of the last message copied to the queue
+    TOPIC/groups/GROUP/writers/progress   "POSITION PASSED SKIPPED": the numbers of messages that
+                                          were published up to POSITION, and that the group missed
+    TOPIC/groups/GROUP/...                the queue, with the key layout of the `queue` module
 
 When a consumer finds no unclaimed job, it copies the next messages into the queue and advances both
 keys in one transaction. A group without consumers therefore uses almost no space. Releases before
@@ -27,8 +27,10 @@ from petcd.client.aio.recipes.batching import BATCH_BYTES, BATCH_CALLS
 from petcd.client.aio.recipes.inventory import PAGE_KEYS
 from petcd.client.aio.recipes.job_keys import PRIORITY
 from petcd.client.aio.recipes.message_log import MessageLog, Start, report_skipped
+from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.queue import Queue
 from petcd.client.job_reports import JobCounts, JobInfo
+from petcd.client.logger import LOGGER
 from petcd.client.requests import txn
 from petcd.client.results import Event, Page
 from petcd.client.transactions import Get, Key, Put, Txn
@@ -57,6 +59,7 @@ class Group(Queue[V]):
     """
 
     _log: MessageLog
+    _messages: MessageReader
     _start: Start
     _unused: Unused
 
@@ -64,6 +67,7 @@ class Group(Queue[V]):
         """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
         self._log, self._start = topic._log, Start(self._context, f"{self._name}/position", after)
         self._watched = (self._watched[0], self._log.prefix[:-1] + "0")
+        self._messages = MessageReader(self._context, self._log)
         advice = "use it in a `with` statement, or pull from it"
         self._unused = Unused(self._reader, advice, level=DEBUG)
         return self
@@ -102,9 +106,11 @@ class Group(Queue[V]):
         position, passed = old.position, old.passed
         if passed is None:
             passed = await self._log.passed(position, self._reader, until)
-        page, passed, skipped = await self._log.read(position, passed, BATCH_CALLS, until)
+        page, passed, skipped = await self._messages.read(position, passed, BATCH_CALLS, until)
         if not page and not skipped and old.passed is not None:
             return False
+        if skipped and not page:
+            position = page.revision
         age = await self.writer.expiry_lease(self._age_s, until) if page else 0
         jobs: list[Put] = []
         moved_bytes = 0
@@ -116,7 +122,8 @@ class Group(Queue[V]):
             key = f"{self._jobs}{PRIORITY:03}/{position:016x}"
             jobs.append(Put(key, pair.raw_value, lease=age))
         moving = self._advance(old, position, passed + len(jobs), skipped)
-        moving = Txn(moving.when, [*jobs, *moving.then, self.writer.headroom()])
+        counting = self._keys.counting(age, len(jobs))
+        moving = Txn(moving.when, [*jobs, *counting, *moving.then, self.writer.headroom()])
         # It does not matter whether this transaction was applied if its response is lost: the
         # next call reads the group's position key again. It also replaces a missing lease.
         with suppress(e.OutcomeUnknown, e.NotFound):
@@ -127,7 +134,7 @@ class Group(Queue[V]):
 
     def _advance(self, old: _Progress, position: int, passed: int, skipped: int) -> Txn:
         key, progress = f"{self._name}/position", f"{position} {passed} {old.skipped + skipped}"
-        puts = [Put(key, b"%d" % position), Put(f"{self._name}/progress", progress)]
+        puts = [Put(key, b"%d" % position), Put(f"{self._name}/writers/progress", progress)]
         return Txn([Key(key).revision == old.revision], puts)
 
     async def _join(self, until: float) -> _Progress:
@@ -135,17 +142,25 @@ class Group(Queue[V]):
         while not (progress := await self._progress(0, until)).revision:
             passed = await self._log.passed(progress.position, self._reader, until)
             creating = self._advance(progress, progress.position, passed, 0)
-            await self._context.send(txn.transaction(self._context.raw, creating), until)
+            try:
+                await self._context.send(txn.transaction(self._context.raw, creating), until)
+            except e.PermissionDenied:  # A role that only creates groups needs only their position.
+                creating = Txn(creating.when, creating.then[:1])
+                await self._context.send(txn.transaction(self._context.raw, creating), until)
         return progress
 
     async def _progress(self, revision: int, until: float) -> _Progress:
         self._unused.dismiss()
-        reads = [Get(f"{self._name}/{key}", revision=revision) for key in ("position", "progress")]
-        result = await self._context.send(txn.transaction(self._context.raw, Txn([], reads)), until)
-        stored, counted = result.responses
+        raw, keys = self._context.raw, ("position", "writers/progress")
+        reads = [Get(f"{self._name}/{key}", revision=revision) for key in keys]
+        try:
+            result = await self._context.send(txn.transaction(raw, Txn([], reads)), until)
+            stored, counted = result.responses
+        except e.PermissionDenied:
+            stored, counted = next(iter(await self._page(reads[0], until)), None), None
         if stored is None:
             after = await self._start.position(until)
-            if after and after > await self._context.revision(self._jobs, until):
+            if after and after > await self._context.revision(f"{self._name}/position", until):
                 after = 0  # The position is from before a reset of the cluster.
             return _Progress(after)
         position = max(int(stored.raw_value), 0)
@@ -164,8 +179,12 @@ class Group(Queue[V]):
 
     async def _size(self) -> int:
         jobs = await self._page(Get(prefix=self._jobs, count_only=True))
-        progress = await self._progress(jobs.revision, self._context.deadline(None))
-        return jobs.count + await self._log.count_after(progress.position, jobs.revision, None)
+        try:
+            progress = await self._progress(jobs.revision, self._context.deadline(None))
+            return jobs.count + await self._log.count_after(progress.position, jobs.revision, None)
+        except e.PermissionDenied as error:  # Before 0.6.0, this call read only the jobs.
+            LOGGER.error("the size of %s omits its unread messages: %s", self._reader, error)
+            return jobs.count
 
     async def _counts(self, revision: int) -> JobCounts:
         jobs = await super()._counts(revision)

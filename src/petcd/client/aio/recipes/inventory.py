@@ -27,7 +27,7 @@ from petcd.client.transactions import Delete, Get, Key, Txn
 
 V = TypeVar("V")
 
-PAGE_KEYS, PURGE_JOBS = 100, 40
+PAGE_KEYS, PURGE_JOBS = 100, 30
 """The jobs per read and per deletion. By default, a transaction may have 128 operations."""
 
 
@@ -92,8 +92,10 @@ class Inventory(Generic[V]):
             [Key(job.key).revision == job.revision for job in jobs],
             [Delete(key) for x in jobs for key in (x.key, keys.claim(x.key), keys.error(x.key))],
         )
+        leases = Counter(job.lease for job in jobs if job.key.startswith(keys.jobs))
+        counting = [put for lease, count in leases.items() for put in keys.counting(lease, -count)]
         try:
-            if await writer.delete(deleting, until):
+            if await writer.delete(deleting, until, counting):
                 return len(jobs)
         except e.InvalidArgument:  # The server allows fewer operations than by default.
             if len(jobs) == 1:

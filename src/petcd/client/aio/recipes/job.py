@@ -199,6 +199,8 @@ class Claims:
         self.ttl = ttl
         self.is_closing = False
         """Whether the last running job has to revoke the lease."""
+        self.has_removed = False
+        """Whether a job was removed, so that its tally may no longer be needed."""
         self._context = context
         self.keys = job_keys.QueueKeys(name)
         self._attempts_max = attempts
@@ -378,7 +380,7 @@ class Claims:
         if reason is not None:
             failing = [Put(self.keys.error(pair.key), reason, lease=pair.lease)]
             if job.attempts >= self._attempts_max:
-                failing, delay = [*failing, *self.dead_lettering(job)], 0
+                failing, delay = [*failing, *self.dead_lettering(job), *self._uncounting(job)], 0
         try:
             ending: Delete | Put = Delete(claim)
             if delay > 0:
@@ -395,7 +397,7 @@ class Claims:
 
     async def _timer(self, pair: KeyValue[V], delay: float, until: float) -> int:
         """Return a lease that expires after `delay`, or with the job if that is earlier. A claim
-        that outlasts its job can hide another job from a search (see `backlog`)."""
+        that outlasts its job makes searches expensive (see `stale_claims`)."""
         context = self._context
         age = await context.send(leases.status(context.raw, pair.lease), until)
         if age is not None and age.remaining_s + 1 <= delay:  # The server rounds down.
@@ -425,7 +427,12 @@ class Claims:
     async def end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
         """Try once to delete a job's claim together with the operations in `then`."""
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
-        return await self.writer.delete(ending, until)
+        is_removed = any(isinstance(x, Delete) and x.key == job.pair.key for x in then)
+        return await self.writer.delete(ending, until, self._uncounting(job) if is_removed else ())
+
+    def _uncounting(self, job: Job[V]) -> list[Put]:
+        self.has_removed = True
+        return self.keys.counting(job.pair.lease, -1)
 
     def dead_letter_key(self, key: str) -> str:
         """Return the dead-letter key for a job key."""

@@ -11,12 +11,15 @@ resent: the marker key's value shows whether the first attempt was applied, and 
 fails the version comparison. The marker key is attached to a lease that the writer keeps alive (its
 session lease), so the key is deleted after the process exits or the writer is garbage-collected.
 
+The role of every program that writes through a recipe covers `NAME/writers/`. Keys that were added
+in 0.6.0 therefore also have that prefix, followed by a name that sorts after the marker keys.
+
 `petcd.client.blocking.recipes.writer` is generated from this file.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import count
@@ -150,10 +153,13 @@ class Writer:
             raise
         return written
 
-    async def delete(self, wanted: Txn, until: float) -> bool:
-        """Like `write`, for a transaction that frees space. Return whether its conditions held."""
+    async def delete(self, wanted: Txn, until: float, counting: Sequence[Put] = ()) -> bool:
+        """Like `write`, for a transaction that frees space. Return whether its conditions held.
+
+        The transaction includes the writes in `counting`, unless the store is full.
+        """
         try:
-            return await self.write(wanted, until) is not None
+            return await self.write(Txn(wanted.when, [*wanted.then, *counting]), until) is not None
         except e.ResourceExhausted:  # A full store accepts deletions, but not the marker.
             call = txn.transaction(self._context.raw, wanted)
             return (await self._context.once(call, until)).succeeded

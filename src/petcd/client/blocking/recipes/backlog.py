@@ -10,8 +10,8 @@ next search at these places, so most searches take one request.
 A search only proposes jobs, and the claim's transaction decides, so no count can cause a double
 delivery. A stale claim, whose job has expired or which has no lease, can offset one unclaimed job
 in the counts. The search reads the start of each range, where jobs expire first, and the jobs after
-the last claim, and it cuts ranges at the stale claims that it finds. A stale claim that it misses
-delays one job until the range's counts change or the claim ends, which also wakes idle workers.
+the last claim, and it cuts ranges at the stale claims that it finds. `stale_claims` finds the
+others.
 
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker
 therefore reads only a window at the front.
@@ -51,6 +51,7 @@ class Span:
         self.jobs, self.claims = jobs.count, claims.count
         pairs = {keys.place(each.key): each for each in jobs}
         leases = {each.key.removeprefix(keys.claims): each.lease for each in claims}
+        self.last = max(pairs, default=start)
         self.head = jobs[0].key if jobs else ""
         self.rest = min(
             max(pairs) + "\0" if jobs.more else end, max(leases) + "\0" if claims.more else end
@@ -80,8 +81,8 @@ class Front(NamedTuple):
     """The key of the queue's first job, which may be claimed."""
     available: int = 0
     """The number of unclaimed jobs in the range that begins with `free`."""
-    claims: int = 0
-    """The number of claims in that range."""
+    has_skipped: bool = False
+    """Whether the search relied on counts to skip jobs."""
 
 
 class Backlog:
@@ -98,6 +99,7 @@ class Backlog:
     def front(self, limit: int, until: float) -> Front:
         """Find the first unclaimed jobs. `limit` is the number that the caller would like."""
         start, head, since, passed = "", "", 0, 0
+        has_skipped = False
         while True:
             end = self._window_end
             cuts = sorted(cut for cut in self._cuts if start < cut < end)
@@ -111,15 +113,17 @@ class Backlog:
                 head, passed = head or span.head, passed + span.passed
                 if span.free:
                     self._found(span, passed)
-                    return Front(span.free, since, head, span.jobs - span.claims, span.claims)
+                    available = span.jobs - span.claims
+                    return Front(span.free, since, head, available, has_skipped)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
                 if span.jobs_left and (span.end == end or not span.is_balanced):
                     spans[:0] = self._split(span, limit, until)
                 else:
                     passed += span.jobs_left
+                    has_skipped = has_skipped or span.jobs_left > 0
             if end == END:
-                return Front([], since)
+                return Front([], since, has_skipped=has_skipped)
             start, self._window_end = end, END
 
     def sample(self, first: str, start: str, limit: int, until: float) -> tuple[Span, int]:
@@ -128,9 +132,14 @@ class Backlog:
         keys = self._keys
         end = max(min(job_keys.priority_end(first), self._window_end), start + "\0")
         before = Get(start=keys.jobs + first, end=keys.jobs + start + "\0", count_only=True)
-        reads = [before, *keys.pages(start, end, jobs=limit, claims=limit // 4)]
+        reads = [before, *keys.pages(start, end, jobs=limit, claims=1)]
         counted, jobs, claims = self._send(reads, until)
         return Span(keys, start, end, jobs=jobs, claims=claims), counted.count
+
+    def clients(self, until: float) -> int:
+        """Count the open queue objects that have pulled or pushed a job, by their marker keys."""
+        markers = Get(start=self._keys.writers, end=self._keys.writers + "g", count_only=True)
+        return (self._send([markers], until))[0].count
 
     def _split(self, span: Span, limit: int, until: float) -> list[Span]:
         """Read the part of `span` that its pages did not show."""

@@ -19,7 +19,7 @@ import re
 from typing import Any
 
 from petcd.client.results import KeyValue
-from petcd.client.transactions import Get
+from petcd.client.transactions import Get, Put
 
 PRIORITY, PRIORITY_MAX = 5, 999
 END = "\U0010ffff"
@@ -33,7 +33,17 @@ class QueueKeys:
 
     def __init__(self, name: str) -> None:
         self.jobs, self.claims = f"{name}/jobs/", f"{name}/claims/"
-        self.dead, self.errors = f"{name}/dead/", f"{name}/errors/"
+        self.dead, self.errors = f"{name}/dead/", f"{name}/writers/last-errors/"
+        self.name, self.writers = name, f"{name}/writers/"
+        self.tallies, self.lost = f"{self.writers}tally/", f"{self.writers}lost"
+        self.verified = f"{self.writers}verified"
+
+    def counting(self, lease: int, jobs: int) -> list[Put]:
+        """Return the writes that add `jobs`, which may be negative, to the `tally` of a lease."""
+        prefix, sign, size = f"{self.tallies}{lease:x}/", "+" if jobs > 0 else "-", abs(jobs)
+        amounts = [1 << bit for bit in range(size.bit_length()) if size >> bit & 1]
+        puts = [Put(f"{prefix}{sign}{amount}", b"") for amount in amounts]
+        return [*puts, Put(f"{prefix}timer", b"", lease=lease)] if jobs > 0 else puts
 
     def place(self, key: str) -> str:
         """Return the place of a job or a dead job."""
@@ -83,6 +93,12 @@ def later(place: str, revisions: int) -> str:
     if found is None:
         return place
     return max(f"{found[1]}{min(int(found[2], 16) + revisions, 2**63):016x}", place)
+
+
+def batch(place: str) -> tuple[str, int]:
+    """Return the place of the first job that was pushed with this job, and this job's index."""
+    first, _, index = original(place).partition(".")
+    return first, int(index) if index.isdecimal() else 0
 
 
 def deliveries(pair: KeyValue[Any]) -> int:

@@ -47,8 +47,10 @@ TTL_S = 10
 SEQUENCE_DIGITS = 12
 """The last hex digits of a lease ID increase with each grant. The other digits identify the member
 that granted the lease."""
-SINGLE_KEYS_MAX = 4
-"""A waiter that is blocked by at most this many keys watches each key separately."""
+FEW_KEYS_MAX = 4
+"""A waiter that is blocked by at most this many keys watches only ranges of close lease IDs."""
+CLOSE_IDS = 16
+"""The most lease IDs, and so the most waiters, in such a range."""
 RANGES_MAX = 7
 """The most watches that one waiter opens: one per member of a large cluster."""
 
@@ -194,10 +196,22 @@ def _ranges(keys: list[bytes]) -> list[tuple[bytes, bytes]]:
     leases and they did not join at the same moment. One range per member therefore usually contains
     few other waiters.
     """
-    if len(keys) <= SINGLE_KEYS_MAX:
-        return [(key, key) for key in keys]
+    if len(keys) <= FEW_KEYS_MAX:
+        ranges: dict[bytes, bytes] = {}
+        for key in keys:
+            ranges[next((first for first in ranges if _is_close(first, key)), key)] = key
+        return list(ranges.items())
     groups = [list(group) for _, group in groupby(keys, lambda key: key[:-SEQUENCE_DIGITS])]
     return [(each[0], each[-1]) for each in (groups if len(groups) <= RANGES_MAX else [keys])]
+
+
+def _is_close(first: bytes, last: bytes) -> bool:
+    if first[:-SEQUENCE_DIGITS] != last[:-SEQUENCE_DIGITS]:
+        return False
+    try:
+        return int(last[-SEQUENCE_DIGITS:], 16) - int(first[-SEQUENCE_DIGITS:], 16) < CLOSE_IDS
+    except ValueError:  # Any key under the lock's name counts as a waiter.
+        return False
 
 
 class Holder(Stateful):

@@ -1,19 +1,17 @@
 # Generated from petcd/client/aio/recipes/message_log.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
-"""Reads the retained messages of a topic, and counts those that a reader has missed.
+"""The retained messages of a topic, and the number of published messages.
 
-Each publish rewrites the key `NAME/published`, whose version therefore counts the messages. A
-reader knows how many of them it has passed. The others are either retained after its position, or
-were deleted unread. Releases before 0.6.0 publish without counting, and a reader's role may not
-cover the counter. The reader then looks for the missed messages in the store's history.
+Each publish rewrites the key `NAME/writers/published`, whose version therefore counts the messages.
+A reader knows how many of them it has passed. The others are either retained after its position, or
+were deleted unread.
 """
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext, whole_number
@@ -23,10 +21,6 @@ from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Get, Txn
 
 ADVICE = "raise max_messages or max_age, or consume faster"
-HISTORY_STEPS, HISTORY_TIME_SHARE = 20, 0.25
-"""A count of missed messages reads at most this many revisions, in this share of the time left."""
-_COUNTED = re.compile(r"-[0-9a-f]{8,}\Z")
-"""Matches the key of a message that was counted. Earlier releases do not pad the last number."""
 
 
 class Start:
@@ -55,81 +49,27 @@ class Start:
         return self._after
 
 
-class Unread(NamedTuple):
-    """The next messages after a position."""
-
-    page: Page[bytes]
-    passed: int
-    """The number of messages published before `page`."""
-    skipped: int
-
-
 class MessageLog:
     """The messages of the topic `name`. A deadline of None means the client's timeout."""
 
     def __init__(self, context: RecipeContext[Any], name: str) -> None:
         self.name = name
         self.prefix = f"{name}/messages/"
-        self.counter = f"{name}/published"
+        self.counter = f"{name}/writers/published"
         self._context = context
 
     def after(self, position: int, limit: int, until: float | None) -> Page[bytes]:
         """Read up to `limit` messages after `position`."""
-        return self._page(self._following(position, limit), until)
+        return self.page(self.following(position, limit), until)
 
-    def _following(self, position: int, limit: int) -> Get:
+    def following(self, position: int, limit: int) -> Get:
+        """Return the read of up to `limit` messages after `position`."""
         return Get(
             prefix=self.prefix,
             min_create_revision=position + 1,
             sort="create_revision",
             limit=limit,
         )
-
-    def read(self, position: int, passed: int, limit: int, until: float) -> Unread:
-        """Read the messages after `position`, up to which `passed` messages were published."""
-        page = self.after(position, limit, until)
-        try:
-            published = self.published(page.revision, until)
-        except e.Compacted:  # The next read counts the missed messages.
-            return Unread(page, passed, 0)
-        # `count` includes earlier messages. They are deleted first, so it is exact when the reader
-        # has fallen behind the retention. The last page reveals any other deletions.
-        now_passed = max(published - page.count, passed) if page.more else published - len(page)
-        skipped = max(now_passed - passed, 0) if published else 0
-        if position and page:
-            is_counted = published and _COUNTED.search(page[0].key)
-            if not is_counted or passed <= 0:  # Messages may also precede the first counted one.
-                found, is_complete = self._deleted_before(page, position, until)
-                skipped = max(skipped, found)
-                if not is_complete and not is_counted:
-                    text = "a reader of %r may have skipped uncounted messages after position %d"
-                    LOGGER.error(f"{text}; {ADVICE}", self.name, position)
-        return Unread(page, now_passed, skipped)
-
-    def _deleted_before(self, page: Page[bytes], position: int, until: float) -> tuple[int, bool]:
-        """Count the messages between `position` and `page` in the store's history. Also return
-        whether the count is complete.
-
-        Each step counts the messages that existed just before the oldest known one was published,
-        so no message is counted twice. Counting stops early on a slow link, where the read would
-        otherwise time out on every retry.
-        """
-        io = self._context.io
-        stop_at = io.now() + (until - io.now()) * HISTORY_TIME_SHARE
-        oldest = self._page(Get(prefix=self.prefix, keys_only=True, limit=1), until)
-        if oldest and oldest[0].create_revision <= position:  # Older messages are deleted first.
-            return 0, True
-        deleted, first = 0, replace(self._following(position, 1), keys_only=True)
-        with suppress(e.Compacted):
-            for _ in range(HISTORY_STEPS):
-                if (revision := page[0].create_revision - 1) == position:
-                    return deleted, True
-                if io.now() > stop_at:
-                    break
-                if not (page := self._page(replace(first, revision=revision), until)):
-                    return deleted, True
-                deleted += self.count_after(position, revision, until)
-        return deleted, False
 
     def published(self, revision: int, until: float | None) -> int:
         """Return the number of messages published up to `revision`. Raises Compacted."""
@@ -141,7 +81,7 @@ class MessageLog:
 
     def _counter(self, revision: int, until: float | None) -> KeyValue[bytes] | None:
         with suppress(e.PermissionDenied):  # A subscriber's role may cover only the messages.
-            return next(iter(self._page(Get(self.counter, revision=revision), until)), None)
+            return next(iter(self.page(Get(self.counter, revision=revision), until)), None)
         return None
 
     def passed(self, position: int, reader: str, until: float) -> int:
@@ -150,7 +90,7 @@ class MessageLog:
             with suppress(e.Compacted):
                 return self.published(position, until)
         while True:
-            retained = self._page(Get(prefix=self.prefix, count_only=True), until)
+            retained = self.page(Get(prefix=self.prefix, count_only=True), until)
             with suppress(e.Compacted):
                 unread = retained.count
                 if position:
@@ -179,7 +119,8 @@ class MessageLog:
         late, early = (self._context.send(call, until)).responses
         return int(early.count) - len(early) + len(late)
 
-    def _page(self, wanted: Get, until: float | None) -> Page[bytes]:
+    def page(self, wanted: Get, until: float | None) -> Page[bytes]:
+        """Send one read."""
         return self._context.send(kv.page(self._context.raw, wanted), until)
 
 

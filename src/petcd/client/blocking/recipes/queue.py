@@ -5,7 +5,7 @@
     NAME/jobs/PRIORITY/REVISION-ID   the job, encoded by the queue's codec
     NAME/claims/...                  a worker's claim on a job, attached to the worker's lease
     NAME/dead/...                    a job that exceeded its delivery attempts
-    NAME/errors/...                  the last error of a job, attached to the job's lease
+    NAME/writers/last-errors/...     the last error of a job, attached to the job's lease
     NAME/waiters/<lease in hex>      an idle worker
 
 Workers claim jobs in order of priority and then age, and only one worker at a time holds the claim
@@ -21,12 +21,14 @@ worker. The semaphore only saves requests: a worker that ignores it can still cl
 A job's age is determined by the store's revision at the time of the push, not by a clock: if one
 push returns before another starts, the first job is ordered before the second job of equal
 priority. The `max_age` and `max_jobs` limits keep a queue without workers from filling the store.
+`tally` counts the jobs that expire.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from math import inf
 from types import TracebackType
@@ -47,6 +49,8 @@ from petcd.client.blocking.recipes.job import Claims, Sent
 from petcd.client.blocking.recipes.job import Job as Job
 from petcd.client.blocking.recipes.job_keys import PRIORITY, PRIORITY_MAX
 from petcd.client.blocking.recipes.key_count import KeyCount
+from petcd.client.blocking.recipes.stale_claims import StaleClaims
+from petcd.client.blocking.recipes.tally import Tally
 from petcd.client.blocking.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.codecs import to_text
 from petcd.client.durations import Duration, to_seconds
@@ -104,6 +108,8 @@ class Queue(Stateful, Generic[V]):
         self._backlog = Backlog(context, keys)
         self._candidates = Candidates(context, keys, self._backlog)
         self._inventory = Inventory(context, keys)
+        self._tally = Tally(context, keys, max_age)
+        self._stale = StaleClaims(context, keys, self.writer)
         self._error: e.ClientError | None = None
         """Why the last search failed. A pull that times out does not raise this error."""
         self._count = KeyCount(context, self._jobs, BATCH_CALLS)
@@ -168,6 +174,7 @@ class Queue(Stateful, Generic[V]):
 
     def _push_all(self, jobs: list[_Push], until: float) -> list[e.ClientError | None]:
         """Push as many of `jobs` as fit, in one write. Return an error for each of the others."""
+        self._tally.check_if_due(until)
         before = self._count.read(self._jobs_max - len(jobs), until)
         fitting = jobs[: int(min(max(self._jobs_max - before.keys, 0), len(jobs)))]
         if fitting:
@@ -175,7 +182,7 @@ class Queue(Stateful, Generic[V]):
             def pushing(age: int, lease: Lease) -> Txn:
                 name = f"{before.revision:016x}-{self.writer.new_name(lease)}"
                 names = [name, *(f"{name}.{index:02}" for index in range(1, len(fitting)))]
-                puts, now = [], self._context.io.lease_time()
+                puts, now = self._keys.counting(age, len(fitting)), self._context.io.lease_time()
                 for name, job in zip(names, fitting, strict=True):
                     place = f"{job.priority:03}/{name}"
                     puts.append(Put(self._jobs + place, job.data, lease=age))
@@ -204,7 +211,7 @@ class Queue(Stateful, Generic[V]):
         return (self._page(Get(prefix=self._jobs, count_only=True))).count
 
     def counts(self) -> JobCounts:
-        """Count the waiting, delayed, running and dead jobs at one revision.
+        """Count the waiting, delayed, running, dead and expired jobs at one revision.
 
         Unlike `size`, this reads one key for each delayed or running job.
         """
@@ -213,7 +220,8 @@ class Queue(Stateful, Generic[V]):
                 return self._counts(self._context.revision(self._jobs))
 
     def _counts(self, revision: int) -> JobCounts:
-        return self._inventory.counts(revision)
+        jobs, lost = self._inventory.counts(revision), self._tally.losses(revision)
+        return replace(jobs, expired=lost.expired, unaccounted=lost.unaccounted)
 
     def jobs(self) -> Iterator[JobInfo[V]]:
         """List the jobs with their states and last errors, without claiming them.
@@ -246,6 +254,7 @@ class Queue(Stateful, Generic[V]):
         for state in states:
             if state not in ("waiting", "delayed", "dead"):
                 raise e.invalid(f"cannot purge {state!r} jobs: choose waiting, delayed or dead")
+        self._held.has_removed = True
         return self._purge(states)
 
     def _purge(self, states: list[str]) -> int:
@@ -343,6 +352,7 @@ class Queue(Stateful, Generic[V]):
         while True:
             self._held.revoke_lost()
             self._context.revoke_abandoned(until)
+            self._tally.check_if_due(until)
             started = self._context.io.now()
             candidate = self._candidates.choose(self._front, until)
             if isinstance(candidate, int):
@@ -360,7 +370,7 @@ class Queue(Stateful, Generic[V]):
             sent.clear()
 
     def _front(self, limit: int, until: float) -> Front:
-        return self._backlog.front(limit, until)
+        return self._stale.correct(self._backlog.front(limit, until), until)
 
     def _claim(self, candidate: Candidate, sent: Sent, until: float) -> Job[V] | None:
         """Claim a job. Return None if another worker was faster, or the job is no longer next.
@@ -443,6 +453,7 @@ class Queue(Stateful, Generic[V]):
                     Delete(pair.key),
                     Delete(self._keys.error(key)),
                     Put(key, pair.raw_value, lease=pair.lease),
+                    *self._keys.counting(pair.lease, 1),
                 ],
             )
             revived += self.writer.write(back, self._context.deadline(None)) is not None
@@ -483,6 +494,10 @@ class Queue(Stateful, Generic[V]):
         until = self._context.deadline(timeout)
         self._pulls.end()
         self._held.close(until)
+        if self._held.has_removed and not self._context.is_late(until):
+            self._held.has_removed = False
+            with suppress(e.ClientError):  # This deletes the last keys of a drained queue.
+                self._tally.check(until)
 
     def __iter__(self) -> Self:
         self._is_closed = self._held.is_closing = False

@@ -3,7 +3,7 @@
 """Publish/subscribe with retained messages and consumer groups.
 
     NAME/messages/REVISION-ID    the message, encoded by the topic's codec
-    NAME/published               a key whose version counts the messages (see `message_log`)
+    NAME/writers/published       a key whose version counts the messages (see `message_log`)
     NAME/groups/GROUP/...        a consumer group (see `group`)
 
 A message's position is the create revision of its key, so positions increase and all subscribers
@@ -24,6 +24,7 @@ from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.recipes.context import RecipeContext, check_limits
 from petcd.client.blocking.recipes.group import Group as Group
 from petcd.client.blocking.recipes.message_log import MessageLog, Start, report_skipped
+from petcd.client.blocking.recipes.message_reader import MessageReader
 from petcd.client.blocking.recipes.publisher import Publisher
 from petcd.client.blocking.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.durations import Duration, to_seconds
@@ -138,12 +139,12 @@ class Topic(Stateful, Generic[V]):
             if closes != self._closes:  # The topic was closed before the first read.
                 return
             after, reached = wait.retry(start.position), 0
-            passed, skipped = None, 0
+            passed, skipped, reader = None, 0, MessageReader(self._context, self._log)
             while True:
                 try:
                     if passed is None:
                         passed = wait.retry(partial(self._log.passed, after, wait.what))
-                    read = partial(self._log.read, after, passed, PAGE_MESSAGES)
+                    read = partial(reader.read, after, passed, PAGE_MESSAGES)
                     page, passed, missed = wait.retry(read)
                     wait.running()
                     if page.revision < reached:  # A reset or restored cluster reuses positions.
@@ -151,6 +152,8 @@ class Topic(Stateful, Generic[V]):
                         continue
                     reached, skipped = page.revision, skipped + missed
                     report_skipped(wait.what, missed)
+                    if missed and not page:
+                        after = page.revision
                     for pair in page:
                         wait.check()
                         yield Message(self._context.with_codec(pair), skipped)

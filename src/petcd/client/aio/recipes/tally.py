@@ -1,0 +1,190 @@
+"""Counts the jobs that expire, which the server deletes without telling any client.
+
+    NAME/writers/tally/LEASE/+N     its version counts how often N jobs were attached to the lease
+    NAME/writers/tally/LEASE/-N     likewise for jobs that were finished, purged or dead-lettered
+    NAME/writers/tally/LEASE/timer  attached to the lease, so it is deleted with the lease's jobs
+    NAME/writers/lost               "EXPIRED UNACCOUNTED": the totals of the deleted tallies
+
+The transaction that adds or removes a job also updates its tally, so the balance of an expired
+lease is the number of its expired jobs. However, workers before 0.6.0 finish jobs without counting.
+A loss is therefore confirmed in the store's history, by counting the jobs that were deleted in the
+same revision as the timer. If that revision is compacted, the balance is reported as unaccounted.
+
+No key can replace the history. It would have to outlast the lease and be deleted by an older
+worker, which deletes only the job and its claim. A job without a lease would ignore `max_age`, and
+a claim for each waiting job would be downloaded by each pull of an older worker.
+
+`petcd.client.blocking.recipes.tally` is generated from this file.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from itertools import groupby
+from math import inf
+from typing import Any, NamedTuple
+
+from petcd.client import errors as e
+from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.job_keys import END, QueueKeys
+from petcd.client.logger import LOGGER
+from petcd.client.requests import kv, txn
+from petcd.client.results import KeyValue
+from petcd.client.transactions import Delete, Get, Key, Put, Txn
+
+PAGE_KEYS = 40
+"""The keys per read. One lease has at most 13."""
+CHECK_S, CHECK_AGE_SHARE = 60, 0.1
+"""The pause between two checks by one object: at most this time, and this share of `max_age`."""
+TIME_SHARE = 0.25
+"""A check starts no request after this share of the caller's time."""
+_AMOUNT = re.compile(r"/([+-]\d{1,9})\Z")
+_TOTALS = re.compile(rb"(\d+) (\d+)")
+
+
+class Losses(NamedTuple):
+    """The numbers of jobs that `JobCounts` describes under the same names."""
+
+    expired: int = 0
+    unaccounted: int = 0
+
+    def plus(self, other: Losses) -> Losses:
+        """Return the sum."""
+        return Losses(self.expired + other.expired, self.unaccounted + other.unaccounted)
+
+
+def totals(pair: KeyValue[bytes] | None) -> Losses:
+    """Decode the key `QueueKeys.lost`."""
+    found = pair and _TOTALS.fullmatch(pair.raw_value)
+    return Losses(int(found[1]), int(found[2])) if found else Losses()
+
+
+def balance(pairs: list[KeyValue[bytes]]) -> int:
+    """Return the number of jobs that the tally keys `pairs` count as unfinished."""
+    return sum(int(found[1]) * x.version for x in pairs if (found := _AMOUNT.search(x.key)))
+
+
+def _prefix(pair: KeyValue[bytes]) -> str:
+    return pair.key.rpartition("/")[0] + "/"
+
+
+class _Page(NamedTuple):
+    tallies: list[list[KeyValue[bytes]]]
+    rest: str
+    """The first key of the next page, or "" after the last page."""
+    revision: int
+
+
+class Tally:
+    """Reads and deletes the tallies of one queue."""
+
+    def __init__(self, context: RecipeContext[Any], keys: QueueKeys, max_age: float) -> None:
+        self._context = context
+        self._keys = keys
+        self._pause_s = min(CHECK_S, max_age * CHECK_AGE_SHARE)
+        self._check_at = -inf
+        self._rest = ""
+        self._search = ("", 0, 0)
+        """The timer and the bounds of the last binary search, so that a slow link can resume it."""
+
+    async def losses(self, revision: int) -> Losses:
+        """Return the losses up to `revision`, without writing. Raises Compacted."""
+        call = kv.page(self._context.raw, Get(self._keys.lost, revision=revision))
+        lost, start = totals(next(iter(await self._context.send(call)), None)), self._keys.tallies
+        while start:
+            tallies, start, _ = await self._page(start, revision, None)
+            for pairs in tallies:
+                lost = lost.plus(await self._outcome(pairs, revision, inf, None) or Losses())
+        return lost
+
+    async def check_if_due(self, until: float) -> None:
+        """Call `check`, unless this object has done so recently."""
+        if self._context.io.now() >= self._check_at:
+            await self.check(until)
+
+    async def check(self, until: float) -> None:
+        """Log the losses in the next page of tallies, and delete the tallies that have no jobs.
+
+        Raises a transient ClientError. A later call repeats whatever this call did not finish.
+        """
+        io = self._context.io
+        self._check_at = io.now() + self._pause_s
+        stop_at = io.now() + (until - io.now()) * TIME_SHARE
+        with suppress(e.PermissionDenied, e.ResourceExhausted, e.Compacted):
+            page = await self._page(self._rest or self._keys.tallies, 0, until)
+            # If older workers have drained the queue, its tallies still count jobs.
+            is_drained = page.tallies and not await self._count(
+                self._keys.jobs, page.revision, until
+            )
+            for pairs in page.tallies:
+                self._rest = _prefix(pairs[0])
+                lost = await self._outcome(pairs, page.revision, stop_at, until)
+                if io.now() > stop_at:
+                    return
+                if lost is not None or is_drained:
+                    await self._delete(pairs, lost or Losses(), page.revision, until)
+            self._rest = page.rest
+
+    async def _page(self, start: str, revision: int, until: float | None) -> _Page:
+        wanted = Get(start=start, end=self._keys.tallies + END, limit=PAGE_KEYS, revision=revision)
+        page = await self._context.send(kv.page(self._context.raw, wanted), until)
+        tallies = [list(pairs) for _, pairs in groupby(page, _prefix)]
+        if not page.more:
+            return _Page(tallies, "", page.revision)
+        partial = tallies.pop()
+        return _Page(tallies, partial[0].key if tallies else page[-1].key + "\0", page.revision)
+
+    async def _outcome(
+        self, pairs: list[KeyValue[bytes]], revision: int, stop_at: float, until: float | None
+    ) -> Losses | None:
+        """Return the losses of one lease, or None if it may still have jobs or `stop_at` passed."""
+        timer, missing = _prefix(pairs[0]) + "timer", balance(pairs)
+        if missing <= 0:
+            return Losses()
+        if any(pair.key == timer for pair in pairs):
+            return None
+        searched, before, after = self._search
+        if searched != timer or after > revision:
+            before, after = min(pair.create_revision for pair in pairs), revision
+        while after - before > 1:
+            if self._context.io.now() > stop_at:
+                return None
+            middle, exists = (before + after) // 2, 1
+            with suppress(e.Compacted):
+                exists = await self._count(timer, middle, until)
+            before, after = (middle, after) if exists else (before, middle)
+            self._search = timer, before, after
+        with suppress(e.Compacted):
+            if await self._count(timer, before, until):  # A copy of the keys has no such history.
+                jobs = [await self._count(self._keys.jobs, x, until) for x in (before, after)]
+                return Losses(expired=min(jobs[0] - jobs[1], missing))
+        return Losses(unaccounted=missing)
+
+    async def _count(self, prefix: str, revision: int, until: float | None) -> int:
+        call = kv.page(self._context.raw, Get(prefix=prefix, count_only=True, revision=revision))
+        return (await self._context.send(call, until)).count
+
+    async def _delete(
+        self, pairs: list[KeyValue[bytes]], lost: Losses, revision: int, until: float
+    ) -> None:
+        """Move a tally to the totals if it is unchanged since `revision`, and so only once."""
+        context, keys, first = self._context, self._keys, pairs[0]
+        prefix = _prefix(first)
+        when = [
+            Key(first.key).revision == first.revision,
+            Key(prefix=prefix).revision < revision + 1,
+        ]
+        then: list[Delete | Put] = [Delete(prefix=prefix)]
+        if any(lost):
+            stored = await context.send(kv.get(context.raw, keys.lost), until)
+            when.append(Key(keys.lost).revision == (stored.revision if stored else 0))
+            then.append(Put(keys.lost, b"%d %d" % totals(stored).plus(lost)))
+        # The outcome of this write must not be mistaken for that of the caller's write.
+        with suppress(e.OutcomeUnknown):
+            call = txn.transaction(context.raw, Txn(when, then))
+            if not (await context.once(call, until)).succeeded:
+                return
+        if any(lost):
+            doubt = "" if lost.expired else ", unless workers older than 0.6.0 finished them"
+            LOGGER.error("%d job(s) of %r expired at max_age%s", sum(lost), keys.name, doubt)

@@ -1,0 +1,167 @@
+# Generated from petcd/client/aio/recipes/message_reader.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
+"""Reads a topic for one subscriber or consumer, and counts the messages that it has missed.
+
+A key has the revision at which its publish began, and a publisher before 0.6.0 can commit it at any
+later time without leaving another trace. Only a scan of all retained keys is sure to find such a
+message. A reader therefore scans keys without their values, and remembers more of them with each
+scan, so a backlog takes a few scans in total. It reads the values from a narrow range of keys.
+
+The counter of `message_log` omits the messages of such publishers, and a reader's role may not
+cover it. A reader whose position is no longer retained therefore also counts in the history.
+"""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_right
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from petcd.client import errors as e
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.message_log import ADVICE, MessageLog
+from petcd.client.logger import LOGGER
+from petcd.client.requests import txn
+from petcd.client.results import KeyValue, Page
+from petcd.client.transactions import Get, Txn
+
+SCAN_GROWTH, SCAN_KEYS_MAX = 8, 10_000
+HISTORY_TIME_SHARE = 0.25
+"""The share of the time left in which a count in the history has to end."""
+REPLAY_MAX = 1000
+"""If the counter reports more missed messages, they are not downloaded to look for others."""
+PROBES = 12
+"""The number of revisions at which one request looks for messages that have all been deleted."""
+_COUNTED = re.compile(r"-[0-9a-f]{8,}\Z")
+"""Matches the key of a message that was counted. Earlier releases do not pad the last number."""
+
+
+class Unread(NamedTuple):
+    """The next messages after a position."""
+
+    page: Page[bytes]
+    passed: int
+    """The number of messages published before `page`."""
+    skipped: int
+    """If messages were skipped and `page` is empty, continue after the revision of `page`."""
+
+
+class MessageReader:
+    """The reads of one subscriber or consumer. Only one may run at a time."""
+
+    def __init__(self, context: RecipeContext[Any], log: MessageLog) -> None:
+        self._context = context
+        self._log = log
+        self._ahead: list[KeyValue[bytes]] = []
+        """The keys from the last scan, in the order of their positions."""
+        self._scan_keys = 0
+        self._probed = 0
+
+    def read(self, position: int, passed: int, limit: int, until: float) -> Unread:
+        """Read the messages after `position`, up to which `passed` messages were published."""
+        index = bisect_right(self._ahead, position, key=lambda pair: pair.create_revision)
+        if index and (keys := self._ahead[index : index + limit]):
+            page = self._values(keys, 0, until)
+            if [pair.key for pair in page] == [pair.key for pair in keys]:
+                return Unread(Page(page, revision=page.revision, count=0, more=True), passed, 0)
+            self._scan_keys = 0  # Messages are deleted faster than they are read.
+        while True:
+            with suppress(e.Compacted):
+                return self._scan(position, passed, limit, until)
+
+    def _scan(self, position: int, passed: int, limit: int, until: float) -> Unread:
+        # A scan that times out is retried with the smallest size.
+        log, size, self._scan_keys = self._log, max(self._scan_keys, limit), 0
+        wanted = replace(log.following(position - 1, size + 1), keys_only=True)
+        scan = log.page(wanted, until)
+        keys = [pair for pair in scan if pair.create_revision > position]
+        values = list(self._values(keys[:limit], scan.revision, until)) if keys else []
+        published = log.published(scan.revision, until)
+        # `count` includes earlier messages. They are deleted first, so it is exact when the reader
+        # has fallen behind the retention. The last page reveals any other deletions.
+        now_passed = max(published - scan.count, passed) if scan.more else published - len(keys)
+        skipped = max(now_passed - passed, 0) if published else 0
+        is_retained = len(keys) < (len(scan) if scan.more else scan.count)
+        is_counted = all(published and _COUNTED.search(pair.key) for pair in keys)
+        if position and not is_retained and not (is_counted and skipped > REPLAY_MAX):
+            found, is_complete = self._deleted_before(scan, position, until)
+            skipped = max(skipped, found)
+            if not is_complete and not is_counted:
+                text = "a reader of %r may have skipped uncounted messages after position %d"
+                LOGGER.error(f"{text}; {ADVICE}", log.name, position)
+        self._ahead = keys
+        self._scan_keys = min(size * SCAN_GROWTH, SCAN_KEYS_MAX) if scan.more else 0
+        more = scan.more or len(keys) > limit
+        page = Page(values, revision=scan.revision, count=scan.count, more=more)
+        return Unread(page, now_passed, skipped)
+
+    def _values(self, keys: list[KeyValue[bytes]], revision: int, until: float) -> Page[bytes]:
+        wanted = Get(
+            start=min(pair.raw_key for pair in keys),
+            end=max(pair.raw_key for pair in keys) + b"\0",
+            min_create_revision=keys[0].create_revision,
+            max_create_revision=keys[-1].create_revision,
+            sort="create_revision",
+            limit=len(keys),
+            revision=revision,
+        )
+        return self._log.page(wanted, until)
+
+    def _deleted_before(self, scan: Page[bytes], position: int, until: float) -> tuple[int, bool]:
+        """Count the messages between `position` and `scan` in the store's history. Also return
+        whether the count is complete."""
+        if not scan:
+            if not (last := self._last_deleted(position, scan.revision, until)):
+                return 0, True
+            earlier, is_complete = self._replay(position + 1, last, until)
+            return earlier + 1, is_complete
+        if scan.more:
+            first = Get(prefix=self._log.prefix, keys_only=True, limit=1, revision=scan.revision)
+            if any(x.create_revision <= position for x in self._log.page(first, until)):
+                return 0, True  # Older messages are deleted first.
+        return self._replay(position + 1, scan[0].create_revision, until)
+
+    def _last_deleted(self, position: int, revision: int, until: float) -> int:
+        """Return the last position after `position` in a topic that is empty at `revision`, or 0.
+
+        A replay needs a message at which it ends. If the probes find none, the next one serves.
+        """
+        newest = replace(self._log.following(position, 1), keys_only=True, descending=True)
+        start, last = max(position, self._probed), 0
+        with suppress(e.Compacted, e.InvalidArgument):
+            while (width := revision - start - 2) >= 0:
+                probes = sorted({start + 1 + width * n // (PROBES - 1) for n in range(PROBES)})
+                reads = Txn([], [replace(newest, revision=each) for each in probes])
+                result = self._context.send(txn.transaction(self._context.raw, reads), until)
+                found = max(page[0].create_revision if page else 0 for page in result.responses)
+                if found <= last:
+                    break
+                start = last = found
+        self._probed = 0 if last else revision
+        return last
+
+    def _replay(self, start: int, end: int, until: float) -> tuple[int, bool]:
+        """Count the messages from the revision `start` to just before the message at `end`.
+
+        Counting stops early on a slow link, where the read would otherwise time out on every retry.
+        """
+        context, count, now = self._context, 0, self._context.io.now
+        if start >= end:
+            return 0, True
+        stop_at = now() + (min(until, context.deadline(None)) - now()) * HISTORY_TIME_SHARE
+        watch = context.client.watch(prefix=self._log.prefix, revision=start, only="put")
+        try:
+            while (left := stop_at - now()) > 0 and (event := watch.next(left)):
+                if event.revision >= end:
+                    return count, True
+                count += event.kv.version == 1
+        except e.Compacted as error:
+            if error.revision > start:
+                count += (self._replay(error.revision, end, until))[0]
+        except e.ResourceExhausted:  # The user has reached the limit on watches.
+            pass
+        finally:
+            watch.cancel()
+        return count, False

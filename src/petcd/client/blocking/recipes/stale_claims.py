@@ -1,0 +1,111 @@
+# Generated from petcd/client/aio/recipes/stale_claims.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
+"""Finds the free jobs that stale claims hide from the counts of `backlog`.
+
+A claim becomes stale when its job expires or is deleted by hand, or when a copy of the keys drops
+the leases. Each of these makes the tallies (see `tally`) differ from the stored jobs. When that
+difference changes, a worker compares all claims with their jobs, and deletes the stale claims. It
+stores the difference in `NAME/writers/verified`, so that other workers need not repeat this.
+
+Clients before 0.6.0 also change the difference, which only causes more comparisons. Two changes can
+cancel each other, and there can be too many tallies to read, so the stored difference expires. Only
+a new worker assumes that a queue without a difference needs no comparison.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from math import inf
+from typing import Any
+
+from petcd.client import errors as e
+from petcd.client.blocking.recipes import tally
+from petcd.client.blocking.recipes.backlog import Front, Span
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.job_keys import END, QueueKeys
+from petcd.client.blocking.recipes.writer import Writer
+from petcd.client.requests import txn
+from petcd.client.results import KeyValue
+from petcd.client.transactions import Delete, Get, Key, Put, Txn
+
+BUSY_S = 1.0
+"""A worker that finds other jobs looks for hidden jobs only this often."""
+VERIFIED_S = 60
+PAGE_CLAIMS, DELETED_CLAIMS = 1000, 12
+"""The claims per read, and the most that one comparison deletes."""
+
+
+class StaleClaims:
+    """The checks of one worker. Only one may run at a time."""
+
+    def __init__(self, context: RecipeContext[Any], keys: QueueKeys, writer: Writer) -> None:
+        self._context = context
+        self._keys = keys
+        self._writer = writer
+        self._check_at = -inf
+        self._new_until = context.io.now() + VERIFIED_S
+
+    def correct(self, front: Front, until: float) -> Front:
+        """Return `front`, or the free jobs that its search has missed."""
+        now = self._context.io.now()
+        if not front.has_skipped or (front.free and now < self._check_at):
+            return front
+        free, stale = front.free, list[KeyValue[bytes]]()
+        if difference := self._new_difference(until):
+            free, stale = self._compare(until)
+            with suppress(e.ResourceExhausted, e.NotFound, e.InvalidArgument):
+                self._record(difference, stale, until)
+        self._check_at = now if stale else now + BUSY_S
+        if not free or (front.free and front.free[0].key <= free[0].key):
+            return front
+        return Front(free[:1], front.revision)
+
+    def _new_difference(self, until: float) -> bytes | None:
+        """Describe how the tallies differ from the jobs. Return None if that is already known."""
+        keys = self._keys
+        reads = [
+            Get(prefix=keys.tallies, limit=tally.PAGE_KEYS),
+            Get(prefix=keys.jobs, count_only=True),
+            Get(keys.lost),
+            Get(keys.verified),
+        ]
+        page, jobs, lost, verified = self._send(Txn([], reads), until)
+        settled = sum(tally.totals(lost))
+        missing = tally.balance(list(page)) + settled - jobs.count
+        difference = b"over %d" % settled if page.more else b"%d" % missing
+        if any(pair.key.endswith("/timer") and not pair.lease for pair in page):
+            difference += b" in a copy"
+        assumed = b"0" if self._context.io.now() < self._new_until else None
+        known = verified.raw_value if verified and verified.lease else assumed
+        return None if difference == known else difference
+
+    def _compare(self, until: float) -> tuple[list[KeyValue[bytes]], list[KeyValue[bytes]]]:
+        """Read all claims. Return the first free jobs and the stale claims."""
+        keys, start = self._keys, ""
+        free: list[KeyValue[bytes]] = []
+        stale: list[KeyValue[bytes]] = []
+        while True:
+            reads = keys.pages(start, END, jobs=PAGE_CLAIMS, claims=PAGE_CLAIMS)
+            jobs, claims = self._send(Txn([], reads), until)
+            span = Span(keys, start, END, jobs=jobs, claims=claims)
+            places = {each.key.removeprefix(keys.claims): each for each in claims}
+            free, start = free or span.free, span.rest
+            stale += [places[place] for place in span.stale]
+            if start == END or (free and not span.claims_left):
+                return free, stale
+            if free:
+                start = next((place for place in places if place >= start), start)
+
+    def _record(self, difference: bytes, stale: list[KeyValue[bytes]], until: float) -> None:
+        """Delete stale claims, or record that there are none. A worker whose job expired while it
+        ran keeps its claim, because `Job.guard` depends on it."""
+        if not stale:
+            lease = self._writer.expiry_lease(VERIFIED_S, until)
+            self._send(Txn([], [Put(self._keys.verified, difference, lease=lease)]), until)
+        elif unused := [x for x in stale if not (x.lease and x.raw_value)][:DELETED_CLAIMS]:
+            unchanged = [Key(claim.key).revision == claim.revision for claim in unused]
+            self._send(Txn(unchanged, [Delete(claim.key) for claim in unused]), until)
+
+    def _send(self, wanted: Txn, until: float) -> list[Any]:
+        call = txn.transaction(self._context.raw, wanted)
+        return (self._context.send(call, until)).responses
