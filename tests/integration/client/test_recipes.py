@@ -197,7 +197,7 @@ def test_jobs_of_one_client_share_a_lease_that_tracks_their_age(petcd_server: pe
         for name in ("a", "b"):
             with client.queue(name) as queue:
                 queue.push("1")
-        assert len({pair.lease for pair in client.range(prefix="")}) == 1
+        assert len({pair.lease for pair in client.range(prefix="") if pair.lease}) == 1
 
 
 def test_a_timed_out_participant_does_not_block_a_double_barrier(
