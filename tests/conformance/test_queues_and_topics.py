@@ -356,6 +356,47 @@ def test_expired_jobs_are_counted_once(client: petcd.Client, caplog, is_compacte
     assert caplog.text.count("4 job(s) of 'q' expired") == 1
 
 
+def push_on_separate_leases(client: petcd.Client, priorities: list[int]) -> None:
+    for number, priority in enumerate(priorities):
+        client.queue("q", ttl=LONG, max_age=LONG + number).push("job", priority=priority)
+
+
+def tallies(client: petcd.Client) -> int:
+    return len({each.key.split("/")[3] for each in client.range(prefix="q/writers/tally/")})
+
+
+def test_a_brief_worker_deletes_its_tally_behind_others(client: petcd.Client, monkeypatch) -> None:
+    monkeypatch.setattr("petcd.client.blocking.recipes.tally.PAGE_KEYS", 4)
+    push_on_separate_leases(client, [9, 9, 9, 0])
+    with client.queue("q", ttl=LONG) as queue:
+        assert queue.pull(0).done()
+    assert tallies(client) == 3
+
+
+def test_a_worker_deletes_tallies_as_fast_as_it_pulls(client: petcd.Client, monkeypatch) -> None:
+    monkeypatch.setattr("petcd.client.blocking.recipes.tally.PAGE_KEYS", 4)
+    push_on_separate_leases(client, [5] * 5)
+    assert len(drain(client.queue("q", ttl=LONG))) == 5
+    with client.queue("q", ttl=LONG) as queue:
+        assert not any(queue.pull(0) for _ in range(5)) and not tallies(client)
+
+
+def test_a_rejected_cleanup_does_not_fail_a_push(client: petcd.Client, monkeypatch) -> None:
+    client.put("q/writers/tally/1/-1", "")
+    with client.queue("q", ttl=LONG) as queue:
+        once, rejected = queue._context.once, []
+
+        def rejecting(call, until):
+            if not rejected and b"q/writers/tally/1/-1" in call.request:
+                rejected.append(call)
+                raise errors.Unavailable("no leader")
+            return once(call, until)
+
+        monkeypatch.setattr(queue._context, "once", rejecting)
+        queue.push("job")
+        assert rejected and drain(queue) == ["job"]
+
+
 @pytest.mark.parametrize("cause", ["expired", "expired while running", "deleted", "copied"])
 @pytest.mark.parametrize("is_busy", [False, True])
 def test_a_stale_claim_delays_no_job(client: petcd.Client, cause: str, is_busy: bool) -> None:
@@ -368,8 +409,8 @@ def test_a_stale_claim_delays_no_job(client: petcd.Client, cause: str, is_busy: 
         if cause != "expired while running":
             jobs[15].again(LONG / 2)
         if cause == "copied":
-            tallies = [each.key for each in client.range(prefix="q/") if "/timer" in each.key]
-            for key in (queue.claim_of(jobs[16].pair.key), *tallies):
+            timers = [each.key for each in client.range(prefix="q/") if "/timer" in each.key]
+            for key in (queue.claim_of(jobs[16].pair.key), *timers):
                 client.put(key, "")
         else:
             jobs[16].again()

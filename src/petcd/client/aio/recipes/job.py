@@ -199,8 +199,8 @@ class Claims:
         self.ttl = ttl
         self.is_closing = False
         """Whether the last running job has to revoke the lease."""
-        self.has_removed = False
-        """Whether a job was removed, so that its tally may no longer be needed."""
+        self.first_tally = job_keys.END
+        """The first tally from which a job was removed, and which may no longer be needed."""
         self._context = context
         self.keys = job_keys.QueueKeys(name)
         self._attempts_max = attempts
@@ -431,7 +431,7 @@ class Claims:
         return await self.writer.delete(ending, until, self._uncounting(job) if is_removed else ())
 
     def _uncounting(self, job: Job[V]) -> list[Put]:
-        self.has_removed = True
+        self.first_tally = min(self.first_tally, self.keys.tally(job.pair.lease))
         return self.keys.counting(job.pair.lease, -1)
 
     def dead_letter_key(self, key: str) -> str:

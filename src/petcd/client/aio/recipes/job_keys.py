@@ -38,9 +38,13 @@ class QueueKeys:
         self.tallies, self.lost = f"{self.writers}tally/", f"{self.writers}lost"
         self.verified = f"{self.writers}verified"
 
+    def tally(self, lease: int) -> str:
+        """Return the prefix of the keys that count the jobs of a lease."""
+        return f"{self.tallies}{lease:x}/"
+
     def counting(self, lease: int, jobs: int) -> list[Put]:
         """Return the writes that add `jobs`, which may be negative, to the `tally` of a lease."""
-        prefix, sign, size = f"{self.tallies}{lease:x}/", "+" if jobs > 0 else "-", abs(jobs)
+        prefix, sign, size = self.tally(lease), "+" if jobs > 0 else "-", abs(jobs)
         amounts = [1 << bit for bit in range(size.bit_length()) if size >> bit & 1]
         puts = [Put(f"{prefix}{sign}{amount}", b"") for amount in amounts]
         return [*puts, Put(f"{prefix}timer", b"", lease=lease)] if jobs > 0 else puts

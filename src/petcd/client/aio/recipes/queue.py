@@ -213,7 +213,8 @@ class Queue(Stateful, Generic[V]):
     async def counts(self) -> JobCounts:
         """Count the waiting, delayed, running, dead and expired jobs at one revision.
 
-        Unlike `size`, this reads one key for each delayed or running job.
+        Unlike `size`, this reads one key for each delayed or running job, and a few keys for each
+        client whose jobs are in the queue.
         """
         while True:
             with suppress(e.Compacted):
@@ -254,7 +255,7 @@ class Queue(Stateful, Generic[V]):
         for state in states:
             if state not in ("waiting", "delayed", "dead"):
                 raise e.invalid(f"cannot purge {state!r} jobs: choose waiting, delayed or dead")
-        self._held.has_removed = True
+        self._held.first_tally = self._keys.tallies
         return await self._purge(states)
 
     async def _purge(self, states: list[str]) -> int:
@@ -494,10 +495,10 @@ class Queue(Stateful, Generic[V]):
         until = self._context.deadline(timeout)
         await self._pulls.end()
         await self._held.close(until)
-        if self._held.has_removed and not self._context.is_late(until):
-            self._held.has_removed = False
+        start, self._held.first_tally = self._held.first_tally, job_keys.END
+        if start != job_keys.END and not self._context.is_late(until):
             with suppress(e.ClientError):  # This deletes the last keys of a drained queue.
-                await self._tally.check(until)
+                await self._tally.check(start, until)
 
     def __aiter__(self) -> Self:
         self._is_closed = self._held.is_closing = False

@@ -55,9 +55,10 @@ class StaleClaims:
             free, stale = await self._compare(until)
             with suppress(e.ResourceExhausted, e.NotFound, e.InvalidArgument):
                 await self._record(difference, stale, until)
-        self._check_at = now if stale else now + BUSY_S
         if not free or (front.free and front.free[0].key <= free[0].key):
+            self._check_at = now + BUSY_S
             return front
+        self._check_at = now if stale else now + BUSY_S
         return Front(free[:1], front.revision)
 
     async def _new_difference(self, until: float) -> bytes | None:

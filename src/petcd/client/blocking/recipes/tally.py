@@ -101,18 +101,21 @@ class Tally:
     def check_if_due(self, until: float) -> None:
         """Call `check`, unless this object has done so recently."""
         if self._context.io.now() >= self._check_at:
-            self.check(until)
+            self.check(self._rest, until)
 
-    def check(self, until: float) -> None:
-        """Log the losses in the next page of tallies, and delete the tallies that have no jobs.
+    def check(self, start: str, until: float) -> None:
+        """Log the losses in the page of tallies at `start`, and delete those that have no jobs.
+
+        Each short-lived producer leaves a tally, so no fixed rate of deletions suffices. The next
+        page is due immediately if this page had a tally to delete.
 
         Raises a transient ClientError. A later call repeats whatever this call did not finish.
         """
         io = self._context.io
         self._check_at = io.now() + self._pause_s
-        stop_at = io.now() + (until - io.now()) * TIME_SHARE
+        stop_at = self._share(until)
         with suppress(e.PermissionDenied, e.ResourceExhausted, e.Compacted):
-            page = self._page(self._rest or self._keys.tallies, 0, until)
+            page = self._page(start or self._keys.tallies, 0, until)
             # If older workers have drained the queue, its tallies still count jobs.
             is_drained = page.tallies and not self._count(self._keys.jobs, page.revision, until)
             for pairs in page.tallies:
@@ -122,7 +125,13 @@ class Tally:
                     return
                 if lost is not None or is_drained:
                     self._delete(pairs, lost or Losses(), page.revision, until)
+                    if page.rest:
+                        self._check_at = -inf
             self._rest = page.rest
+
+    def _share(self, until: float) -> float:
+        now = self._context.io.now()
+        return now + (until - now) * TIME_SHARE
 
     def _page(self, start: str, revision: int, until: float | None) -> _Page:
         wanted = Get(start=start, end=self._keys.tallies + END, limit=PAGE_KEYS, revision=revision)
@@ -156,7 +165,7 @@ class Tally:
         with suppress(e.Compacted):
             if self._count(timer, before, until):  # A copy of the keys has no such history.
                 jobs = [self._count(self._keys.jobs, x, until) for x in (before, after)]
-                return Losses(expired=min(jobs[0] - jobs[1], missing))
+                return Losses(expired=min(max(jobs[0] - jobs[1], 0), missing))
         return Losses(unaccounted=missing)
 
     def _count(self, prefix: str, revision: int, until: float | None) -> int:
@@ -178,10 +187,13 @@ class Tally:
             stored = context.send(kv.get(context.raw, keys.lost), until)
             when.append(Key(keys.lost).revision == (stored.revision if stored else 0))
             then.append(Put(keys.lost, b"%d %d" % totals(stored).plus(lost)))
-        # The outcome of this write must not be mistaken for that of the caller's write.
-        with suppress(e.OutcomeUnknown):
-            call = txn.transaction(context.raw, Txn(when, then))
-            if not (context.once(call, until)).succeeded:
+        # This write must neither fail the caller's operation nor take all of its time.
+        call = txn.transaction(context.raw, Txn(when, then))
+        try:
+            if not (context.once(call, self._share(until))).succeeded:
+                return
+        except e.TRANSIENT as error:
+            if not isinstance(error, e.OutcomeUnknown):
                 return
         if any(lost):
             doubt = "" if lost.expired else ", unless workers older than 0.6.0 finished them"
