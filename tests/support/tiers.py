@@ -81,6 +81,10 @@ EXTENDED = {
     ROBUSTNESS: (
         "robustness/test_migration.py::test_a_cluster_moves_to_petcd_and_back_member_by_member[3.6",
         "robustness/test_colliding_ids.py",
+        *(
+            f"robustness/test_production_commands.py::test_each_command_of_a_page_works[{page}"
+            for page in ("backup", "cluster", "disaster", "maintenance", "migration", "restore")
+        ),
         "robustness/test_disasters.py::test_the_recoveries_of_other_tools",
         "robustness/test_lifecycle.py::test_without_a_package",
         "robustness/test_systemd_hosts.py::test_an_upgrade_asks_nothing_and_keeps_the_settings[0.3",
