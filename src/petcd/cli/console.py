@@ -93,9 +93,12 @@ def console_of(session: Session) -> Standalone:
 
 
 def _common_name(path: str) -> str:
-    """Return the common name of the first certificate in a PEM file, or "" if it has none."""
-    with open(path, "rb") as file:
-        return common_name(x509.load_pem_x509_certificate(file.read()).subject)
+    """Return the common name of the first certificate in a PEM file, or "" if it is unknown."""
+    try:
+        with open(path, "rb") as file:
+            return common_name(x509.load_pem_x509_certificate(file.read()).subject)
+    except (OSError, ValueError):  # OpenSSL accepts more formats. Users can still log in.
+        return ""
 
 
 def _log() -> Logger:

@@ -96,8 +96,16 @@ def test_a_flag_overrides_the_variables_in_both_apis(member: SecuredMember) -> N
         assert run(etcdctl, flag, address, command, "/private", env=env)[::2] == (0, "")
     env = member.variables() | {"ETCDCTL_USER": "app", "ETCDCTL_PASSWORD": "other"}
     assert run(etcdctl, "--user=root:secret", "get", "/private", env=env)[::2] == (0, "")
-    ran = run(etcdctl, "rm", "/private", "--endpoints", address, env=member.variables())
-    assert ran.code == 1 and "put it first" in ran.err
+
+
+@pytest.mark.parametrize("flag", ["--endpoints", "-endpoints", "-C", "--discovery-srv", "-u"])
+def test_a_trailing_v2_flag_is_not_ignored(member: SecuredMember, flag: str) -> None:
+    command = partial(run, etcdctl, env=member.variables())
+    assert command("set", "/option", f"{flag}=x") == (0, f"{flag}=x\n", "")
+    for words in ["rm", "/option"], ["set", "/option"], ["set", "/option", "v"]:
+        ran = command(*words, flag, "other")
+        assert ran.code == 1 and "put it first" in ran.err
+    assert command("rm", "/option", f"--with-value={flag}=x").code == 0
 
 
 def test_setdir_changes_the_ttl_and_keeps_the_keys(member: SecuredMember) -> None:

@@ -6,7 +6,7 @@ shell that is set up for the v3 commands therefore reaches the same cluster as t
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from petcd.cli.ctl.environment import variable_of
 from petcd.cli.ctl2.table import DEFAULT_ENDPOINTS
@@ -14,6 +14,13 @@ from petcd.cli.framework.flags import FlagSet
 
 ENDPOINT_FLAGS = ("endpoints", "endpoint", "peers")
 TLS_FLAGS = ("ca-file", "cert-file", "key-file", "cacert", "cert", "key")
+_CONNECTION_FLAGS = (*ENDPOINT_FLAGS, *TLS_FLAGS, "discovery-srv", "user", "username")
+_SPELLINGS = {
+    **{dashes + name: name for name in _CONNECTION_FLAGS for dashes in ("-", "--")},
+    "-C": "endpoints",
+    "-D": "discovery-srv",
+    "-u": "username",
+}
 _TRUE = ("1", "t", "T", "true", "True", "TRUE")
 _FALSE = ("0", "f", "F", "false", "False", "FALSE")
 
@@ -54,19 +61,21 @@ def _with_tls(endpoint: str) -> str:
     return endpoint if has_scheme else f"https://{endpoint}"
 
 
-def misplaced_flag(words: list[str], env: Mapping[str, str]) -> str:
+def misplaced_flag(command: str, args: Sequence[str], env: Mapping[str, str]) -> str:
     """Return a connection flag among a command's arguments that a variable would override.
 
     As in etcd, v2 commands ignore surplus arguments. The command would use the cluster or the
     certificate of the variables instead of those that the user has named.
     """
-    if not (env.get("ETCDCTL_ENDPOINTS") or env.get("ETCDCTL_CERT")):
+    if not any(env.get(variable_of(name)) for name in _CONNECTION_FLAGS):
         return ""
-    spellings = [f"--{name}" for name in (*ENDPOINT_FLAGS, *TLS_FLAGS, "user", "username")]
-    for word, following in zip(words, [*words[1:], ""], strict=False):
+    if command == "exec-watch" or (command in ("set", "mk", "update") and len(args) == 2):
+        return ""  # A program's argument or a value can look like a flag.
+    for word, following in zip(args, [*args[1:], ""], strict=False):
         if word == "--":
             break
-        name, _, value = word.partition("=")
-        if name in spellings and (value or following) != env.get(variable_of(name[2:])):
-            return name
+        spelling, _, value = word.partition("=")
+        name = _SPELLINGS.get(spelling)
+        if name and (value or following) != env.get(variable_of(name)):
+            return spelling
     return ""

@@ -118,7 +118,7 @@ def _run_command(
     if flags.boolean("help"):
         _show(console, help.of_command(path, command))
         return SUCCESS
-    if entry.name != "exec-watch" and (misplaced := misplaced_flag(list(words), env)):
+    if misplaced := misplaced_flag(entry.name, flags.args, env):
         console.error_line(f"Error:  a v2 command ignores {misplaced} here; put it first")
         return ERROR
     return _execute(command, flags, global_flags, env, console)
