@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from petcd.base.durations import seconds_of
 from petcd.base.go_text.units import DurationFault, parse_duration
@@ -23,6 +23,7 @@ from petcd.cli.installed_member import (
 from petcd.storage.backup.candidates import explain
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import Ambiguous, BackupError
+from petcd.storage.service_links import check_tree
 from petcd.tools.cluster_files.installed import InstalledMember
 from petcd.tools.cluster_files.systemd_files import STATE_DIR
 
@@ -38,6 +39,8 @@ def directory_of(session: Session) -> str:
     """Return the backup directory, which is the only argument. Raises UsageError."""
     if len(session.args) != 1 or not session.args[0]:
         raise UsageError("expected one argument, the backup directory")
+    with reported_errors():
+        check_tree(session.args[0])
     return session.args[0]
 
 
@@ -61,6 +64,20 @@ def directory_or_installed(session: Session) -> str:
     if member and use_installed_backup(session, member):
         become_owner(member)
     return directory_of(session)
+
+
+def as_owner_of_backup(directory: str) -> str:
+    """Continue as this host's member if `directory` is its backup, and return the path to use.
+
+    The running member could replace a subdirectory with a link while root deletes files.
+    """
+    with suppress(CommandError):
+        if (member := find_member()) and (backup := member.config.backup):
+            path = os.path.join(STATE_DIR, backup.directory)
+            if os.path.realpath(path) == os.path.realpath(directory):
+                become_owner(member)
+                return path
+    return directory
 
 
 def keys_of(session: Session) -> Keys | None:

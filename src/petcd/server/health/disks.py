@@ -14,10 +14,11 @@ from contextlib import suppress
 from glob import glob
 from typing import Generic, TypeVar
 
-from petcd.api.doctor.advice import REPAIRS_FILE
-from petcd.api.doctor.data_faults import Fault
+from petcd.base.data_faults import REPAIRS_FILE, Fault
+from petcd.base.recent_growth import RecentGrowth
 from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
 from petcd.server.config.settings import ServerConfig
+from petcd.server.health.unclean_starts import unclean_start_ages_s
 from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.storage.datadir import OLD_PREFIX, DataDir
@@ -33,6 +34,7 @@ CPU_SHARE = 0.01
 TREND_STEP_S = 60.0
 TREND_SAMPLES_MIN = 21
 TREND_SAMPLES_MAX = 61
+TREND_PAUSE_S_MAX = 300.0  # The WAL and the database grow in large steps.
 RECORDS_MAX = 20
 """The most repairs, and the most old copies, that a member reports."""
 _SET_ASIDE = (
@@ -80,6 +82,7 @@ class Trend:
 
     def __init__(self) -> None:
         self._samples: deque[tuple[float, int]] = deque(maxlen=TREND_SAMPLES_MAX)
+        self._recent = RecentGrowth(TREND_PAUSE_S_MAX)
 
     def full_in_s(self, now_s: float, free_bytes: int) -> int:
         """Record a sample, and return the time left, or 0 unless the volume fills steadily.
@@ -87,6 +90,7 @@ class Trend:
         The slower half of the period counts, so that one large file is not taken for a trend.
         """
         samples = self._samples
+        self._recent.observe(now_s, -free_bytes)
         if not samples or now_s - samples[-1][0] >= TREND_STEP_S:
             samples.append((now_s, free_bytes))
         if len(samples) < TREND_SAMPLES_MIN:
@@ -95,7 +99,9 @@ class Trend:
         rate = min(
             (first - middle) / (middle_s - first_s), (middle - free_bytes) / (now_s - middle_s)
         )
-        return max(1, round(free_bytes / rate)) if rate >= 1 else 0
+        if rate < 1 or self._recent.has_ended(now_s, rate):
+            return 0
+        return max(1, round(free_bytes / rate))
 
 
 class Volumes:
@@ -140,11 +146,22 @@ class DiskSizeWarning:
 def read_disks(data_dir: str, volumes: Volumes) -> DiskFacts:
     """Return the current facts. Blocks."""
     old = sorted(path for pattern in _SET_ASIDE for path in glob(pattern, root_dir=data_dir))
+    old = [path for path in old if _holds_data(os.path.join(data_dir, path))]
     return DiskFacts(
         volumes=volumes.measure(),
         repairs=_read_repairs(data_dir),
+        unclean_start_ages_s=unclean_start_ages_s(data_dir, time.time()),
+        records_starts=True,
         set_aside=[printable(path) for path in old[:RECORDS_MAX]],
     )
+
+
+def _holds_data(path: str) -> bool:
+    """The directory of a member that has only waited to join has neither a WAL nor a database."""
+    if not os.path.isdir(path) or not os.access(path, os.R_OK | os.X_OK):
+        return True
+    files = (name for _, _, names in os.walk(path) for name in names)
+    return any(name == "db" or name.startswith("db.") or name.endswith(".wal") for name in files)
 
 
 def printable(text: str) -> str:

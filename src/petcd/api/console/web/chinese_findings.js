@@ -1,5 +1,5 @@
 // The Chinese translation of the texts of petcd doctor, keyed by their codes. The server sends the
-// English texts, which are in the module petcd.api.doctor.texts.
+// English texts, which are in the module petcd.doctor.texts.
 
 export const FINDINGS = {
   cluster_unreachable: ["没有任何端点响应({reason})。", "请确认成员正在运行,并检查 --endpoints 和 TLS 参数。"],
@@ -22,7 +22,7 @@ export const FINDINGS = {
   member_restarting: ["成员 {member} 反复停止并重启。", "请查看日志,并检查该成员的内存限制、看门狗和健康检查。"],
   link_unstable: ["成员 {member} 与 {peer} 之间的连接反复断开并重连。", "请检查这些成员之间的网卡、交换机和代理,并检查其主机是否出现暂停。"],
   link_drops_packets: ["成员 {member} 与 {peer} 之间的小请求可以成功,但大请求会超时。", "停止任何成员之前,请比较这些成员之间的主机、隧道和路由器的 MTU,并检查是否丢包。"],
-  settings_differ: ["{members} 的设置与其他成员不同:{settings}。", "请为所有成员设置相同的值,并逐个重启。"],
+  settings_differ: ["{members} 的设置与其他成员不同:{settings}。", "请为所有成员设置相同的值。每次只更改一个成员,且仅在其他成员健康时进行。"],
   clock_drift: ["成员 {member} 的时钟与 {peer} 的时钟不一致。", "请使用 NTP 同步时钟。证书、令牌和按时间恢复都依赖时钟。"],
   member_lagging: ["成员 {member} 落后集群 {entries} 条日志。", "刚启动的成员会自行追上。否则,请检查该成员的 CPU、磁盘和网络。"],
   slow_disk: ["成员 {member} 的 WAL 同步耗时 {latency},超过了心跳间隔 {heartbeat}(选举超时:{election})。", "请将数据目录移到更快或专用的磁盘,或在所有成员上调大 --heartbeat-interval 和 --election-timeout。"],
@@ -30,9 +30,11 @@ export const FINDINGS = {
   quota_nearly_full: ["成员 {member} 的数据库已占配额的 {percent}%({size} / {quota},实际使用 {in_use},距写满:{left})。达到配额后,集群会拒绝写入。", "请使用 petcd usage 找出最大的前缀。删除键、压缩历史并整理碎片,或调大 --quota-backend-bytes。如果配额低于 --quota-backend-bytes 的值,请扩容磁盘。"],
   alarm_nospace: ["成员 {member} 触发了 NOSPACE 告警,集群会拒绝增加数据的写入。", "请删除键、压缩历史并整理碎片,或调大 --quota-backend-bytes(磁盘容量须足够)。如果磁盘已满,请先扩容或删除其他文件,然后运行 etcdctl alarm disarm。"],
   alarm_corrupt: ["成员 {member} 有 CORRUPT 告警,集群会拒绝写入。", "请保存每个成员的快照,替换哈希与多数成员不同的成员,然后运行 etcdctl alarm disarm。"],
-  hash_mismatch: ["各成员在修订版本 {revision} 的数据不一致。以下成员的哈希与多数成员不同:{members}。", "请停止列出的每个成员,保留其数据目录的副本,然后替换该成员。如果列出了所有成员,请从备份或您信任的成员恢复集群。"],
+  hash_mismatch: ["各成员在修订版本 {revision} 的数据不一致。以下成员的哈希与多数成员不同:{members}。", "请在其他成员仍满足法定人数时替换列出的每个成员,并保留其旧数据。如果列出了所有成员,请从备份或您信任的成员恢复集群。"],
   certificate_expiring: ["成员 {member} 的 {use} 证书将于 {date} 过期。", "请在该日期之前续期证书,并替换该成员上的文件。"],
   certificate_expired: ["成员 {member} 的 {use} 证书已于 {date} 过期,新连接会失败。", "请立即续期证书,并替换该成员上的文件。"],
+  client_certificate_expiring: ["一个正在使用的客户端证书将于 {date} 过期。", "请续签该证书,将其交给应用程序,并让应用程序重新连接。"],
+  cluster_data_missing: ["有响应的成员都没有数据。它们在等待加入集群,不会自行创建集群。", "如果仍有磁盘保存着数据,请挂载该磁盘并启动其成员。否则,请使用备份的副本运行 petcd backup restore。如果这是新集群,请完成 petcd apply。"],
   auth_disabled: ["身份认证已禁用,任何能连接的客户端都可以读写所有键。", "请使用 etcdctl user add root 创建 root 用户,为应用创建用户和角色,然后运行 etcdctl auth enable。"],
   security_setting_invalid: ["成员 {member} 的安全设置 {setting} 为空、拼写错误或相互矛盾，因此未按所写内容生效。", "请在该成员的启动日志中查找错误，更正该设置，然后重启该成员。"],
   peer_auth_disabled: ["客户端必须通过身份认证,但以下成员的成员间端口接受任何调用方:{members}。任何能访问成员间端口的人都可以冒充成员,读取和修改数据。", "请设置 --peer-cert-file、--peer-key-file 和 --peer-trusted-ca-file 来代替 --peer-auto-tls,并且只监听 https:// 成员间地址。petcd init 可以生成证书。"],
