@@ -18,6 +18,8 @@ class RecentGrowth:
         self._samples: deque[tuple[float, int]] = deque()  # the time, and the growth until then
         self._size_bytes = 0
         self._grown_bytes = 0
+        self._paused_at_s: float | None = None
+        self._pauses_s = deque([0.0, 0.0], maxlen=2)
 
     def observe(self, now_s: float, size_bytes: int) -> None:
         """Record the current size."""
@@ -30,6 +32,21 @@ class RecentGrowth:
             samples.popleft()
 
     def has_ended(self, now_s: float, bytes_per_s: float) -> bool:
+        """Return whether the growth at the average rate `bytes_per_s` has ended.
+
+        Growth that has resumed twice is periodic, like that of a batch job. It ends only after
+        twice its usual pause, so that a warning does not come and go. Call this method regularly.
+        """
+        if not self._is_paused(now_s, bytes_per_s):
+            if self._paused_at_s is not None:
+                self._pauses_s.append(now_s - self._paused_at_s + self._window_s)
+            self._paused_at_s = None
+            return False
+        if self._paused_at_s is None:
+            self._paused_at_s = now_s
+        return now_s - self._paused_at_s >= 2 * min(self._pauses_s)
+
+    def _is_paused(self, now_s: float, bytes_per_s: float) -> bool:
         """Return whether a whole window has had less than a tenth of the rate `bytes_per_s`."""
         if not self._samples:
             return False

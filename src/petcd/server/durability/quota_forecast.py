@@ -35,7 +35,7 @@ class QuotaForecast:
             self._warned_level = 0
         level = int(used_bytes / step_bytes)
         is_high = warning_share * quota_bytes <= used_bytes and level > self._warned_level
-        if not is_high or not self.full_in_s(now_s, used_bytes, quota_bytes):
+        if not self.full_in_s(now_s, used_bytes, quota_bytes) or not is_high:
             return False
         self._warned_level = level
         return True

@@ -233,3 +233,13 @@ def test_the_forecast_ends_with_the_growth():
         forecast.observe(now_s, used_bytes, 1000, 0.5)
         left_s.append(forecast.full_in_s(now_s, used_bytes, 1000))
     assert left_s[90] and not left_s[-1]
+
+
+@pytest.mark.parametrize("period_s", [90, 300, 3600])
+def test_the_forecast_outlasts_the_pauses_of_a_batch_job(period_s):
+    forecast, left_s = QuotaForecast(0, 0), []
+    for now_s in range(12 * period_s):
+        used_bytes = 50 * min(8, now_s // period_s)
+        forecast.observe(now_s, used_bytes, 1000, 0.5)
+        left_s.append(forecast.full_in_s(now_s, used_bytes, 1000))
+    assert all(left_s[3 * period_s : 9 * period_s]) and not left_s[-1]
