@@ -1,4 +1,4 @@
-"""Messages of the cluster checks that `petcd doctor` and the console share (see `api.doctor`).
+"""Messages of the cluster checks (`petcd.doctor`) that the command and the console share.
 
 A member serves its `MemberFacts` in `/petcd/state` and on the peer port. `DoctorResponse` is the
 report that the console receives as JSON.
@@ -36,6 +36,15 @@ class CertificateExpiry(Message):
 
     use: str = field(1, STRING)
     unix_s: int = field(2, INT64)
+
+
+class ClientCertificate(Message):
+    """A client's certificate that expires soon. ``name`` is its CN, and ``source`` the client's
+    host. Both are empty if they are withheld."""
+
+    name: str = field(1, STRING)
+    source: str = field(2, STRING)
+    unix_s: int = field(3, INT64)
 
 
 class BackupFacts(Message):
@@ -136,11 +145,17 @@ class SelfRepair(Message):
 
 
 class DiskFacts(Message):
-    """A member's disks. ``set_aside`` has the paths of old data, relative to the data directory."""
+    """A member's disks. ``set_aside`` has the paths of old data, relative to the data directory.
+
+    If ``records_starts`` is true, ``unclean_start_ages_s`` has the time since each start of the
+    last day that did not follow a graceful stop.
+    """
 
     volumes: list[Volume] = field(1, Volume, REPEATED)
     repairs: list[SelfRepair] = field(2, SelfRepair, REPEATED)
     set_aside: list[str] = field(3, STRING, REPEATED)
+    unclean_start_ages_s: list[int] = field(4, UINT64, PACKED)
+    records_starts: bool = field(5, BOOL)
 
 
 class BackupHistory(Message):
@@ -211,6 +226,7 @@ class MemberFacts(Message):
     conditions: list[ConditionFacts] = field(21, ConditionFacts, REPEATED)
     has_conditions: bool = field(22, BOOL)
     shared: list[Setting] = field(23, Setting, REPEATED)
+    client_certificates: list[ClientCertificate] = field(24, ClientCertificate, REPEATED)
 
 
 class DoctorRequest(Message):
