@@ -132,14 +132,13 @@ def _check_creation(folder: Folder, action: str, flags: FlagSet) -> None:
 def _are_additions(members: Sequence[PlannedMember], folder: Folder, flags: FlagSet) -> bool:
     """--member both creates and extends a cluster, so only the circumstances can tell.
 
-    One or two remote members are an addition by default. Scripts for 0.5.0 create small clusters
-    with the same words, so a first member, such as m1 or node-0, is an exception.
+    Scripts for 0.5.0 create small clusters with the same words, so only evidence of an existing
+    cluster counts: numbered names without a first one, such as m4, or a directory nearby.
     """
     if len(members) > 2:
         return False
-    has_first = any(re.search(r"(?<![0-9])0*[01]$", member.name) for member in members)
-    is_trial = any(member.is_local and not member.name[-1].isdigit() for member in members)
-    if not (has_first or is_trial):
+    numbers = [re.search(r"[0-9]+$", member.name) for member in members]
+    if all(number and int(number[0]) > 1 for number in numbers):
         return True
     nearby = list(Path(folder.path).parents)
     if not members[0].is_local:

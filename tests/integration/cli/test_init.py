@@ -304,8 +304,7 @@ def test_the_list_shows_subjects_and_expiry(made: Path, capsys: pytest.CaptureFi
         (["--all"], "--all requires --renew"),
         (["--renew"], "pass the cluster's directory, or restore a lost one"),
         (["--member=m4=10.0.0.4"], "is not a petcd init directory"),
-        (["--member=web=10.0.0.4"], "is not a petcd init directory"),
-        (["--member=node21=a,db-east=b"], "is not a petcd init directory"),
+        (["--member=node21=a"], "is not a petcd init directory"),
         (["--lost"], "--lost requires --retire"),
         (["typo", "--member=etcd-04=a,etcd-05=b"], "is not a petcd init directory"),
         (["a", "b"], "expected one directory, got a b"),
@@ -363,6 +362,10 @@ def test_a_run_inside_the_directory_creates_no_second_cluster(
 @pytest.mark.parametrize("word", ["--client=app", "--member=web=10.0.0.4"])
 def test_an_empty_directory_gets_a_new_cluster(tmp_path: Path, word: str) -> None:
     assert run([str(tmp_path), word]) == 0
+
+
+def test_one_member_without_a_number_creates_a_cluster(tmp_path: Path) -> None:
+    assert run([str(tmp_path / "new"), "--member=web=10.0.0.4"]) == 0
 
 
 def test_root_adds_a_member(made: Path, capsys: pytest.CaptureFixture[str]) -> None:
