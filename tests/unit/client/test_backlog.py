@@ -140,8 +140,6 @@ def drain(workers: int, jobs: int, batch: int, gap: int = 1) -> dict[str, float]
     store, order = Store(), []
     ranks = {KEYS.jobs + place: n for n, place in enumerate(store.push(jobs, batch=batch, gap=gap))}
 
-    store.keys.update({f"q/writers/{number:x}": 1 for number in range(workers)})
-
     async def work() -> None:
         search = Search(store)
         candidates = Candidates(store, KEYS, search)
@@ -154,7 +152,7 @@ def drain(workers: int, jobs: int, batch: int, gap: int = 1) -> dict[str, float]
             ):
                 candidates.lost(chosen)
                 continue
-            store.keys[KEYS.claim(key)] = 1
+            store.keys[KEYS.claim(key)] = store.keys[f"q/writers/{id(search):x}"] = 1
             candidates.won()
             order.append(ranks[key] - len(order))
             await store.request()
@@ -184,8 +182,8 @@ def test_one_worker_keeps_the_order_with_two_requests_per_job() -> None:
 @pytest.mark.parametrize("batch", [1, 50])
 @pytest.mark.parametrize("workers", [2, 5, 50])
 def test_the_order_is_bounded_by_the_number_of_workers(workers: int, batch: int) -> None:
-    cost = drain(workers, 1500, batch)
-    assert cost["early"] <= 4 * workers and cost["late"] <= 8 * workers and cost["requests"] < 5.5
+    cost = drain(workers, 100 * workers, batch)
+    assert cost["early"] <= 24 * workers and cost["late"] <= 48 * workers and cost["requests"] < 4
 
 
 def test_a_worker_that_keeps_losing_still_chooses_the_oldest_job() -> None:

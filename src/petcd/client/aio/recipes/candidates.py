@@ -35,13 +35,13 @@ SEARCH_JOBS, RUN_JOBS = 8, 24
 """The number of jobs that an ordinary search reads, and the length of the longest run."""
 SPREAD_MIN = 4
 """The number of jobs among which a worker chooses after its first lost claim."""
-SPREAD_PER_CLIENT = 4
-"""Each worker needs room for one run."""
-SPREAD_RUN_JOBS, SAMPLE_JOBS = 4, 4
+SPREAD_PER_CLIENT = 24
+"""Room for two runs. With less room or shorter runs, the cost per job grows with the workers."""
+SPREAD_RUN_JOBS, SAMPLE_JOBS = 12, 12
 """The longest run of a competing worker, and the number of jobs that it reads at its offset."""
 WIDE_SPREAD = 16
 """With larger offsets, a worker rarely wants the first jobs, and reads fewer of them."""
-PASSES_MAX = 2
+PASSES_MAX = 4
 """How often a worker passes over the same oldest job."""
 COUNT_SEARCHES = 16
 """A competing worker counts the clients once in this many searches."""
@@ -72,6 +72,8 @@ class Candidates:
         self._spread_max = SEARCH_JOBS
         self._searches = COUNT_SEARCHES
         self._oldest, self._passes = "", 0
+        self._losses = 0
+        """The number of consecutive lost claims."""
         self._chosen_at = 0.0
         self._revisions_per_job = 0.0
         """An estimate that converts an offset to a place, because etcd has no offsets."""
@@ -95,7 +97,7 @@ class Candidates:
 
     def won(self) -> None:
         """Record that the chosen job was claimed."""
-        now = self._io.now()
+        now, self._losses = self._io.now(), 0
         self._spread_until = now + PAUSE_CLAIMS * (now - self._chosen_at)
         if not self._run:
             self._spread = self._spread * 7 // 8 if self._spread > SPREAD_MIN else 0
@@ -104,6 +106,7 @@ class Candidates:
         """Record that the claim failed."""
         if not candidate.when:  # The job was free a moment ago.
             self._spread = max(4 * self._spread, SPREAD_MIN)
+            self._losses += 1
         self._run, self._is_alone, self._spread_until = [], False, inf
 
     def _first(self, front: Front) -> list[Candidate]:
@@ -135,7 +138,8 @@ class Candidates:
 
     async def _count_clients(self, until: float) -> None:
         self._searches += 1
-        if self._searches >= COUNT_SEARCHES:
+        # A client is counted only after its first claim, so workers that start together count few.
+        if self._searches >= COUNT_SEARCHES or self._losses > 1:
             limit = max(SPREAD_PER_CLIENT * await self._backlog.clients(until), SEARCH_JOBS)
             if limit <= self._spread_max:  # Otherwise, more workers may be starting.
                 self._searches = 0
