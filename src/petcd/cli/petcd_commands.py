@@ -47,6 +47,7 @@ ROOT = Group(
             _local(
                 "init", "Generate TLS certificates and member configuration", "petcd.cli.init:INIT"
             ),
+            _local("apply", "Make the hosts match the description", "petcd.cli.apply:APPLY"),
             _local(
                 "install", "Install or update a member on this host", "petcd.cli.install:INSTALL"
             ),
@@ -172,5 +173,6 @@ ROOT = Group(
     """
 The options below apply to the commands that connect to a cluster. Each can
 also be set with etcdctl's environment variable, such as ETCDCTL_ENDPOINTS
-for --endpoints. A flag overrides its variable.""",
+for --endpoints. A flag overrides its variable. Without connection settings,
+the commands use the member that is installed on this host.""",
 )

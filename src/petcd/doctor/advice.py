@@ -1,0 +1,319 @@
+"""The first commands for each finding. `fallbacks` has the steps for when they fail. No I/O.
+
+A finding either has a rule in `_RULES`, or gets `_host_commands` on each of its members.
+
+Invariants:
+
+* These commands never move or delete a member's data or a backup file.
+* A host that `petcd install` has set up gets the commands of the manual's runbooks.
+* `interruptions` removes any stop or restart that would cost the quorum.
+"""
+
+from collections.abc import Callable, Sequence
+from shlex import quote
+
+from petcd.base.data_faults import CRASHES_FILE, REPAIRS_FILE
+from petcd.base.reasons import WAITS_FOR_VOLUME
+from petcd.doctor.fallbacks import learners_to_promote
+from petcd.doctor.findings import Found
+from petcd.doctor.situation import Situation
+from petcd.doctor.steps import (
+    APPLY,
+    KERNEL_LOG,
+    LISTENERS,
+    LOG,
+    RESTART,
+    START,
+    STOP,
+    backup_words,
+    change_description,
+    edit_settings,
+    on,
+    set_join,
+    setting,
+)
+from petcd.doctor.survey import Surveyed, has_room_for_copy
+from petcd.wire.doctor import Step
+
+
+def commands_for(situation: Situation, found: Found) -> list[Step]:
+    """Return the next steps, which are safe whatever the cause turns out to be."""
+    rule = _RULES.get(found.code, _on_each_host)
+    return rule(situation, found)
+
+
+def _on_each_host(situation: Situation, found: Found) -> list[Step]:
+    steps = []
+    for each in situation.affected(found):
+        steps += on([each], *_host_commands(each, found))
+    return steps
+
+
+def _host_commands(member: Surveyed, found: Found) -> list[str]:
+    match found.code:
+        case "member_data_displaced" | "member_disk_full" | "member_disk_failed":
+            return [LOG, _free_space(member), START]
+        case "member_exited" | "member_not_started":
+            return [LOG, START]
+        case "member_restarting" if member.has_crashed_often:
+            record = f"{setting(member, 'data-dir')}/{CRASHES_FILE}"
+            return [LOG, KERNEL_LOG, f"rm -f {record}  # once the cause is corrected"]
+        case "member_restarting":
+            return [LOG, KERNEL_LOG, "systemctl cat etcd", START]
+        case "member_repaired":
+            return [KERNEL_LOG, f"rm -f {setting(member, 'data-dir')}/{REPAIRS_FILE}"]
+        case "member_tls_failed":
+            return [LOG, LISTENERS, *_list_file(member, "cert-file")]
+        case "peer_tls_failed":
+            return [LOG, *_repair_peer_tls(member)]
+        case "peer_url_unreachable":
+            return [LISTENERS, edit_settings(member), RESTART]
+        case "backup_key_mismatch" | "security_setting_invalid" | "setting_ignored":
+            return [edit_settings(member), RESTART]
+        case "backup_missing" | "member_name_duplicate":
+            return [edit_settings(member)]
+        case "peer_auth_disabled" | "client_tls_disabled" | "peer_tls_disabled":
+            return [edit_settings(member)]
+        case "link_drops_packets" | "link_unstable":
+            return ["ip -s link"]
+        case "slow_process":
+            return ["top -b -n 1 | head -n 20", "systemctl cat etcd"]
+        case "clock_drift":
+            return ["date -u"]
+        case "member_ids_collide":
+            return ["petcd version"]
+        case "version_skew":
+            return ["etcd --version"]
+    return _storage_commands(member, found)
+
+
+def _storage_commands(member: Surveyed, found: Found) -> list[str]:
+    match found.code:
+        case "member_data_outdated" | "quota_lowered" | "disk_outgrown":
+            return [_free_space(member)]
+        case "disk_too_small":
+            flags = ("data-dir", "wal-dir", "backup-dir")
+            return [_free_space(member, flag) for flag in flags if flag in member.settings]
+        case "disk_nearly_full":
+            return [_free_space(member, found.params["use"] + "-dir")]
+        case "slow_disk" | "slow_syncs" | "disk_corruption":
+            return [KERNEL_LOG, _free_space(member)]
+        case "backup_unavailable" | "backup_failing":
+            return [f"ls -ld {setting(member, 'backup-dir')}", _free_space(member, "backup-dir")]
+        case "backup_disk_nearly_full" | "backup_disk_filling" | "backup_shortened":
+            return [_free_space(member, "backup-dir")]
+        case "backup_verification_incomplete":
+            return ["df -h"]
+        case "file_unusable" if "path" in found.params:
+            return [f"ls -ld {quote(found.params['path'])}"]
+        case "data_set_aside":
+            directory = setting(member, "data-dir")
+            return [f"du -sh {directory}/{quote(path)}" for path in member.disks.set_aside]
+    return [LOG]
+
+
+def _free_space(member: Surveyed, flag: str = "data-dir") -> str:
+    path = member.settings.get(flag)
+    return f"df -h {quote(path)}" if path else "df -h"
+
+
+def _list_file(member: Surveyed, flag: str) -> list[str]:
+    path = member.settings.get(flag)
+    return [f"ls -l {quote(path)}"] if path else []
+
+
+def _repair_peer_tls(member: Surveyed) -> list[str]:
+    """A member reloads its certificates by itself, but its listen URLs only at a restart."""
+    urls = member.settings.get("listen-peer-urls", "").split(",")
+    is_plain = all(url.startswith("http:") for url in urls)
+    if is_plain and any(url.startswith("https:") for url in member.peer_urls):
+        return [f"{edit_settings(member)}  # use https:// in listen-peer-urls", RESTART]
+    return _list_file(member, "peer-cert-file")
+
+
+def _start_members(situation: Situation, found: Found) -> list[Step]:
+    return [step for each in situation.affected(found) for step in _start_member(situation, each)]
+
+
+def _start_member(situation: Situation, member: Surveyed) -> list[Step]:
+    if not situation.survey.is_down(member):
+        return situation.call_member(member, "etcdctl endpoint health") + on(
+            [member], LOG, LISTENERS
+        )
+    if not member.is_silent:
+        return on([member], LOG, START)
+    if situation.survey.has_quorum:
+        return on([member], LOG, RESTART)
+    # The member may only be cut off from here, and would not serve again without a quorum.
+    return on([member], LOG, START, "systemctl kill --signal=CONT etcd")
+
+
+def _start_unlisted_members(situation: Situation, found: Found) -> list[Step]:
+    members = situation.survey.members
+    known = {peer.ID for each in members for peer in each.state.peers}
+    missing = sorted(known - {each.id for each in members})
+    if not missing:
+        return on(members, LOG)
+    return [Step(host=f"{member_id:x}", command=START) for member_id in missing]
+
+
+def _mount_data_volume(situation: Situation, found: Found) -> list[Step]:
+    each = found.member
+    if WAITS_FOR_VOLUME in each.state.reason:
+        return on([each], "mount -a")  # A restart would begin the wait again.
+    if each.facts or situation.survey.is_stopped(each):
+        return _remount([each])
+    return _start_member(situation, each)
+
+
+def _remount(members: Sequence[Surveyed]) -> list[Step]:
+    return on(members, STOP, "mount -a") + on(members, START)
+
+
+def _preserve_histories(situation: Situation, found: Found) -> list[Step]:
+    copies = situation.copies
+    if copies.empty:
+        return _remount(copies.empty)
+    members = situation.affected(found)
+    if snapshots := situation.save_snapshots(members):
+        return snapshots + on(copies.unread, LOG)
+    return on(members, LOG)
+
+
+def _save_all_members(situation: Situation, found: Found) -> list[Step]:
+    return situation.save_snapshots(situation.survey.members) or on(situation.affected(found), LOG)
+
+
+def _verify_backup(situation: Situation, found: Found) -> list[Step]:
+    snapshot = situation.save_snapshots(found.about)[:1]
+    if situation.survey.is_installed:
+        return snapshot + on([found.member], "petcd backup verify")
+    return snapshot + on([found.member], f"petcd backup verify {backup_words(found.member)}")
+
+
+def _probe_peers(situation: Situation, found: Found) -> list[Step]:
+    each, *peers = found.about
+    if situation.survey.is_installed:
+        return on(found.about, LOG, LISTENERS)
+    if not peers:
+        peers = [other for other in situation.survey.members if other is not each]
+    requests = [_peer_request(each, url) for peer in peers for url in peer.peer_urls]
+    return on([each], LOG, *requests)
+
+
+def _peer_request(member: Surveyed, url: str) -> str:
+    """Return a request from a member's host to a peer URL, with the member's certificate."""
+    words = ["curl -sS --max-time 3"]
+    if "peer-auto-tls" in member.settings:
+        words.append("--insecure")
+    else:
+        flags = {"cacert": "peer-trusted-ca-file", "cert": "peer-cert-file", "key": "peer-key-file"}
+        for option, flag in flags.items():
+            if flag in member.settings:
+                words.append(f"--{option} {setting(member, flag)}")
+    return " ".join([*words, "--url", quote(url + "/version")])
+
+
+def _inspect_handshake(situation: Situation, found: Found) -> list[Step]:
+    own_certificate = dict(situation.options.variables).get("ETCDCTL_CERT")
+    if not (own_certificate and found.member.rejects_client):
+        return _on_each_host(situation, found)
+    dates = Step(command=f"openssl x509 -noout -issuer -dates -in {quote(own_certificate)}")
+    return [dates, *on([found.member], LOG, *_list_file(found.member, "trusted-ca-file"))]
+
+
+def _renew_certificate(situation: Situation, found: Found) -> list[Step]:
+    flag = found.params["use"].removeprefix("--")
+    if _has_certificates_from_init(found.member):
+        # Without --all, a certificate with a short lifetime may not be due yet.
+        renewal, apply = change_description("--new-ca" if "trusted" in flag else "--renew --all")
+        return [renewal, apply] if situation.survey.is_installed else [renewal]
+    steps = []
+    for each in found.about:
+        steps += on([each], *(_list_file(each, flag) or [LOG]))
+    return steps
+
+
+def _has_certificates_from_init(member: Surveyed) -> bool:
+    is_named_by_init = member.settings.get("peer-trusted-ca-file", "").endswith("/peer-ca.pem")
+    return is_named_by_init and "statefulset" not in member.settings
+
+
+def _renew_client_certificate(situation: Situation, found: Found) -> list[Step]:
+    if situation.survey.is_installed:
+        return change_description("--renew --all")
+    return [Step(command='openssl x509 -noout -subject -dates -in "${CLIENT_CERT_FILE:?}"')]
+
+
+def _enable_backup(situation: Situation, found: Found) -> list[Step]:
+    if situation.survey.is_installed:
+        return change_description("--backup-dir /var/backups/etcd")
+    return _on_each_host(situation, found)
+
+
+def _align_settings(situation: Situation, found: Found) -> list[Step]:
+    flags = found.params["settings"].split(", ")
+    if situation.survey.is_installed and all(flag.endswith("trusted-ca-file") for flag in flags):
+        return [Step(command=APPLY)]  # It completes a CA rotation, and restarts no member.
+    return on([found.member], edit_settings(found.member), RESTART)  # One restart at a time.
+
+
+def _show_usage(situation: Situation, found: Found) -> list[Step]:
+    return situation.call(found.member, "petcd usage")
+
+
+def _end_nospace(situation: Situation, found: Found) -> list[Step]:
+    # The alarm may name a member that is down, or a learner, which rejects the calls.
+    at = situation.serving_voter or situation.affected(found)[0]
+    steps = situation.call(at, "petcd usage")
+    for each in found.about:
+        steps += on([each], _free_space(each))
+    if all(has_room_for_copy(facts) for _, facts in situation.survey.responding):
+        steps += situation.defragment(at)
+    return steps + situation.disarm_nospace(at)
+
+
+def _enable_auth(situation: Situation, found: Found) -> list[Step]:
+    at = situation.survey.members[0]
+    return situation.call(at, "etcdctl user add root", "etcdctl auth enable")
+
+
+def _add_voters(situation: Situation, found: Found) -> list[Step]:
+    survey = situation.survey
+    if not found.is_setup:
+        return on(survey.members, LOG)
+    if learners_to_promote(survey):
+        return situation.call(survey.voters[0], "etcdctl member list")
+    if survey.is_installed:
+        return change_description("--member NAME=ADDRESS")
+    yaml = '"${ETCD_CONFIG_FILE:?}"' if "config-file" in survey.members[0].settings else ""
+    return [Step(host="a new member", command=each) for each in (set_join(survey, yaml), START)]
+
+
+_RULES: dict[str, Callable[[Situation, Found], list[Step]]] = {
+    "alarm_corrupt": _save_all_members,
+    "alarm_nospace": _end_nospace,
+    "auth_disabled": _enable_auth,
+    "backup_missing": _enable_backup,
+    "backup_not_restorable": _verify_backup,
+    "backup_other_history": _preserve_histories,
+    "backup_verification_failed": _verify_backup,
+    "certificate_expired": _renew_certificate,
+    "certificate_expiring": _renew_certificate,
+    "client_certificate_expiring": _renew_client_certificate,
+    "cluster_unreachable": _start_members,
+    "different_clusters": _save_all_members,
+    "hash_mismatch": _save_all_members,
+    "link_broken": _probe_peers,
+    "member_cannot_copy": _probe_peers,
+    "member_data_missing": _mount_data_volume,
+    "member_tls_failed": _inspect_handshake,
+    "member_unreachable": _start_members,
+    "member_without_leader": _probe_peers,
+    "no_failure_tolerance": _add_voters,
+    "other_history": _preserve_histories,
+    "quorum_lost": _start_unlisted_members,
+    "quota_nearly_full": _show_usage,
+    "settings_differ": _align_settings,
+    "slow_network": _probe_peers,
+}
