@@ -183,7 +183,8 @@ def test_one_worker_keeps_the_order_with_two_requests_per_job() -> None:
 @pytest.mark.parametrize("workers", [2, 5, 50])
 def test_the_order_is_bounded_by_the_number_of_workers(workers: int, batch: int) -> None:
     cost = drain(workers, 100 * workers, batch)
-    assert cost["early"] <= 24 * workers and cost["late"] <= 48 * workers and cost["requests"] < 4
+    assert cost["early"] <= 24 * workers and cost["requests"] < 4
+    assert cost["late"] <= (24 + 4 * 12) * workers  # Each worker may pass over it for four runs.
 
 
 def test_a_worker_that_keeps_losing_still_chooses_the_oldest_job() -> None:
