@@ -65,7 +65,8 @@ class MessageReader:
         if index and (keys := self._ahead[index : index + limit]):
             page = self._values(keys, 0, until)
             if [pair.key for pair in page] == [pair.key for pair in keys]:
-                return Unread(Page(page, revision=page.revision, count=0, more=True), passed, 0)
+                page = Page(list(page), revision=page.revision, count=0, more=True)
+                return Unread(page, passed, 0)
             self._scan_keys = 0  # Messages are deleted faster than they are read.
         while True:
             with suppress(e.Compacted):
