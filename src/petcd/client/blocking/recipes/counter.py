@@ -8,7 +8,7 @@ loses a race backs off. The backoff carries over to the next calls, because each
 otherwise lose several races before its pauses suit the number of clients.
 
 A long pause saves requests, but can outlast the competition and leave the counter unused. A pause
-is therefore limited to a share of the time that the call has already taken. While its rivals pause,
+beyond PAUSE_ATTEMPTS is therefore limited to a share of the time so far. While its rivals pause,
 a client that adds again immediately skips the read. It does so only a few times in a row, because
 a rival can only win during a read.
 """
@@ -30,6 +30,8 @@ from petcd.client.results import KeyValue
 from petcd.client.transactions import Key, Put, Txn
 
 WAIT_SHARE = 0.3
+PAUSE_ATTEMPTS = 64
+"""A pause may always last this many attempts, so that a slow cluster gets no more requests."""
 UNREAD_WRITES_MAX = 3
 CROWDED_CONFLICTS = 2
 CONFLICTS_MAX = 6
@@ -97,7 +99,7 @@ class Counter:
                 self._conflicts = max(0.0, self._conflicts - CONFLICTS_FORGOTTEN)
                 return totals
             self._conflicts = min(self._conflicts + 1, CONFLICTS_MAX)
-            longest_s = (now() - began) * WAIT_SHARE
+            longest_s = max((now() - began) * WAIT_SHARE, (now() - started) * PAUSE_ATTEMPTS)
             self._context.back_off(self._conflicts, started, until, longest_s=longest_s)
 
     def value(self) -> int:
