@@ -26,7 +26,7 @@ def remember_secrets(site: Site) -> dict[str, set[str]]:
     for line in site.operator.run(_SECRETS).splitlines():
         path, secret = line.removeprefix("./").split(" ", 1)
         found.setdefault(path, set()).add(secret)
-        site.secrets.add(secret)
+        site.secrets |= {secret, secret.encode().hex()}  # A rollback record is hexadecimal.
     return found
 
 

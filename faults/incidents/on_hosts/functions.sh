@@ -112,7 +112,7 @@ reset() {
   if [ "$HOSTNAME" != operator ]; then
     systemctl reset-failed
     remove_unit
-    rm -rf /run/shim.json /tmp/other /tmp/snapshot.db
+    rm -rf /run/shim.json /tmp/other /tmp/snapshot.db /var/lib/petcd
     for volume in /data /backup; do
       mountpoint -q $volume || { rm -rf ${volume:?}/*; mount $volume; }
       mount -o remount,size=32g /.disks$volume
