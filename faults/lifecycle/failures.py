@@ -69,9 +69,9 @@ def _reinstall(site: Site, name: str) -> None:
 
 def move_to_another_address(site: Site) -> None:
     """Retires a dead host, and adds another host."""
-    if len(site.members) == len(site.cluster.hosts):
+    if not site.free_hosts:
         operations.retire_host(site)
-    [new] = [host for host in site.cluster.hosts.values() if host not in site.members.values()]
+    [new] = site.free_hosts
     [name] = site.pick()
     dead = site.members.pop(name)
     dead.power_off()

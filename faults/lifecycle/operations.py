@@ -90,6 +90,7 @@ def rebuild_lost_directory(site: Site) -> None:
 def respond_to_stolen_host(site: Site) -> None:
     """Afterwards, the host's keys open neither port of any member, nor the latest backup."""
     [name] = site.pick()
+    [new] = site.free_hosts
     stolen = site.members.pop(name)
     stolen.run(f"rm -rf /mnt/stolen; cp -r /etc/etcd/{name} /mnt/stolen")
     stolen.power_off()
@@ -100,7 +101,8 @@ def respond_to_stolen_host(site: Site) -> None:
     ]
     site.run(site.operator, "\n".join(requests))
     before = site.starts()
-    _replace_ca(site, admin.commands("Respond to a stolen host", {"m3": name}, limit=6))
+    names = {"m3": name, "m4=10.0.0.4": new_member(site, new)}
+    _replace_ca(site, admin.commands("Respond to a stolen host", names, limit=6))
     assert not before.items() & site.starts().items(), "a member has kept its connections"
     for request in requests:
         site.expect_refusal(site.operator, request, "do_handshake")
@@ -109,7 +111,6 @@ def respond_to_stolen_host(site: Site) -> None:
     host.wait_for(f"if {restore_file} --key-file /mnt/stolen/backup.key; then sleep 3; false; fi")
     site.run(host, restore_file)
     site.replace_machine(stolen)
-    add_host(site)
     reset_root_password(site)
 
 
@@ -125,10 +126,10 @@ def check_certificates(site: Site) -> None:
 
 def add_host(site: Site) -> None:
     """Adds a member on a free host, which may be the host of a retired member."""
-    if len(site.members) == len(site.cluster.hosts):
+    if not site.free_hosts:
         retire_host(site)
-    free = [host for host in site.cluster.hosts.values() if host not in site.members.values()]
-    admin.follow(site, "Add a host", {"m4=10.0.0.4": new_member(site, site.rng.choice(free))})
+    host = site.rng.choice(site.free_hosts)
+    admin.follow(site, "Add a host", {"m4=10.0.0.4": new_member(site, host)})
 
 
 def new_member(site: Site, host: Host) -> str:

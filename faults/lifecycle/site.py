@@ -85,6 +85,10 @@ class Site:
     def operator(self) -> Host:
         return self.cluster.operator
 
+    @property
+    def free_hosts(self) -> list[Host]:
+        return [host for host in self.cluster.hosts.values() if host not in self.members.values()]
+
     def pick(self, count: int = 1) -> list[str]:
         """Returns the names of random members."""
         return self.rng.sample(sorted(self.members), count)
