@@ -125,7 +125,11 @@ def plan(states: Sequence[State], listed: Collection[Listed], *, may_create: boo
 
 
 class _RunningCluster:
-    """Collects steps, and tracks which voters serve after them."""
+    """Collects steps, and tracks which voters serve after them.
+
+    `awaited` has the new members whose hosts are unreachable. The cluster is then smaller than its
+    description, so it neither gives up a serving member nor pauses its writes for a restart.
+    """
 
     def __init__(self, states: Sequence[State], listed: Collection[Listed]) -> None:
         self.steps: list[Step] = []
@@ -137,6 +141,8 @@ class _RunningCluster:
             if target := _target_of(entry, states):
                 self.listed.add(target)
                 self.voters |= set() if entry.is_learner else {target}
+        unreachable = [each for each in states if each.program is Program.UNREACHABLE]
+        self.awaited = {each.target for each in unreachable if not each.is_retired} - self.voters
 
     def plan(self, members: Sequence[State]) -> list[Step]:
         serving = [each for each in members if each.is_serving]
@@ -215,15 +221,18 @@ class _RunningCluster:
             self.voters.discard(target)
             if target in self.serving and len(self.voters & self.serving) <= len(self.voters) // 2:
                 raise self._refusal(f"removing {target.name} would cost the cluster its quorum")
+            if target in self.serving and self.awaited:
+                raise self._refusal(f"cannot remove {target.name}")
             self.steps.append(Step(Action.REMOVE, target))
 
     def _check_restart(self, target: Target) -> None:
         up = self.voters & self.serving
-        if target in up and up != self.voters and len(up) - 1 <= len(self.voters) // 2:
+        is_complete = up == self.voters and not self.awaited
+        if target in up and not is_complete and len(up) - 1 <= len(self.voters) // 2:
             raise self._refusal(f"a restart of {target.name} would cost the cluster its quorum")
 
     def _refusal(self, what: str) -> ToolError:
-        down = ", ".join(sorted(each.name for each in self.voters - self.serving))
+        down = ", ".join(sorted(each.name for each in (self.voters | self.awaited) - self.serving))
         return ToolError(
             f"{what} while {down} is down; repair that host, or retire it with "
             "`petcd init --retire NAME`. To take back all changes that no host has, run "

@@ -194,6 +194,19 @@ def test_a_dead_host_is_skipped_replaced_and_cleaned_on_its_return(hosts: Hosts)
     assert hosts.voters == set(hosts.files) == {"h1", "h2", "h4"}
 
 
+@pytest.mark.parametrize("down", [{"h4"}, {"h3", "h4"}])
+def test_an_unreachable_replacement_costs_no_member_and_no_quorum(
+    hosts: Hosts, down: set[str]
+) -> None:
+    before, hosts.down = dict(hosts.files), down
+    hosts.run("init --retire m3 --lost --member m4=h4")
+    assert "while m4 is down" in hosts.run("apply --yes", 1)
+    assert hosts.files == before and hosts.voters == set(before)
+    hosts.down = down - {"h4"}
+    hosts.run("apply --yes")
+    assert hosts.voters == {"h1", "h2", "h4"}
+
+
 @pytest.mark.parametrize("words", ["--rebuild h1", "--member m2=h2"])
 def test_a_refused_retirement_can_be_taken_back(hosts: Hosts, words: str) -> None:
     hosts.down.add("h3")
