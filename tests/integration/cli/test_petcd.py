@@ -26,6 +26,7 @@ from testkit.ports import free_port
 PETCD = [sys.executable, "-m", "petcd.cli.petcd"]
 SECTIONS = ["NAME", "USAGE", "DESCRIPTION", "EXAMPLES", "OPTIONS"]
 EXIT_2_FOR_BAD_FLAGS = {
+    "apply",
     "migrate check",
     "doctor",
     "",

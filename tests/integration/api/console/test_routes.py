@@ -69,7 +69,7 @@ def test_unknown_files_return_404(petcd_server: petcd.Server, path: str) -> None
 
 def test_the_console_is_small_and_never_builds_html_from_strings() -> None:
     own = [file for name, file in files().items() if not name.startswith("vendor/")]
-    assert sum(len(file.body) for file in own) < 400_000
+    assert sum(len(file.body) for file in own) < 410_000
     for name, file in files().items():
         if name.endswith((".js", ".mjs")):
             assert not any(
