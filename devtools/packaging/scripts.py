@@ -17,7 +17,12 @@ variable. rpm passes the number of versions that will remain installed in $1: 1 
 installation and 0 on final removal.
 """
 
-from petcd.tools.cluster_files.systemd_files import CONFIG_FILE, HARDENING, VOLUME_UNIT_PATHS
+from petcd.tools.cluster_files.systemd_files import (
+    CONFIG_FILE,
+    HARDENING,
+    PACKAGE_CACHE_DIR,
+    VOLUME_UNIT_PATHS,
+)
 
 TEMPLATE_FILE = "/usr/share/petcd/etcd.conf"
 DEBIAN_ETCD_FILE = "/etc/systemd/system/etcd.service.d/00-debian-etcd.conf"
@@ -138,6 +143,7 @@ if [ "$1" = purge ]; then
     rm -f "$DPKG_ROOT{UNRESTRICTED_FILE}" "$DPKG_ROOT{DEBIAN_ETCD_FILE}"
     rm -f "$DPKG_ROOT{VOLUME_UNIT_PATHS[0]}" "$DPKG_ROOT{VOLUME_UNIT_PATHS[1]}"
     rm -f "$DPKG_ROOT{CONFIG_FILE}"
+    rm -rf "$DPKG_ROOT{PACKAGE_CACHE_DIR}"
 fi
 {RELOAD}
 if [ "$1" = purge ] && [ -e "$DPKG_ROOT/var/lib/etcd" ]; then

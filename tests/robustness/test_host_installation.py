@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from real_hosts import require_hosts
 
-from devtools.packaging.development import current_deb
+from devtools.packaging.development import current_deb, next_deb
 from testkit.hosts.host import Host
 from testkit.hosts.image import package_layer
 from testkit.hosts.network import running_hosts
@@ -18,6 +18,10 @@ pytestmark = pytest.mark.timeout(1800)  # The first test may have to build the i
 INIT = "petcd init /mnt/tls"
 CONNECT = ". /etc/etcd/etcdctl.env; etcdctl --command-timeout=60s"
 AS_SERVICE = "runuser -u etcd --"
+BUILD_FAILING = """dpkg-deb --raw-extract petcd_*.deb tree
+sed -i '/^Version:/s/$/+2/' tree/DEBIAN/control
+cp /bin/false tree/usr/bin/etcd
+dpkg-deb -Znone --build tree failing.deb"""
 
 
 def install(host: Host, flags: str = "") -> str:
@@ -72,6 +76,8 @@ def test_a_member_is_protected_from_its_service_and_from_a_wrong_value(tmp_path:
             host.run(f"{AS_SERVICE} ln -sf /root/file {path}")
         for command in f"etcdutl defrag --data-dir {data}", "petcd backup verify /backup/etcd":
             assert "does not follow this symbolic link" in refusal(host, command)
+        host.run("chown -h nobody /var/lib/etcd /backup/etcd/link")  # as with User=nobody
+        assert "does not follow" in refusal(host, "petcd backup verify /backup/etcd")
         assert host.run("cat /root/file; stat -c %U /root/file") == "kept\nroot\n"
 
         host.run(f"rm {data}/member/lock; petcd install --retire m1; ls -d {data}/member.old-*")
@@ -131,6 +137,24 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
         one.run("petcd install --remove-member https://10.0.0.3:2380")
         found = status(one)
         assert len(found["members"]) == 2 and not found["write_error"] and not found["interrupted"]
+
+
+def test_a_cluster_rolls_back_a_failing_package_and_is_not_created_twice(tmp_path: Path) -> None:
+    require_hosts()
+    with running_hosts(tmp_path, 2, operator=True, layer=package_layer(current_deb())) as hosts:
+        one, two, admin = hosts["h1"], hosts["h2"], hosts["operator"]
+        apply = "petcd apply /mnt/tls --yes --package"
+        admin.copy(next_deb(current_deb()), "/root")
+        admin.run(f"{INIT} --member m1=10.0.0.1,m2=10.0.0.2 --backup-dir /var/backups/etcd")
+        admin.run(f"{BUILD_FAILING}; {apply} petcd_*.deb", timeout_s=900)
+        for has_quorum in True, False:
+            if not has_quorum:
+                two.run("systemctl stop etcd")
+            text = refusal(admin, f"{apply} failing.deb")
+            assert "+1 again" in text and "==> m2" not in text, text
+
+        one.run("systemctl stop etcd; etcdutl set-aside; rm -r /var/backups/etcd")
+        assert "has had a cluster's data" in refusal(one, install(one, "--new-cluster"))
 
 
 def assert_restarts_in_turn(hosts: list[Host]) -> None:

@@ -49,8 +49,8 @@ APPLY = Command(
     """
 Makes the hosts match the directory of `petcd init` (default: ./petcd-tls). The command reads each
 host over ssh, as root or with passwordless sudo, shows the differences, and asks. It then changes
-one host at a time, and checks that the cluster takes writes. If a host's new files fail, the host
-gets its previous files back, and the command stops. Run it again to continue.
+one host at a time, and checks that the cluster accepts writes. If a member fails, the command
+rolls back that host's files or package, and stops. Run it again to continue.
 
 The command refuses an outdated copy of the directory, a second rollout, and steps that would cost
 the quorum. It never creates an empty cluster in place of a lost one.""",

@@ -261,9 +261,13 @@ def _retire(folder: Folder, description: Description, name: str, *, is_lost: boo
         production.move_to_retired(folder, name)
     if is_lost:
         description.must_clean = [each for each in description.must_clean if each != name]
+    text = (
+        f"retired {name}\nThe certificates of {name} still give root access. If a copy remains, "
+        "as on a lost\nhost or a disk image, rotate the CA with --new-ca and --end-old-ca.\n"
+    )
     if member.is_local:
-        return f"retired {name}\n\nremove {name} from the cluster:\n{remove_line(folder, values)}"
-    return f"retired {name}\n"
+        text += f"\nremove {name} from the cluster:\n{remove_line(folder, values)}"
+    return text
 
 
 def _changes(flags: FlagSet) -> dict[str, str]:

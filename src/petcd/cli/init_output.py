@@ -22,9 +22,10 @@ def apply_lines(folder: Folder) -> str:
     """Return the commands that bring the directory's changes to the members."""
     if any(member_of(values).is_local for values in folder.configurations().values()):
         return install_lines(folder)
-    # A script that captures the printed commands, and runs them, cannot answer a question.
-    flag = "" if sys.stdout.isatty() else " --yes"
-    return f"  {program_called('petcd')} apply {shlex.quote(folder.path)}{flag}\n"
+    # A script that runs the printed commands cannot confirm. A script for 0.5.0 may select
+    # the commands by the words "petcd install", and would silently skip a renewal without them.
+    ending = "" if sys.stdout.isatty() else " --yes  # runs petcd install on each host"
+    return f"  {program_called('petcd')} apply {shlex.quote(folder.path)}{ending}\n"
 
 
 def install_lines(folder: Folder) -> str:
@@ -39,7 +40,7 @@ def install_lines(folder: Folder) -> str:
             continue
         source = shlex.quote(folder.at(f"members/{name}"))
         lines.append(
-            f"  {_ssh(values)} mkdir -p {STAGING_DIR} && scp -rq {source} "
+            f"  {_ssh(values)} install -d -m 700 {STAGING_DIR} && scp -rq {source} "
             f"{_scp_target(values, STAGING_DIR)} && "
             f"{_ssh(values)} petcd install {STAGING_DIR}/{name}\n"
         )

@@ -112,7 +112,8 @@ outdated copy of the directory. If the member then fails or rejects writes, the 
 previous files. Hosts that run the command at the same time restart their members in turn.
 
 An installed member never creates a cluster by itself: without data, it waits for a cluster to join.
---new-cluster creates the cluster, if all other members are waiting and there is no backup.""",
+--new-cluster creates the cluster, if all other members are waiting, and this host has no backup and
+has never had data.""",
     (
         ("% install ./m1", "install or update the member m1"),
         ("% install ./m3 --new-cluster", "install the last member, and create the cluster"),

@@ -13,6 +13,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 USER = "etcd"
+_STATE_DIR = "/var/lib/etcd"
+"""At each start, systemd gives this directory to the unit's user, which a drop-in can change."""
 _LINKS_MAX = 40
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
@@ -22,7 +24,7 @@ class UnsafeLink(OSError):
 
     def __init__(self, path: str) -> None:
         text = (
-            f"root does not follow this symbolic link of the user {USER}; delete the link, or "
+            "root does not follow this symbolic link of the service's user; delete the link, or "
             "approve it with `chown -h root`"
         )
         super().__init__(errno.ELOOP, text, path)
@@ -30,21 +32,21 @@ class UnsafeLink(OSError):
 
 def resolve(path: str) -> str:
     """Return the absolute path without links. It need not exist. Raises OSError."""
-    return _resolve("/" if os.path.isabs(path) else os.getcwd(), path, _service_uid(), _LINKS_MAX)
+    return _resolve("/" if os.path.isabs(path) else os.getcwd(), path, _service_uids(), _LINKS_MAX)
 
 
 def check_tree(*paths: str) -> None:
     """Raise UnsafeLink if such a link leads to one of the directories, or is inside of them."""
-    if (uid := _service_uid()) is None:
+    if not (uids := _service_uids()):
         return
     pending, seen = [resolve(path) for path in paths if path], set()
     while pending:
         seen.add(directory := pending.pop())
         with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
             for name in os.listdir(directory):
-                path = _resolve(directory, name, uid, _LINKS_MAX)
+                path = _resolve(directory, name, uids, _LINKS_MAX)
                 found = _status(path)
-                if found and found.st_uid == uid and stat.S_ISDIR(found.st_mode):
+                if found and found.st_uid in uids and stat.S_ISDIR(found.st_mode):
                     pending += {path} - seen
 
 
@@ -79,7 +81,7 @@ def _open_child(parent: int, name: str, mode: int | None, path: str) -> int:
         raise OSError(error.errno, error.strerror, path) from None
 
 
-def _resolve(current: str, path: str, uid: int | None, links_left: int) -> str:
+def _resolve(current: str, path: str, uids: set[int], links_left: int) -> str:
     current = "/" if os.path.isabs(path) else current
     for name in path.split("/"):
         step = os.path.normpath(os.path.join(current, name))
@@ -89,10 +91,11 @@ def _resolve(current: str, path: str, uid: int | None, links_left: int) -> str:
             continue
         if not links_left:
             raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), step)
-        current = _resolve(current, os.readlink(step), uid, links_left - 1)
+        current = _resolve(current, os.readlink(step), uids, links_left - 1)
         target, again = _status(current), _status(step)
         is_swapped = not again or again.st_ctime_ns != link.st_ctime_ns
-        if (link.st_uid == uid or is_swapped) and not (target and target.st_uid == uid):
+        is_own_target = target and target.st_uid in uids and target.st_uid == link.st_uid
+        if (link.st_uid in uids or is_swapped) and not is_own_target:
             raise UnsafeLink(step)
     return current
 
@@ -104,9 +107,12 @@ def _status(path: str) -> os.stat_result | None:
         return None
 
 
-def _service_uid() -> int | None:
-    """Return the ID of the service's user, if that user exists and this process runs as root."""
-    try:
-        return None if os.geteuid() else pwd.getpwnam(USER).pw_uid or None
-    except KeyError:
-        return None
+def _service_uids() -> set[int]:
+    """Return the IDs of the users that the service may run as, if this process runs as root."""
+    uids: set[int] = set()
+    if not os.geteuid():
+        with suppress(KeyError):
+            uids.add(pwd.getpwnam(USER).pw_uid)
+        with suppress(OSError):
+            uids.add(os.stat(_STATE_DIR).st_uid)
+    return uids - {0}

@@ -54,7 +54,7 @@ def test_an_operators_backup_key_does_not_turn_on_the_production_setup(tmp_path:
 def test_members_join_and_back_up_but_never_bootstrap_by_themselves(
     capsys: pytest.CaptureFixture[str], folder: Path
 ) -> None:
-    assert f"petcd apply {folder} --yes\n" in capsys.readouterr().out
+    assert f"petcd apply {folder} --yes  # runs petcd install " in capsys.readouterr().out
     member = config(folder, "m2")
     assert member.join.urls == URLS and not member.bootstrap_expect and not member.errors
     assert member.backup and member.backup.key_file == "/etc/etcd/m2/backup.key"
@@ -65,6 +65,7 @@ def test_members_join_and_back_up_but_never_bootstrap_by_themselves(
         output = capsys.readouterr().out
         command = "petcd install" if words == ["--commands"] else "petcd apply"
         assert command in output and "--new-cluster" not in output
+        assert ("rotate the CA" in output) == (words == ["--retire=m1"])
     assert run(folder, "--new-ca") == 0
     commands = [line for line in capsys.readouterr().out.splitlines() if line.startswith("  ")]
     assert all("petcd apply" in line for line in commands)

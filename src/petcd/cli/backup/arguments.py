@@ -69,7 +69,7 @@ def directory_or_installed(session: Session) -> str:
 def as_owner_of_backup(directory: str) -> str:
     """Continue as this host's member if `directory` is its backup, and return the path to use.
 
-    The running member could replace a subdirectory with a link while root deletes files.
+    The running member could replace a subdirectory with a link while root changes files.
     """
     with suppress(CommandError):
         if (member := find_member()) and (backup := member.config.backup):

@@ -10,6 +10,7 @@ from petcd.base.go_text.units import SECOND
 from petcd.cli.backup.arguments import (
     KEY_FILE,
     SCRATCH_DIR,
+    as_owner_of_backup,
     directory_or_installed,
     explained_choices,
     keys_of,
@@ -32,6 +33,7 @@ def run(session: Session) -> None:
     directory, flags = directory_or_installed(session), session.flags
     with reported_errors(), explained_choices(session):
         branch = choose_lineage(directory, keys_of(session), flags.string("timeline"))[0]
+        directory = as_owner_of_backup(directory)
         timeline = read_timeline(directory, branch.name)
         request = os.path.join(directory, timeline.name, SNAPSHOT_REQUEST)
         create_marker(request)

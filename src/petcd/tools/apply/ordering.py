@@ -235,7 +235,7 @@ class _RunningCluster:
         down = ", ".join(sorted(each.name for each in (self.voters | self.awaited) - self.serving))
         return ToolError(
             f"{what} while {down} is down; repair that host, or retire it with "
-            "`petcd init --retire NAME`. To take back all changes that no host has, run "
+            "`petcd init --retire NAME`. To undo all changes that no host has, run "
             "`petcd init --rebuild HOST`"
         )
 

@@ -1,6 +1,7 @@
 """Compares and installs petcd's .deb or .rpm on a host.
 
 The host's own tools read the package, so the admin machine can have any operating system.
+Each host keeps the files of its last two packages, so that a failed upgrade can be rolled back.
 """
 
 import shlex
@@ -11,6 +12,7 @@ from petcd.tools import ToolError
 from petcd.tools.apply.remote import INSTALL_LOCK
 from petcd.tools.apply.ssh import Login
 from petcd.tools.cluster_files.folder import read
+from petcd.tools.cluster_files.systemd_files import PACKAGE_CACHE_DIR
 
 
 class _Format(NamedTuple):
@@ -39,6 +41,8 @@ apt-get install -y --reinstall --allow-downgrades -o DPkg::Lock::Timeout=120 "$f
         'dnf install -y --allowerasing "$file"',
     ),
 }
+_WORK = """work=$(mktemp -d /var/tmp/petcd-package.XXXXXX)
+trap 'rm -rf "$work"' EXIT"""
 _COMPARE = """echo "$old,$(printf '%s\\n' "$old" "$new" | sort -V | head -1)" """
 
 
@@ -58,10 +62,9 @@ class Package:
         kinds = [kind for kind, each in _FORMATS.items() if self._content.startswith(each.magic)]
         if not kinds:
             raise ToolError(f"{path} is neither a .deb nor an .rpm package")
-        self._format = _FORMATS[kinds[0]]
+        self._kind, self._format = kinds[0], _FORMATS[kinds[0]]
         self._version, self._lock = "", threading.Lock()
-        self._receive = f"""work=$(mktemp -d /var/tmp/petcd-package.XXXXXX)
-trap 'rm -rf "$work"' EXIT
+        self._receive = f"""{_WORK}
 file=$work/petcd.{kinds[0]}
 cat >"$file"
 [ "$(wc -c <"$file")" = {len(self._content)} ]
@@ -86,10 +89,29 @@ cat >"$file"
             return self._version
 
     def install(self, login: Login) -> None:
-        """Install the package, which begins a restart of a running member.
-
-        The package manager writes to a file, so a lost connection does not interrupt it.
-        """
-        script = f"""umask 077; exec 9>>{INSTALL_LOCK}; flock 9; umask 022
-({self._format.install}) >"$work/log" 2>&1 9>&- || {{ tail -n 12 "$work/log" >&2; exit 1; }}"""
+        """Install the package, which begins a restart of a running member."""
+        cached = self._cached(self._identify(login))
+        script = f"""old=$({self._format.query})
+install -d {PACKAGE_CACHE_DIR}
+[ -z "$old" ] || find {PACKAGE_CACHE_DIR} -type f ! -name "petcd_$old.*" -delete
+mv "$file" {cached}; file={cached}; sync "$file"
+{self._installation()}"""
         login.run(self._receive + script, self._content)
+
+    def roll_back(self, login: Login, version: str) -> None:
+        """Install the host's earlier package `version`, and begin a restart of the member."""
+        missing = "the host lacks that file; pass it with --package, or install it by hand"
+        login.run(f"""{_WORK}
+file={self._cached(version)}
+[ -e "$file" ] || {{ echo "{missing}" >&2; exit 1; }}
+{self._installation()}
+systemctl reset-failed etcd || true
+systemctl start --no-block etcd  # The package restarts only a running member.""")
+
+    def _cached(self, version: str) -> str:
+        return shlex.quote(f"{PACKAGE_CACHE_DIR}/petcd_{version}.{self._kind}")
+
+    def _installation(self) -> str:
+        """The package manager writes to a file, so a lost connection does not interrupt it."""
+        return f"""umask 077; exec 9>>{INSTALL_LOCK}; flock 9; umask 022
+({self._format.install}) >"$work/log" 2>&1 9>&- || {{ tail -n 12 "$work/log" >&2; exit 1; }}"""

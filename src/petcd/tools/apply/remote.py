@@ -43,6 +43,16 @@ systemctl -q is-active etcd && exit
 echo "the member has not started; the end of its log is:" >&2
 journalctl -u etcd -o cat -n 8 --no-pager >&2
 exit 1"""
+# Without a quorum, a start never completes. Only the time after the old process's exit counts.
+_KEEPS_RUNNING = """seen=0
+while [ $seen -lt 15 ] && [ $SECONDS -lt 300 ]; do
+    case $(systemctl show -p SubState --value etcd) in
+        start|running) seen=$((seen + 1));;
+        *) [ -n "$(systemctl list-jobs --no-legend etcd.service)" ] || exit 0; seen=0;;
+    esac
+    sleep 1
+done
+[ $seen -lt 15 ] || echo yes"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,6 +167,11 @@ def restart(login: Login) -> None:
 def await_start(login: Login) -> None:
     """Wait until a restart has succeeded."""
     login.run(_AWAIT_START)
+
+
+def keeps_running(login: Login) -> bool:
+    """Whether the member's process runs for 15 seconds. This check needs no quorum."""
+    return bool(login.run(_KEEPS_RUNNING))
 
 
 def _archive(files: Files) -> bytes:

@@ -13,7 +13,7 @@ from petcd.tools import ToolError
 from petcd.tools.apply import remote
 from petcd.tools.apply.ordering import Action, Program, Step, Target, plan
 from petcd.tools.apply.packages import Package
-from petcd.tools.apply.ssh import Login
+from petcd.tools.apply.ssh import Login, Unreachable
 from petcd.tools.apply.survey import Site, Survey
 from petcd.tools.cluster_files import description as descriptions
 from petcd.tools.cluster_files import production
@@ -166,10 +166,7 @@ class _Rollout:
             self.site.check_locks()
             self.report(f"==> {_title(step)}")
             try:
-                self._run(step)
-                if interrupts and step.target in self.site.members:
-                    remote.await_start(self.site.login(step.target))
-                    self._await_write(step.target)
+                self._run(step, survey)
             except ToolError as error:
                 raise ToolError(
                     f"{error}\nStopped at {step.target.name}. Correct the cause, and run "
@@ -182,9 +179,8 @@ class _Rollout:
     def _check_package(self, survey: Survey, target: Target) -> None:
         """Refuse to upgrade a member while another one fails with the package of an earlier run.
 
-        The package is not rolled back, because the host lacks the previous file, and the new
-        release may have changed the data. The upgrades of this run are exempt: each was checked,
-        unless the cluster had no quorum before, and then a fix may need several members.
+        That run was interrupted, or could not roll the package back. The upgrades of this run are
+        exempt: each was checked, and without a quorum, a fix may need several members.
         """
         if not self.site.statuses[target].name:
             return
@@ -201,18 +197,18 @@ class _Rollout:
                     "Repair that first, or pass the previous package or a corrected one"
                 ) from None
 
-    def _run(self, step: Step) -> None:
+    def _run(self, step: Step, survey: Survey) -> None:
         site, target, login = self.site, step.target, self.site.login(step.target)
         match step.action:
             case Action.PACKAGE:
-                assert self.options.package, step
-                self.options.package.install(login)
+                self._install_package(target, survey.upgrades.get(target, ""))
             case Action.INSTALL:
                 remote.install(login, site.files[target], self._progress)
             case Action.CREATE:
                 self._create(target)
             case Action.RESTART:
                 remote.restart(login)
+                self._await_return(target)
             case Action.READMIT:
                 remote.readmit_member(site.login(site.serving()[0]), target.name, target.peer_url)
             case Action.REMOVE:
@@ -220,6 +216,36 @@ class _Rollout:
                 self._await_write(site.serving()[0])
             case Action.CLEAN:
                 remote.retire(login, target.name, self._progress)
+
+    def _install_package(self, target: Target, previous: str) -> None:
+        """Roll an upgrade back to the version `previous` if the member works worse than before."""
+        package, login = self.options.package, self.site.login(target)
+        assert package, target
+        status = self.site.statuses[target]
+        is_waiting = bool(previous) and target in self.site.members and not status.is_serving
+        is_waiting = is_waiting and remote.keeps_running(login)
+        package.install(login)
+        try:
+            self._await_return(target, was_waiting=is_waiting)
+        except ToolError as error:
+            if not previous or isinstance(error, Unreachable):
+                raise
+            self._progress(f"rolling back to petcd {previous}")
+            try:
+                package.roll_back(login, previous)
+                self._await_return(target, was_waiting=is_waiting)
+            except ToolError as failure:
+                raise ToolError(f"{error}\nThe rollback to {previous} failed: {failure}") from None
+            raise ToolError(f"{error}\n{target.name} runs petcd {previous} again.") from None
+
+    def _await_return(self, target: Target, *, was_waiting: bool = False) -> None:
+        """Check a restarted member. `was_waiting` means that it ran, but served no clients."""
+        login = self.site.login(target)
+        if was_waiting and not remote.keeps_running(login):
+            raise ToolError(f"{target.name} has exited; see `journalctl -u etcd` on {target.host}")
+        if self.site.statuses[target].is_serving and target in self.site.members:
+            remote.await_start(login)
+            self._await_write(target)
 
     def _create(self, target: Target) -> None:
         files = self.site.files[target] | {ROOT_PASSWORD: read(self.folder.at(ROOT_PASSWORD))}
@@ -264,7 +290,7 @@ class _Rollout:
         description.applied, description.awaits_apply = list(description.members), False
         description.has_run, description.new_link, description.origin = True, "", {}
         self._save()
-        result = f"the hosts match version {len(description.history)}, and the cluster takes writes"
+        result = f"the hosts match version {len(description.history)}; the cluster accepts writes"
         if description.must_clean:
             raise ToolError(
                 f"the keys of the retired {', '.join(description.must_clean)} were not deleted; "
@@ -281,7 +307,7 @@ class _Rollout:
         if not serving:
             return (
                 "the members are installed, but the cluster has no quorum; start the other hosts, "
-                "and check ports 2379 and 2380. If a majority's data is gone for good, stop a "
+                "and check ports 2379 and 2380. If a majority's data is permanently lost, stop a "
                 "surviving member, and run `petcd recover` on its host"
             )
         for each in (each for each in self.site.members if each.host not in self.site.unreachable):
@@ -302,7 +328,7 @@ class _Rollout:
             return text.format("has run before")
         if has_traces:
             advice = (
-                " For a really new cluster, move the hosts' backups and old data away, and delete "
+                " For a new cluster, move the hosts' backups and old data away, and delete "
                 "/etc/etcd/NAME/.installed/has-run."
             )
             return text.format("or an earlier one has left a backup or other files") + advice

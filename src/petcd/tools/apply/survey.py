@@ -32,14 +32,14 @@ _RETIRED_TIMEOUT_S = 60.0
 class Survey:
     """The input of `ordering.plan`, with the lines that explain a step, and the hosts' notes.
 
-    `upgrades` has the targets whose host has a complete, older package.
+    `upgrades` has the installed version of each host with a complete, older package.
     """
 
     states: list[State] = field(default_factory=list)
     listed: tuple[Listed, ...] = ()
     details: dict[Step, list[str]] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
-    upgrades: set[Target] = field(default_factory=set)
+    upgrades: dict[Target, str] = field(default_factory=dict)
 
 
 class Site:
@@ -99,7 +99,7 @@ class Site:
                 reasons = "\n".join(self.unreachable.values())
                 text = f"{reasons}\nNothing was changed: most members' hosts must be reachable."
                 if self._description.to_clean:
-                    text += " To take back a retirement, run `petcd init --rebuild HOST`."
+                    text += " To undo a retirement, run `petcd init --rebuild HOST`."
                 raise ToolError(text)
             yield
 
@@ -197,7 +197,7 @@ class Site:
             )
         result.details[Step(Action.PACKAGE, target)] = [f"{old or 'none'} -> {new}"]
         if old not in ("", new) and not is_downgrade:
-            result.upgrades.add(target)
+            result.upgrades[target] = old
         return old != new
 
     def _check_stamp(self, target: Target) -> None:

@@ -88,12 +88,12 @@ def is_running() -> bool:
 
 def restart() -> None:
     """Start a new process. systemd completes the restart even if this command is killed."""
-    before = state()["InvocationID"]
+    before = state()
     with contextlib.suppress(InstallError):
         run("systemctl", "reset-failed", "etcd")  # ends the limit on the rate of starts
-    run("systemctl", "restart", "--no-block", "etcd")
+    run("systemctl", "start" if before["SubState"] == "dead" else "restart", "--no-block", "etcd")
     until_s = time.monotonic() + _STOP_TIMEOUT_S
-    while (now := state())["Job"] and now["InvocationID"] in (before, ""):
+    while (now := state())["Job"] and now["InvocationID"] in (before["InvocationID"], ""):
         if time.monotonic() > until_s:
             raise InstallError("systemd has not started etcd.service; see `systemctl list-jobs`")
         time.sleep(0.1)

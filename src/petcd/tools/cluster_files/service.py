@@ -14,7 +14,8 @@ from typing import Any
 
 from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
 from petcd.server.config.password_sources import read_root_password
-from petcd.storage.datadir import INSTALLED
+from petcd.storage.datadir import INSTALLED, OLD_PREFIX
+from petcd.storage.old_data import has_old_data
 from petcd.tools.cluster_files import (
     host_files,
     host_system,
@@ -184,7 +185,15 @@ def _create_cluster(plan: Plan, program: str, owner: Owner) -> None:
         raise InstallError(
             f"not creating an empty cluster, because {directory} already has a backup; repeat this "
             "command without --new-cluster to join the cluster, or restore the backup if all "
-            "members are lost; for a really new cluster, move the backup away"
+            "members are lost; for a new cluster, move the backup away"
+        )
+    record = os.path.join(plan.place, INSTALLED, HAS_RUN)
+    if os.path.exists(record) or has_old_data(plan.member.data_dir):
+        raise InstallError(
+            "not creating an empty cluster, because this host has had a cluster's data; repeat "
+            "this command without --new-cluster to join the cluster, or run `petcd backup restore` "
+            f"if all members are lost; for a new cluster, move {OLD_PREFIX}* out of "
+            f"{plan.member.data_dir}, and delete {record}"
         )
     password = read_root_password(os.path.join(plan.source, ROOT_PASSWORD))
     expected = len({*config.join.urls, *config.advertise_client_urls[:1]})

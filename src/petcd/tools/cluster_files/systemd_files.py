@@ -23,6 +23,7 @@ CONFIG_FILE = "/etc/etcd/etcd.conf"
 CONFIG_MODE = 0o600
 """The environment file can hold passwords. systemd reads it as root, not as the service's user."""
 UNITS_DIR = "/etc/systemd/system/"
+PACKAGE_CACHE_DIR = "/var/cache/petcd-packages"
 VOLUMES_UNIT = "etcd-volumes.service"
 VOLUME_UNIT_PATHS = (UNITS_DIR + VOLUMES_UNIT, UNITS_DIR + "etcd.service.d/00-volumes.conf")
 PERMANENT_EXIT_CODE = 78

@@ -15,6 +15,7 @@ import pytest
 from petcd_commands import run_petcd
 
 from petcd.cli import init
+from petcd.tools import ToolError
 from petcd.tools.apply import remote, rollout
 from petcd.tools.apply.ordering import Listed, Program
 from petcd.tools.apply.packages import Comparison, Package
@@ -211,7 +212,7 @@ def test_an_unreachable_replacement_costs_no_member_and_no_quorum(
 def test_a_refused_retirement_can_be_taken_back(hosts: Hosts, words: str) -> None:
     hosts.down.add("h3")
     hosts.run("init --retire m2")
-    assert "take back a retirement" in hosts.run("apply --yes", 1)
+    assert "undo a retirement" in hosts.run("apply --yes", 1)
     hosts.down.clear()
     assert "remove" not in hosts.change(words) and len(hosts.voters) == 3
 
@@ -267,7 +268,7 @@ def test_the_printed_commands_need_only_the_login_of_root(
         return Hosts.reach(hosts, login)
 
     monkeypatch.setattr(hosts, "reach", reach)
-    line = "apply " + hosts.run("init --retire m3").rpartition(" apply ")[2]
+    line = "apply " + hosts.run("init --retire m3").rpartition(" apply ")[2].partition("#")[0]
     assert "denied" in hosts.run(f"{line} --ssh admin", 1)
     hosts.run(line)
     assert set(hosts.files) == {"h1", "h2"}
@@ -304,6 +305,11 @@ def test_a_failing_package_stays_on_one_host(
     def compare(package: Package, login: Login) -> Comparison:
         return Comparison(versions[login.host], package.path, package.path < versions[login.host])
 
+    def roll_back(package: Package, login: Login, version: str) -> None:
+        raise ToolError("the host lacks that file")
+
+    monkeypatch.setattr(Package, "roll_back", roll_back)
+    monkeypatch.setattr(remote, "keeps_running", lambda login: True)
     monkeypatch.setattr(remote, "status", status)
     monkeypatch.setattr(remote, "await_start", lambda login: None)
     monkeypatch.setattr(rollout, "_SETTLE_S", 0)
