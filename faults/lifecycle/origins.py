@@ -11,6 +11,12 @@ from testkit.hosts.image import DEBIAN_ETCD
 SETTINGS = "/etc/etcd/etcd.conf"
 _MEMBERS = "--member m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3"
 _KEEP_COPY = "cp -a petcd-tls first-copy"
+_ADD_USER_IN_0_5 = """. petcd-tls/etcdctl.env
+petcd init --client app
+etcdctl role add app
+etcdctl role grant-permission app readwrite /app/ --prefix
+etcdctl user add app --no-password
+etcdctl user grant-role app app"""
 
 
 def install(site: Site) -> None:
@@ -23,10 +29,6 @@ def install(site: Site) -> None:
     site.run(site.operator, describe)
     site.run(site.operator, _KEEP_COPY)
     admin.apply(site, apply)
-    _start_application(site)
-
-
-def _start_application(site: Site) -> None:
     site.run_block(manual.blocks("Connect")[1])
     site.cluster.start_load("app", LOAD_INTERVAL_S)
 
@@ -38,7 +40,8 @@ def upgrade_from_0_5(site: Site) -> None:
     flags = f"--backup-dir {site.layout.backup_dir} --set quota-backend-bytes={site.quota}"
     output = site.run(site.operator, f"petcd init {_MEMBERS} {flags}")
     _paste(site, output, "petcd install")
-    _start_application(site)
+    site.run(site.operator, _ADD_USER_IN_0_5)
+    site.cluster.start_load("app", LOAD_INTERVAL_S)
     site.run(site.operator, _KEEP_COPY)
     exposure.remember_secrets(site)
     site.deliver(site.operator)

@@ -56,6 +56,12 @@ def test_a_member_is_protected_from_its_service_and_from_a_wrong_value(tmp_path:
         assert not host.run(f"cd /; {AS_SERVICE} find /etc/etcd -writable || :")
         assert host.run(install(host, "--dry-run")).startswith("nothing to change")
 
+        host.run(f"{INIT} --client app --grant /a/; {INIT} --client app --grant /b/")
+        as_app = CONNECT.replace(";", "; export ETCDCTL_{CERT,KEY}=/mnt/tls/clients/app.pem;")
+        host.run(f"{as_app} put /a/1 x; {as_app} get /b/1")
+        assert "permission denied" in refusal(host, f"{as_app} get /c")
+
+        host.run("petcd backup snapshot /backup/etcd")
         host.run("petcd backup prune /backup/etcd --retention 1d --key-file /mnt/tls/backup.key")
 
         text = refusal(host, f"{INIT} --set max-request-bytes=10; {install(host)}")

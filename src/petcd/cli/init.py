@@ -34,6 +34,13 @@ FLAGS = (
         guard=None,
     ),
     Flag(
+        "grant",
+        STRING_ARRAY,
+        [],
+        "create the --client's user, with access to this key prefix",
+        guard=None,
+    ),
+    Flag(
         "backup-dir",
         STRING,
         "",
@@ -164,7 +171,18 @@ def selected_action(flags: FlagSet) -> str:
     reject_empty(flags, "backup-dir", "retire", "rebuild", "ssh")
     if "retire" in flags.given and (others := sorted(flags.given - {"retire", "member", "lost"})):
         raise UsageError(f"--{others[0]} cannot be combined with --retire")
+    if "grant" in flags.given:
+        _check_grant(flags)
     return action
+
+
+def _check_grant(flags: FlagSet) -> None:
+    if others := sorted(flags.given - {"grant", "client", "days"}):
+        raise UsageError(f"--{others[0]} cannot be combined with --grant")
+    if len(flags.strings("client")) != 1 or "root" in flags.strings("client"):
+        raise UsageError("--grant requires one --client other than root")
+    if not all(flags.strings("grant")):
+        raise UsageError("--grant is empty; pass a key prefix, such as /app/")
 
 
 INIT = Command(
@@ -188,6 +206,7 @@ Your own edits of a member's etcd.yaml are kept.""",
             "a three-member cluster for production",
         ),
         ("% init --client alice", "add a client certificate to an existing directory"),
+        ("% init --client app --grant /app/", "add an application that reads and writes /app/"),
         ("% init --member m4=10.0.0.4", "add a member that will join the running cluster"),
         ("% init --retire m3 --member m4=10.0.0.4", "replace a host"),
         ("% init --rebuild 10.0.0.1", "restore a lost or outdated directory from the hosts"),

@@ -25,8 +25,8 @@ from petcd.cli.init_output import (
 )
 from petcd.tools.apply import rebuild
 from petcd.tools.apply.ssh import Login
+from petcd.tools.cluster_files import application_users, production
 from petcd.tools.cluster_files import description as descriptions
-from petcd.tools.cluster_files import production
 from petcd.tools.cluster_files.description import REBUILD, Description
 from petcd.tools.cluster_files.folder import BACKUP_KEY, FOLDER, Folder, FolderError, Hosts
 from petcd.tools.cluster_files.members import PlannedMember, checked_name, member_of, members_from
@@ -83,9 +83,21 @@ def _edit(action: str, folder: Folder, description: Description, flags: FlagSet)
         return _renew(folder, everything=flags.boolean("all"))
     if action in ("new-ca", "end-old-ca"):
         return _rotate(action, folder, description)
+    if "grant" in flags.given:
+        return _grant(folder, description, flags)
     if folder.is_production or "backup-dir" in flags.given:
         return _change(folder, description, flags)
     return _add(folder, flags)
+
+
+def _grant(folder: Folder, description: Description, flags: FlagSet) -> str:
+    """Create a client's user, and then its certificate unless that exists."""
+    name, prefixes = checked_name(flags.strings("client")[0]), flags.strings("grant")
+    application_users.grant(folder, name, prefixes)
+    text = "".join(f"granted {name} read and write access to the prefix {p}\n" for p in prefixes)
+    if os.path.exists(path := folder.at(f"clients/{name}.pem")):
+        return f"{text}kept {path}\n"
+    return text + _change(folder, description, flags)
 
 
 def _rotate(action: str, folder: Folder, description: Description) -> str:
@@ -116,7 +128,11 @@ def _rebuild(folder: Folder, flags: FlagSet) -> str:
 def _check_creation(folder: Folder, action: str, flags: FlagSet) -> None:
     """Refuse to create new CAs for a command that was meant for an existing directory."""
     problem = f"{folder.path} is not a petcd init directory; pass the cluster's directory"
-    if action or "retire" in flags.given or flags.given & {"set", "backup-dir"} == {"set"}:
+    if (
+        action
+        or flags.given & {"retire", "grant"}
+        or flags.given & {"set", "backup-dir"} == {"set"}
+    ):
         if "set" in flags.given and "member" in flags.given:
             _reject_production_flags(flags)
         raise FolderError(f"{problem}, or restore a lost one with {REBUILD}")
@@ -147,7 +163,8 @@ def _are_additions(members: Sequence[PlannedMember], folder: Folder, flags: Flag
 
 
 def _reject_production_flags(flags: FlagSet) -> None:
-    for name in sorted(flags.given & {"set", "retire", "commands", "history", "new-backup-key"}):
+    names = {"set", "retire", "grant", "commands", "history", "new-backup-key"}
+    for name in sorted(flags.given & names):
         raise FolderError(f"--{name} needs the production setup; add that with --backup-dir first")
 
 

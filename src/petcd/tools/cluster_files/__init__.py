@@ -22,5 +22,5 @@ retirement     takes a member and its secrets off the host
 systemd_files  the systemd unit, sysusers file and environment files
 ```
 
-Keys and certificates come from `authority`.
+Keys and certificates come from `authority`, and applications' users from `application_users`.
 """
