@@ -231,28 +231,49 @@ def _broken(invariant: str, user: str, detail: str) -> Violation:
 
 
 def _unexplained(asked: Sequence[Operation], moments: Sequence[Moment]) -> list[Violation]:
-    """Check that a request explains each auth change, and each acknowledged request took effect."""
-    left = [op for op in asked if type(op.response) is not Refused]
-    for before, after in pairwise(moments):
-        fitting = [op for op in left if _may_have_made(op, before.users, after)]
-        if not fitting:
-            detail = f"{before}\n  then {after}"
-            return [Violation("an auth change differs from its request", detail)]
-        left.remove(min(fitting, key=_answered_first))
-    for op in left:
-        if op.response is not None and not _was_idle(op, moments):
-            return [Violation("a change of users was lost", str(op))]
+    """Check that a request explains each auth change, and each acknowledged request took effect.
+
+    Concurrent requests can fit several changes. If one matching covers the changes, and another
+    covers the requests, a single matching covers both (the Mendelsohn-Dulmage theorem).
+    """
+    requests = [op for op in asked if type(op.response) is not Refused]
+    requests_of = {
+        change: [at for at, op in enumerate(requests) if _may_have_made(op, before.users, after)]
+        for change, (before, after) in enumerate(pairwise(moments))
+    }
+    if (unexplained := _first_unmatched(requests_of)) is not None:
+        detail = f"{moments[unexplained]}\n  then {moments[unexplained + 1]}"
+        return [Violation("an auth change differs from its request", detail)]
+    changes_of = {
+        at: [change for change, fitting in requests_of.items() if at in fitting]
+        for at, op in enumerate(requests)
+        if op.response is not None and not _was_idle(op, moments)
+    }
+    if (lost := _first_unmatched(changes_of)) is not None:
+        return [Violation("a change of users was lost", str(requests[lost]))]
     return []
+
+
+def _first_unmatched(choices: Mapping[int, list[int]]) -> int | None:
+    """Give each item a different choice, by augmenting paths. Return the first item without one."""
+    owners: dict[int, int] = {}
+
+    def assign(item: int, tried: set[int]) -> bool:
+        for choice in choices[item]:
+            if choice not in tried:
+                tried.add(choice)
+                if choice not in owners or assign(owners[choice], tried):
+                    owners[choice] = item
+                    return True
+        return False
+
+    return next((item for item in choices if not assign(item, set())), None)
 
 
 def _may_have_made(op: Operation, before: Users, after: Moment) -> bool:
     return op.call_s <= after.began_s <= (op.return_s or inf) and (
         before.after(op.request) == after.users
     )
-
-
-def _answered_first(op: Operation) -> tuple[bool, float]:
-    return op.response is None, op.call_s
 
 
 def _was_idle(op: Operation, moments: Sequence[Moment]) -> bool:

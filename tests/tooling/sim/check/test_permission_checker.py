@@ -159,6 +159,18 @@ def test_users_change_as_they_were_asked_to() -> None:
     ]
 
 
+def test_concurrent_requests_explain_equal_changes_in_either_order() -> None:
+    record = UsersRecord()
+    record.user_of = {ROOT: "root"}
+    for revision, began_s in enumerate((0.0, 2.0, 4.0), 1):
+        record._moments[revision, False] = Moment(1, began_s, HOLDS_A._replace(is_on=False))
+    slow = h.Operation(ROOT, 1, 1, 1.0, GRANT, 5.0, h.Done(), 1)
+    fast = done(ROOT, 1.95, GRANT, h.Done(), 1)
+    assert check([slow, fast], (), None, record) == []
+    assert check([slow], (), None, record)
+    assert check([fast, fast], (), None, record)
+
+
 def test_a_revoked_permission_is_removed_from_the_model() -> None:
     granted = HOLDS_NOTHING.after(GRANT)
     assert granted == HOLDS_A
