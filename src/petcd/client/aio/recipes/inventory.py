@@ -92,7 +92,7 @@ class Inventory(Generic[V]):
             [Key(job.key).revision == job.revision for job in jobs],
             [Delete(key) for x in jobs for key in (x.key, keys.claim(x.key), keys.error(x.key))],
         )
-        leases = Counter(job.lease for job in jobs if job.key.startswith(keys.jobs))
+        leases = await self._leases([job for job in jobs if job.key.startswith(keys.jobs)])
         counting = [put for lease, count in leases.items() for put in keys.counting(lease, -count)]
         try:
             if await writer.delete(deleting, until, counting):
@@ -101,6 +101,12 @@ class Inventory(Generic[V]):
             if len(jobs) == 1:
                 raise
         return sum([await self._delete(writer, [job]) for job in jobs]) if len(jobs) > 1 else 0
+
+    async def _leases(self, jobs: list[KeyValue[bytes]]) -> Counter[int]:
+        """Count the jobs by lease. etcd 3.7 returns a key's lease only with its value."""
+        if not all(job.lease for job in jobs):
+            jobs = [job for job in await self._read([Get(x.key) for x in jobs]) if job]
+        return Counter(job.lease for job in jobs)
 
     async def _pages(self, prefix: str, options: Get) -> AsyncIterator[Page[bytes]]:
         start, end = prefix, prefix + job_keys.END
