@@ -117,7 +117,9 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
 
         one.run(f"{INIT} --set audit-log= --set peer-cert-allowed-cn=nobody")
         text = refusal(one, f"rm /etc/etcd/m1/{{etcd.yaml,peer.pem}}; {install(one)}")
-        assert "both directions" in text and "m1 accepts writes again" in text, text
+        # A member that rejects its peers' connections does not always get to serve clients.
+        assert "both directions" in text or "did not serve clients" in text, text
+        assert "m1 accepts writes again" in text, text
 
         one.run(f"{INIT} --set peer-cert-allowed-cn= --set max-request-bytes=10")
         one.run(
