@@ -22,6 +22,7 @@ from bench.failover import command as failover
 from bench.groups import GROUPS, QUICK, Group, Sizes
 from bench.growth import command as growth
 from bench.h2load import LoadFailed
+from bench.idle import command as idle
 from bench.loads import command as loads
 from bench.loads import proxy, storm
 from bench.measures import BY_NAME
@@ -54,6 +55,7 @@ SUITES = {
     "recipes": (recipes.options, recipes.run),
     "aging": (aging.options, aging.run),
     "usage": (usage.options, usage.run),
+    "idle": (idle.options, idle.run),
 }
 
 
