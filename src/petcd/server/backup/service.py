@@ -12,7 +12,7 @@ from random import random
 from petcd.api.doctor import gauges
 from petcd.base.prometheus import Family, counter, gauge
 from petcd.core.cluster import format_id
-from petcd.server.backup.batches import Base
+from petcd.server.backup.batches import Base, Batch
 from petcd.server.backup.capture import Capture
 from petcd.server.backup.member_claim import MemberClaim
 from petcd.server.backup.stream import Destination, Item, Stream
@@ -42,6 +42,8 @@ REPEAT_S = 60.0
 # Each member lengthens the snapshot interval by up to this fraction. In a shared directory, the
 # other members then find the first member's snapshot and skip their own.
 SNAPSHOT_JITTER = 0.05
+# The longest time for which the stream's thread gets no item.
+WAKE_S = 0.45
 # How long a shutdown waits for the last files, and then for the hook command.
 STOP_WAIT_S = 2.0
 WRONG_KEY = "not writing the backup, because --backup-key-file cannot decrypt it"
@@ -94,6 +96,7 @@ class BackupService:
         self._needed_revision = max(0, engine.member.store.compact_revision)
         self._logged: dict[str, tuple[str, float]] = {}  # by message: the last error, and when
         self._stream: Stream | None = None
+        self._added_index, self._added_s = 0, 0.0
         self._retry_s, self._retry_at_s = RETRY_S_MIN, 0.0
         self._restorable_s = self._started_s = time.monotonic()
         self._is_interrupted = self._is_key_rejected = self._is_filling = False
@@ -175,8 +178,19 @@ class BackupService:
             self._stream.end()
 
     def add(self, item: Item) -> None:
-        """Queue an item for the current stream."""
-        stream = self._stream
+        """Queue an item for the current stream.
+
+        A batch without entries records nothing. A new stream needs it to detect a cluster that is
+        behind the backup (`Continuity.check_batch`). A restorable stream only checks the directory
+        and the clock, as for every item, so it needs the batch only if no confirmations arrive.
+        """
+        stream, now_s = self._stream, self._loop.time()
+        if isinstance(item, Batch):
+            has_entries = item.moment.index != self._added_index or not item.is_empty
+            if not has_entries and self._restorable_timeline() and now_s - self._added_s < WAKE_S:
+                return
+            self._added_index = item.moment.index
+        self._added_s = now_s
         if stream is not None and stream.is_open and not stream.add(item):
             self._count_failure(
                 "the backup directory is too slow; the backup continues when it has caught up",

@@ -130,9 +130,13 @@ class TimelineWriter:
     def mark_alive(self, mark: Mark) -> None:
         """Record that the state at `mark` was still current at the mark's time."""
         old, self._alive = self._alive, file_name(None, mark, self.run_name) + ALIVE
-        create_marker(os.path.join(self.path, self._alive))
-        if old not in ("", self._alive):
-            OsFiles().remove(os.path.join(self.path, old))
+        path = os.path.join(self.path, self._alive)
+        if old:
+            # A rename allocates no inode, so it changes fewer disk blocks than a new file does.
+            with suppress(FileNotFoundError):  # Retention or an operator has removed the marker.
+                os.rename(os.path.join(self.path, old), path)
+                return
+        create_marker(path)
 
     def take_snapshot_request(self) -> bool:
         """Return whether a user has requested a snapshot. Only one writer gets each request."""

@@ -118,6 +118,20 @@ def test_a_time_in_a_gap_or_after_the_backup_has_stopped_is_rejected(tmp_path: P
     assert not assert_restores(tmp_path, at_time(200), HISTORY[100])
 
 
+def test_the_alive_marker_keeps_its_inode_and_returns_after_a_removal(tmp_path: Path) -> None:
+    backup = Backup(tmp_path, HISTORY)
+
+    def renew(index: int) -> Path:
+        backup.writer.mark_alive(backup.mark(index))
+        (marker,) = tmp_path.rglob("*.alive")
+        return marker
+
+    inode = renew(10).stat().st_ino
+    assert renew(20).stat().st_ino == inode
+    renew(20).unlink()
+    assert renew(30).exists()
+
+
 def test_a_time_among_changes_of_unknown_time_is_rejected(tmp_path: Path) -> None:
     backup = Backup(tmp_path, HISTORY)
     backup.snapshot(0)
