@@ -25,7 +25,7 @@ from typing import NamedTuple
 from petcd.base.memory_budget import MIB, MemoryBudget
 from petcd.server.observability.log import LogLines
 from petcd.server.process.cgroups import directories, numbers
-from petcd.server.process.loop_and_clocks import Loop
+from petcd.server.process.loop_and_clocks import Handle, Loop
 
 USAGE = Path("/proc/self/statm")
 STATUS = Path("/proc/self/status")
@@ -37,6 +37,11 @@ RESERVE_PARTS = 10
 RESERVE_BYTES_MAX = 256 * MIB
 # How often the usage is measured, which takes about 20 microseconds.
 USAGE_INTERVAL_S = 0.05
+# The longest interval while the usage changes by less than `STEADY_BYTES` between measurements.
+STEADY_INTERVAL_S_MAX = 1.0
+STEADY_BYTES = MIB
+# More than the rate at which a member can receive data and fill new pages with it.
+GROWTH_BYTES_PER_S = 4096 * MIB
 # How often the limits are read again, because a container can be resized while it runs.
 LIMITS_INTERVAL_S = 5.0
 
@@ -112,6 +117,7 @@ class MemoryMonitor:
         self._read_limits = read_limits
         self._limits = read_limits()
         self._was_short = False
+        self._usage_timer: Handle | None = None
         self.budget = MemoryBudget(bytes_max, lambda: free_bytes(self._limits, read_usage()))
 
     def start(self, loop: Loop) -> None:
@@ -121,11 +127,30 @@ class MemoryMonitor:
 
     def _refresh_limits(self, loop: Loop) -> None:
         loop.call_later(LIMITS_INTERVAL_S, self._refresh_limits, loop)
-        self._limits = self._read_limits()
+        before, self._limits = self._limits, self._read_limits()
+        if self._limits != before and self._usage_timer is not None:
+            self._usage_timer.cancel()
+            self._refresh_usage(loop)
+
+    def _usage_interval_s(self, change_bytes: int) -> float:
+        """Return the time until the next measurement.
+
+        Measurements let the member reject writes before it reaches a limit. A burst that begins
+        during a longer interval cannot use up the free memory within that interval, so the reserve
+        is still whole at the next measurement. Mappings, which the rlimits count, grow at any rate.
+        """
+        if abs(change_bytes) >= STEADY_BYTES or self._limits.data or self._limits.virtual:
+            return USAGE_INTERVAL_S
+        safe_s = self.budget.free_bytes / GROWTH_BYTES_PER_S
+        return min(max(USAGE_INTERVAL_S, safe_s), STEADY_INTERVAL_S_MAX)
 
     def _refresh_usage(self, loop: Loop) -> None:
-        loop.call_later(USAGE_INTERVAL_S, self._refresh_usage, loop)
-        self.budget.refresh()
+        before_bytes = self.budget.free_bytes
+        try:
+            self.budget.refresh()
+        finally:  # A MemoryError must not end the measurements.
+            interval_s = self._usage_interval_s(self.budget.free_bytes - before_bytes)
+            self._usage_timer = loop.call_later(interval_s, self._refresh_usage, loop)
         if self.budget.is_short == self._was_short:
             return
         self._was_short = self.budget.is_short

@@ -80,6 +80,37 @@ def test_the_monitor_follows_the_usage_and_a_resized_container():
     assert (log.warn.call_count, log.info.call_count) == (1, 1)
 
 
+@pytest.mark.parametrize(
+    ("allowed", "growth_bytes", "interval_s"),
+    [
+        (Sizes(64 << 30, 0, 0), 0, 1.0),
+        (Sizes(64 << 30, 0, 0), 2 * MIB, 0.05),
+        (Sizes(1000 * MIB, 0, 0), 0, 800 / 4096),
+        (Sizes(200 * MIB, 0, 0), 0, 0.05),
+        (Sizes(64 << 30, 0, 64 << 30), 0, 0.05),
+    ],
+)
+def test_only_a_steady_usage_far_below_the_limit_is_measured_rarely(
+    allowed, growth_bytes, interval_s
+):
+    loop, used = Mock(), Mock(return_value=Sizes(100 * MIB, 0, 0))
+    monitor = MemoryMonitor(64 * MIB, Mock(), read_limits=lambda: allowed, read_usage=used)
+    used.return_value = Sizes(100 * MIB + growth_bytes, 0, 0)
+    monitor.start(loop)
+    assert loop.call_later.call_args.args[0] == interval_s
+
+
+def test_a_lowered_limit_does_not_wait_for_the_next_measurement():
+    loop, allowed = Mock(), Mock(return_value=Sizes(64 << 30, 0, 0))
+    used = Sizes(95 * MIB, 0, 0)
+    monitor = MemoryMonitor(64 * MIB, Mock(), read_limits=allowed, read_usage=lambda: used)
+    monitor.start(loop)
+    allowed.return_value = Sizes(100 * MIB, 0, 0)
+    _, refresh_limits, *arguments = loop.call_later.call_args_list[0].args
+    refresh_limits(*arguments)
+    assert monitor.budget.is_short
+
+
 def test_a_budget_that_is_too_small_is_rejected():
     with pytest.raises(ConfigError, match="must be at least 4194304"):
         load_config([], {"ETCD_MEMORY_BUDGET_BYTES": "512"})
