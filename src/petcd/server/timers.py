@@ -5,7 +5,7 @@ every 100 ms        backend commit, if writes are pending
 every 500 ms        the disk's limit on the quota, and NOSPACE alarms (see `space_quota`)
                     leader: revoke expired leases, checkpoint long leases, and, if a v2 key
                     has expired, propose the current time so that all members delete the key
-every 10 s          retry the watches that wait for memory
+every second        retry the watches that wait for memory
 every second        automatic compaction (see `retention`)
 
 Expiry cannot be undone, so each expiry pass has three steps:
@@ -43,6 +43,7 @@ from petcd.wire.v2request import Request
 
 TICK = "tick"
 LEASE_INTERVAL_S = 0.5
+IDLE_AFTER_S = 10.0
 WATCH_MEMORY_INTERVAL_S = 1.0
 # The most lease revocations proposed per `LEASE_INTERVAL_S`. etcd revokes 1,000 per second.
 REVOKES_MAX = 2_000
@@ -106,9 +107,11 @@ class Timers:
         )
         self._hub = hub
         self._stalled_s, self._stalls, self._window_start_s = 0.0, 0, self._loop.time()
+        self._committed_index, self._committed_s = 0, self._loop.time()
         self._confirming = False
         self._revokes_left = 0  # in the current `LEASE_INTERVAL_S`
         self._handles: dict[str, Handle] = {}
+        self._work: dict[float, list[Callable[[], None]]] = {}  # by interval
 
     def start(self) -> None:
         """Start all timers."""
@@ -124,6 +127,7 @@ class Timers:
         for handle in self._handles.values():
             handle.cancel()
         self._handles.clear()
+        self._work.clear()
         self._retention.stop()
 
     def skip(self, span_s: float) -> None:
@@ -147,7 +151,14 @@ class Timers:
         )
 
     def _every(self, name: str, interval_s: float, work: Callable[[], None]) -> None:
-        """Run `work` at a fixed rate. Runs missed while the process was suspended are skipped."""
+        """Run `work` at a fixed rate. Runs missed while the process was suspended are skipped.
+
+        Work with equal intervals shares a timer, because a wake-up costs more than idle work does.
+        """
+        shared = self._work.setdefault(interval_s, [])
+        shared.append(work)
+        if len(shared) > 1:
+            return
         due_s = self._loop.time() + interval_s
 
         def run() -> None:
@@ -157,7 +168,9 @@ class Timers:
                 self._note_delay(now_s - due_s)
             due_s = max(due_s + interval_s, now_s)
             self._handles[name] = self._loop.call_at(due_s, run)
-            work()
+            for each in shared:
+                if self._work:  # A fatal error in earlier work stops the timers.
+                    each()
 
         self._handles[name] = self._loop.call_at(due_s, run)
 
@@ -187,7 +200,25 @@ class Timers:
         self._revokes_left = REVOKES_MAX
         self._check_space()
         self._cluster_version.maybe_decide()
-        self._begin_expiry()
+        if (index := self._runtime.member.committed_index) != self._committed_index:
+            self._committed_index, self._committed_s = index, self._loop.time()
+        if self._may_expire():
+            self._begin_expiry()
+
+    def _may_expire(self) -> bool:
+        """Whether an expiry pass could find work. Its read costs a round of heartbeats.
+
+        A pass sees the present state, and the entries that are applied during its read. Without
+        recent or unapplied writes, the present state decides. A later lease or v2 key starts its
+        TTL after this moment, so the skipped pass would not have removed it.
+        """
+        member = self._runtime.member
+        return (
+            len(member.lessor) > 0
+            or self._has_expired_v2_node(self._wall_ns())
+            or member.applied_index < member.node.raft.log.last_index()
+            or self._loop.time() - self._committed_s < IDLE_AFTER_S
+        )
 
     def _begin_expiry(self) -> None:
         """Start an expiry pass on the leader, or for v2 keys under an etcd leader."""

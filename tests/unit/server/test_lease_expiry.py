@@ -55,6 +55,18 @@ def congest(cluster, delay_s, *, links=None, rng=None):
     cluster.net.extra_delay_s = extra_delay_s
 
 
+def test_an_idle_leader_sends_only_heartbeats_and_still_expires_a_lease_on_time(trio):
+    trio.run(11.0)
+    before = trio.net.sent_of(trio.leader())
+    trio.run(2.0)
+    assert trio.net.sent_of(trio.leader()) - before == pytest.approx(40, abs=2)
+    grant(trio, 7, ttl_s=15)
+    trio.run(14.9)
+    assert len(holders(trio, 7)) == 3
+    trio.run(0.7)
+    assert not holders(trio, 7)
+
+
 @pytest.mark.parametrize("seed", range(12))
 def test_a_renewed_lease_survives_any_latency_and_an_abandoned_lease_expires(
     in_memory_cluster, seed
