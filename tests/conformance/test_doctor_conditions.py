@@ -4,6 +4,7 @@ import asyncio
 import base64
 import io
 import json
+import re
 import shutil
 import socket
 import subprocess
@@ -14,6 +15,7 @@ import urllib.request
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 from certificates import Authority
@@ -209,6 +211,12 @@ async def relay(member: Server, port: int, drops: threading.Event) -> asyncio.Se
     return await asyncio.start_server(serve, "127.0.0.1", port)
 
 
+def has_probed_twice(member: Server) -> bool:
+    with urlopen(f"http://127.0.0.1:{member.port}/metrics", timeout=30) as page:
+        counts = re.findall(rb"peer_round_trip_time_seconds_count\S+ (\d+)", page.read())
+    return sum(int(count) >= 2 for count in counts) == 2
+
+
 def test_dropped_large_packets_are_named_before_any_large_write() -> None:
     members, drops, port = fresh_members(["petcd"] * 3), threading.Event(), free_port()
     victim, ask = members[2], command(members[0], "--skip=hashes")
@@ -217,6 +225,8 @@ def test_dropped_large_packets_are_named_before_any_large_write() -> None:
 
     def scenario() -> None:
         with running(members):
+            # After two probes, only doctor's request makes the members test their links again.
+            wait_until(lambda: all(map(has_probed_twice, members)), timeout_s=60)
             drops.set()
             report = finding(ask, "link_drops_packets", member="m3", peer="m1, m2")
             assert first(report).startswith("link_drops") and not report["failure_tolerance"]

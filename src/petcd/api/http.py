@@ -112,6 +112,8 @@ class Facts(Protocol):
 
     def check_write(self, verdict: Verdict) -> None: ...
 
+    def refresh(self, done: Callable[[], None]) -> None: ...
+
     def shown_to(self, *, is_trusted: bool, addresses: Sequence[str]) -> MemberFacts: ...
 
 
@@ -546,8 +548,8 @@ def _send_facts(facts: Facts, request: HttpRequest, query: Query, respond: Respo
         facts.relay(int(peer, 16), partial(_send_encoded, respond))
     else:
         addresses = query["facts"][0].split(",")
-        shown = facts.shown_to(is_trusted=is_trusted, addresses=addresses)
-        _send_encoded(respond, 200, shown.encode())
+        shown = partial(facts.shown_to, is_trusted=is_trusted, addresses=addresses)
+        facts.refresh(lambda: _send_encoded(respond, 200, shown().encode()))
 
 
 def _send_encoded(respond: Responder, status: int, body: bytes) -> None:

@@ -225,6 +225,13 @@ class OwnFacts:
         if running := self._running():
             running.notices.record(notice)
 
+    def refresh(self, done: Callable[[], None]) -> None:
+        """Measure the facts that only doctor needs, and call `done` within a second."""
+        if running := self._running():
+            running.network.check_links(done)
+        else:
+            done()
+
     def shown_to(self, *, is_trusted: bool, addresses: Sequence[str] = ()) -> MemberFacts:
         """Return the facts for a caller that knows the client addresses `addresses`."""
         facts = self.message()

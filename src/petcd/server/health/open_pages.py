@@ -13,6 +13,7 @@ from petcd.api.doctor.examination import observe, report_of
 from petcd.api.doctor.findings import SETUP, Options
 from petcd.api.doctor.pages import READYZ, facts_in_state, probe_in, state_target, timed_out
 from petcd.api.doctor.survey import Probe, Survey, Surveyed, stored_members
+from petcd.api.tasks import callback_arguments
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.health.member_facts import OwnFacts, withhold_names
@@ -112,6 +113,7 @@ class OpenPages:
         return report
 
     async def _survey(self) -> Survey:
+        await callback_arguments(self.own.refresh)
         config, facts = self._config, self.own.message()
         own = Surveyed(Member(name=config.name, clientURLs=[*config.advertise_client_urls]), facts)
 

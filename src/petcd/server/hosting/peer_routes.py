@@ -81,8 +81,11 @@ class PeerRoutes:
         respond.send(200, [self._cluster, (b"content-type", b"text/plain")], body)
 
     def _facts(self, request: HttpRequest, respond: HttpResponder) -> None:
-        facts = self._own_facts.shown_to(is_trusted=authenticates_peers(self._config))
-        self._send(respond, _PROTOBUF, 200, facts.encode())
+        def send() -> None:
+            facts = self._own_facts.shown_to(is_trusted=authenticates_peers(self._config))
+            self._send(respond, _PROTOBUF, 200, facts.encode())
+
+        self._own_facts.refresh(send)
 
     def _exit(self, request: HttpRequest, respond: HttpResponder) -> None:
         self._own_facts.note_exit(request.body)

@@ -186,6 +186,15 @@ class PeerNetwork:
         times = {peer_id: peer.prober.recent_round_trip_s for peer_id, peer in self._peers.items()}
         return {peer_id: time_s for peer_id, time_s in times.items() if time_s}
 
+    def check_links(self, done: Callable[[], None]) -> None:
+        """Call `done` once every link's probe results are current, unless `stop` comes first."""
+        checks = [check for peer in self._peers.values() if (check := peer.prober.check())]
+        if checks:
+            checked = asyncio.gather(*checks, return_exceptions=True)
+            checked.add_done_callback(lambda _: None if self._stopped else done())
+        else:
+            done()
+
     def probe_error(self, member_id: int) -> tuple[str, bool]:
         """Return why the peer's last probe has failed, or "", and whether the cause is TLS."""
         peer = self._peers.get(member_id)

@@ -92,11 +92,13 @@ class Peer:
     def update(self, urls: Sequence[str]) -> None:
         """Change the peer's URLs. Open connections stay open."""
         self.picker.update(urls)
+        self.prober.suspect()
 
     def attach(self, kind: StreamKind, respond: HttpResponder, claim: str = "") -> None:
         """Start sending Raft messages through `respond`, the HTTP response to a stream request that
         the peer has made to this member. `claim` is the timeline in that request."""
         (self._appends if kind is APPEND else self._messages).attach(respond, claim)
+        self.prober.suspect()
         self.last_stop = ""
 
     @property

@@ -4,7 +4,15 @@ A drift of more than one second is logged as a warning, because the leader's clo
 leases expire.
 
 Open streams and heartbeats survive a wrong MTU, a new firewall rule or a bad certificate. A large
-request on a new connection therefore follows each probe, and shows these faults in advance.
+request on a new connection shows these faults in advance, but costs forty times as many bytes as a
+probe. It is therefore sent:
+
+    after every probe       while the link is new, slow or faulty
+    after the next probe    when a stream has reconnected, as it does after a large entry stalls
+    at once                 when doctor asks about a link that was quick (`Prober.check`)
+    every five minutes      otherwise
+
+Doctor therefore never gets a result that is older than one probe interval and the probe itself.
 """
 
 from __future__ import annotations
@@ -16,6 +24,7 @@ import re
 import socket
 from collections import deque
 from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
 from datetime import datetime
 
 from petcd.base.tracebacks import without_frames
@@ -35,6 +44,13 @@ LARGE_BYTES = 9_200
 """More than a jumbo frame."""
 ROUND_TRIPS_MAX = 10
 """The round trips that a large request may take, with the TCP and TLS handshakes."""
+PROBES_PER_LARGE = 75
+QUICK_S = 0.2
+"""A link is quick if its last large request has succeeded within this time."""
+CHECK_S = 0.8
+"""The longest `Prober.check`. Doctor waits 1.5 s for a member's response."""
+CHECK_ROUND_TRIPS = 5
+"""The round trips of a large request without packet loss."""
 _PATH = "/raft/probing"
 _DRIFT = "prober found high clock drift"
 _DROPS = "prober found that large requests time out"
@@ -65,6 +81,10 @@ class Prober:
         """Why the last probe has failed, or ""."""
         self._warned: set[str] = set()
         self._latest_s: deque[float] = deque(maxlen=2)
+        self._is_quick = False
+        self._probes_left = 0  # until the next large request on a quick link
+        self._check: asyncio.Task[None] | None = None
+        self._checked_s = 0.0
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     @property
@@ -75,12 +95,37 @@ class Prober:
     def stop(self) -> None:
         """Stop probing."""
         self._task.cancel()
+        if self._check is not None:
+            self._check.cancel()
+
+    def suspect(self) -> None:
+        """Send a large request after the next probe."""
+        self._probes_left = 0
+
+    def check(self) -> asyncio.Task[None] | None:
+        """Bring the link's results up to date. Return the task to wait for, if there is one.
+
+        Callers may be anonymous, so they share one check per probe interval.
+        """
+        now_s = self._context.clock.time()
+        is_recent = self._check and now_s - self._checked_s < self._context.timeouts.probe_s
+        if self._is_quick and not is_recent:
+            self._check, self._checked_s = asyncio.create_task(self._check_quickly()), now_s
+        return None if self._check is None or self._check.done() else self._check
 
     async def _run(self) -> None:
         while True:
             await asyncio.sleep(self._context.timeouts.probe_s)
-            if await self.probe():
-                await self.probe_new_connection()
+            await self.run_round()
+
+    async def run_round(self) -> None:
+        """Send one probe, and a large request if one is due."""
+        self._probes_left -= 1
+        if not await self.probe():
+            self._is_quick = False
+        elif not self._is_quick or self._probes_left <= 0:
+            self._probes_left = PROBES_PER_LARGE
+            await self.probe_new_connection()
 
     async def probe(self) -> bool:
         """Send one probe, record the result, and return whether the peer has responded."""
@@ -113,9 +158,47 @@ class Prober:
 
     async def probe_new_connection(self) -> None:
         """Send a large request. A fault counts if it repeats, and a small request tells which."""
-        small = None
+        small, began_s = None, self._context.clock.time()
         if (error := await self._post(LARGE_BYTES)) is not None:
             small, error = await self._post(0), await self._post(LARGE_BYTES)
+        self._is_quick = error is None and self._context.clock.time() - began_s < QUICK_S
+        self._diagnose(error, small)
+
+    async def _check_quickly(self) -> None:
+        """Like `probe_new_connection`, but with overlapping requests, to end within `CHECK_S`.
+
+        That time alone would also accuse a busy or paused process. A fault therefore counts only if
+        the open connection meanwhile completes as many round trips as a large request needs. The
+        next round confirms or ends the fault, with the usual timeouts.
+        """
+        posts = [asyncio.create_task(self._post(LARGE_BYTES))]
+        try:
+            await asyncio.wait(posts, timeout=QUICK_S)
+            if _error_of(posts[0]) is None:
+                return
+            self.suspect()
+            posts += [asyncio.create_task(self._post(size)) for size in (LARGE_BYTES, 0)]
+            _, responds = await asyncio.gather(
+                asyncio.wait(posts, timeout=CHECK_S - QUICK_S), self._responds_quickly()
+            )
+            first, second, small = map(_error_of, posts)
+            if first and second and responds:
+                self._is_quick = False
+                self._diagnose(second, small)
+        finally:
+            for post in posts:
+                post.cancel()
+
+    async def _responds_quickly(self) -> bool:
+        with suppress(ExchangeFailed, OSError):
+            async with asyncio.timeout(CHECK_S - QUICK_S):
+                for _ in range(CHECK_ROUND_TRIPS):
+                    await self._members.fetch(self._picker.pick(), _PATH, timeout_s=CHECK_S)
+                return True
+        return False
+
+    def _diagnose(self, error: Exception | None, small: Exception | None) -> None:
+        """Report the errors of a large and a small request, each on a new connection."""
         self.has_tls_error, self.error = isinstance(error, TlsFailed), str(error or "")
         self._report(_DROPS, isinstance(error, Unreachable) and not small, error=self.error)
         self._report(_REJECTS, bool(error and small and not self.has_tls_error), error=self.error)
@@ -155,6 +238,12 @@ class Prober:
             clock_drift=f"{self.skew_s:.3f}s",
             rtt=f"{self.round_trip_s:.6f}s",
         )
+
+
+def _error_of(post: asyncio.Task[Exception | None]) -> Exception | None:
+    if post.done():
+        return post.result()
+    return Unreachable(f"no response to {LARGE_BYTES} bytes within {CHECK_S}s")
 
 
 def parse_probe(status: int, body: bytes) -> float:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import uvloop
@@ -52,7 +53,7 @@ MakeRig = Callable[..., Rig]
 
 @pytest.fixture
 def make_rig(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> MakeRig:
-    monkeypatch.setattr(peer_module, "Prober", lambda *arguments: None)  # it needs an event loop
+    monkeypatch.setattr(peer_module, "Prober", Mock())  # it needs an event loop
     return lambda *urls: Rig(bench, list(urls) or ["http://one:2380"])
 
 
