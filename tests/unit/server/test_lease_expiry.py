@@ -301,6 +301,15 @@ def has_v2_key(cluster):
     return len(cluster[cluster.leader()].member.applier.v2.expiries) == 1
 
 
+def test_a_v2_key_expires_on_time_in_an_idle_cluster(trio, monkeypatch):
+    monkeypatch.setattr("petcd.server.timers.IDLE_AFTER_S", 0.0)
+    set_v2_key(trio, trio.leader(), refresh=False)
+    trio.run(TTL_S - 0.1)
+    assert has_v2_key(trio)
+    trio.run(0.7)
+    assert not has_v2_key(trio)
+
+
 @pytest.mark.parametrize("delay_s", [0.45, 1.2, 2.5])
 def test_a_v2_key_that_is_refreshed_through_a_follower_survives_slow_links(trio, delay_s):
     follower = trio.followers()[0]
