@@ -44,11 +44,11 @@ from released import extract_release
 from secure_members import SecureMember
 
 from petcd.api.console.standalone import Standalone
-from petcd.api.doctor.checks import CHECKS
 from petcd.cli import petcd_runner
 from petcd.client import methods
 from petcd.client.endpoint import parse_endpoint
 from petcd.core.cluster.ids import member_id
+from petcd.doctor.checks import CHECKS
 from petcd.server.observability.log import Logger
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.lmdb.backend import LmdbBackend
@@ -131,6 +131,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secure]:
     ]
     for member in members:
         authority.sign(member.name, days=YEAR)
+    authority.sign("root", days=YEAR)
     with running(members):
         enable_auth(members[0])
         yield Secure(members, authority)
@@ -165,7 +166,10 @@ class TestSecureCluster:
 
     def test_only_the_certificate_of_a_user_reveals_names(self, secure: Secure) -> None:
         def reveals(name: str, **headers: str) -> bool:
-            pair, context = secure.authority.sign(name), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            pair, context = (
+                secure.authority.sign(name, days=YEAR),
+                ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
+            )
             context.load_verify_locations(secure.authority.ca)
             context.load_cert_chain(pair.cert, pair.key)
             url = f"https://127.0.0.1:{secure.members[0].port}/petcd/state?facts"
@@ -177,9 +181,10 @@ class TestSecureCluster:
 
     def test_certificates_are_reported_before_and_after_they_expire(self, secure: Secure) -> None:
         ask = command(secure.members[0], "--skip=hashes")
-        about = {"member": "m3", "use": "--peer-cert-file"}
+        about = {"member": "m3", "use": "--cert-file"}
         secure.authority.sign("m3", days=(-1, 20))
-        finding(ask, "certificate_expiring", "warning", **about)
+        details = "the same day applies to --peer-cert-file"
+        finding(ask, "certificate_expiring", "warning", details=details, **about)
         secure.authority.sign("m3", days=(-1, 2))
         finding(ask, "certificate_expiring", "critical", **about)
         secure.authority.sign("m3", days=(-2, -1))
@@ -428,8 +433,8 @@ class TestPlainCluster:
         finding(filling, "quota_nearly_full", quota="4.0 MB")
         finding(command(leader, "--skip=hashes"), "quota_nearly_full", quota="4.0 MB")
         finding(while_writing(own_route(leader), leader, 1, value), "alarm_nospace", "critical")
-        report = finding(command(leader, "--skip=hashes"), "alarm_nospace", "critical")
-        assert "most of the data is" in json.dumps(report)
+        finding(command(leader, "--skip=hashes"), "alarm_nospace", "critical")
+        until(command(faulty.leader), lambda report: "most of the data is" in json.dumps(report))
 
 
 def test_a_member_without_the_key_of_its_backup_is_reported(tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from petcd.base.durations import seconds_of
 from petcd.base.go_text.units import DurationFault, parse_duration
@@ -13,10 +13,17 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import UsageError
 from petcd.cli.framework.flags import STRING, Flag, FlagSet
-from petcd.cli.installed_member import become_owner, check_backup_volume, find_member
+from petcd.cli.installed_member import (
+    become_owner,
+    check_backup_volume,
+    find_member,
+    find_readable_member,
+    is_member_path,
+)
 from petcd.storage.backup.candidates import explain
 from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import Ambiguous, BackupError
+from petcd.storage.service_links import check_tree
 from petcd.tools.cluster_files.installed import InstalledMember
 from petcd.tools.cluster_files.systemd_files import STATE_DIR
 
@@ -32,6 +39,8 @@ def directory_of(session: Session) -> str:
     """Return the backup directory, which is the only argument. Raises UsageError."""
     if len(session.args) != 1 or not session.args[0]:
         raise UsageError("expected one argument, the backup directory")
+    with reported_errors():
+        check_tree(session.args[0])
     return session.args[0]
 
 
@@ -57,10 +66,32 @@ def directory_or_installed(session: Session) -> str:
     return directory_of(session)
 
 
+def as_owner_of_backup(directory: str) -> str:
+    """Continue as this host's member if `directory` is its backup, and return the path to use.
+
+    The running member could replace a subdirectory with a link while root deletes files.
+    """
+    with suppress(CommandError):
+        if (member := find_member()) and (backup := member.config.backup):
+            path = os.path.join(STATE_DIR, backup.directory)
+            if os.path.realpath(path) == os.path.realpath(directory):
+                become_owner(member)
+                return path
+    return directory
+
+
 def keys_of(session: Session) -> Keys | None:
-    """Return the keys from `--key-file`, or None without that flag. Raises KeyRejected."""
-    path = session.flags.string("key-file")
+    """Return the keys of `--key-file` or of this host's own backup, or None. Raises KeyRejected."""
+    path = session.flags.string("key-file") or _installed_key_file(directory_of(session))
     return load_keys(path) if path else None
+
+
+def _installed_key_file(directory: str) -> str:
+    member = find_readable_member()
+    backup = member.config.backup if member else None
+    if backup and backup.key_file and is_member_path(directory, backup.directory):
+        return os.path.join(STATE_DIR, backup.key_file)
+    return ""
 
 
 def scratch_of(session: Session) -> str | None:

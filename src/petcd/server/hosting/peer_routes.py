@@ -82,7 +82,8 @@ class PeerRoutes:
 
     def _facts(self, request: HttpRequest, respond: HttpResponder) -> None:
         def send() -> None:
-            facts = self._own_facts.shown_to(is_trusted=authenticates_peers(self._config))
+            is_trusted = authenticates_peers(self._config)
+            facts = self._own_facts.shown_to(is_trusted=is_trusted, is_root=True)
             self._send(respond, _PROTOBUF, 200, facts.encode())
 
         self._own_facts.refresh(send)

@@ -225,3 +225,21 @@ def test_the_forecast_warns_once_per_tenth_with_the_recent_rate():
         if forecast.observe(now_s, used_bytes, 1000, 0.5):
             warnings.append((used_bytes, forecast.full_in_s(now_s, used_bytes, 1000)))
     assert warnings == [(500, 50), (600, 40), (700, 30), (800, 30)]
+
+
+def test_the_forecast_ends_with_the_growth():
+    forecast, left_s = QuotaForecast(0, 0), []
+    for now_s, used_bytes in enumerate([*range(0, 850, 10), *[850] * 70]):
+        forecast.observe(now_s, used_bytes, 1000, 0.5)
+        left_s.append(forecast.full_in_s(now_s, used_bytes, 1000))
+    assert left_s[90] and not left_s[-1]
+
+
+@pytest.mark.parametrize("period_s", [90, 300, 3600])
+def test_the_forecast_outlasts_the_pauses_of_a_batch_job(period_s):
+    forecast, left_s = QuotaForecast(0, 0), []
+    for now_s in range(12 * period_s):
+        used_bytes = 50 * min(8, now_s // period_s)
+        forecast.observe(now_s, used_bytes, 1000, 0.5)
+        left_s.append(forecast.full_in_s(now_s, used_bytes, 1000))
+    assert all(left_s[3 * period_s : 9 * period_s]) and not left_s[-1]
