@@ -48,6 +48,7 @@ LOADS = {
     "swaps": Load("Get, then compare-and-swap, 90 callers", "swap", 3, 90),
     "leases": Load("Grant, put, renew and revoke, 100 connections", "lease", 100, 100),
     "locks": Load("Lock and unlock, 100 clients on 20 locks", "lock", 100, 100),
+    "fixed-locks": Load("Lock and unlock, 5 clients on each of 20 locks", "fixed-lock", 100, 100),
     "lists": Load("List 200 keys, 10 connections", "list", 10, 10),
     "leader-puts": Load("Light load: puts at the leader", "put", 20, 20, (0,), 0.1),
     "follower-puts": Load("Light load: puts at a follower", "put", 20, 20, (1,), 0.1),
@@ -58,7 +59,7 @@ LOADS = {
 # The time that a lock waits for other holders is not counted.
 STEPS = {
     "put": (1, 0), "get": (0, 1), "mixed": (0, 1), "swap": (1, 1), "lease": (3, 1), "lock": (2, 0),
-    "list": (0, 1),
+    "fixed-lock": (2, 0), "list": (0, 1),
 }  # fmt: skip
 
 

@@ -40,10 +40,10 @@ def test_the_go_client_completes_its_loads_with_tls_authentication_and_delays() 
     etcd_release("3.7")
     require_tool("go")
     command = [sys.executable, "-m", "bench", "loads", "--quick", "--setup", "zones"]
-    command += ["one-put", "swaps", "leases", "locks", "lists"]
+    command += ["one-put", "swaps", "leases", "locks", "fixed-locks", "lists"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
-    assert ended.stdout.count("/s |") == 10, ended.stdout
+    assert ended.stdout.count("/s |") == 12, ended.stdout
     put = next(line for line in ended.stdout.splitlines() if "One put" in line).split(" | ")
     assert put[4] == "3" and min(map(float, put[5].split(" / "))) >= 3, "the delays had no effect"
 

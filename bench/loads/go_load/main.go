@@ -161,7 +161,7 @@ func main() {
 	inParallel(len(clients), func(i int) { clients[i] = connect(urls[i%len(urls)], *auth) })
 	operations := make([]operation, *callers)
 	inParallel(len(operations), func(i int) { operations[i] = create(clients[i%len(clients)]) })
-	if *name == "lock" {
+	if strings.HasSuffix(*name, "lock") {
 		// All new sessions renew their leases at once, for which the members open connections.
 		time.Sleep(min(*duration, 1500*time.Millisecond))
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -30,7 +31,7 @@ type operation func(context.Context) error
 
 var workloads = map[string]func(*clientv3.Client) operation{
 	"put": put, "get": get, "mixed": mixed, "swap": swap, "lease": lease, "lock": lock, "list": list,
-	"watch": watch,
+	"watch": watch, "fixed-lock": fixedLock,
 }
 
 func directory(number int) string {
@@ -124,11 +125,25 @@ func lease(client *clientv3.Client) operation {
 	}
 }
 
+// lock picks a random lock each time. The queues then differ widely in length, and the longest
+// queue of a run determines its p99.
 func lock(client *clientv3.Client) operation {
+	return lockAndUnlock(client, func() int { return rand.N(lockCount) })
+}
+
+var lockCallers atomic.Int64
+
+// fixedLock gives every lock equally many callers, so its p99 shows how evenly they are served.
+func fixedLock(client *clientv3.Client) operation {
+	number := int(lockCallers.Add(1)) % lockCount
+	return lockAndUnlock(client, func() int { return number })
+}
+
+func lockAndUnlock(client *clientv3.Client, choose func() int) operation {
 	session, err := concurrency.NewSession(client)
 	check(err)
 	return func(ctx context.Context) error {
-		mutex := concurrency.NewMutex(session, fmt.Sprintf("%slocks/%d", prefix, rand.N(lockCount)))
+		mutex := concurrency.NewMutex(session, fmt.Sprintf("%slocks/%d", prefix, choose()))
 		err := mutex.Lock(ctx)
 		if err == nil {
 			err = mutex.Unlock(ctx)
