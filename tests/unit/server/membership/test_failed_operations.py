@@ -1,6 +1,7 @@
 """A membership operation that fails neither stops the member nor leaves a reference cycle."""
 
 import gc
+from types import SimpleNamespace
 
 import pytest
 
@@ -44,6 +45,27 @@ def test_a_learner_is_not_promoted_while_its_hash_cannot_be_compared(trio):
     trio.start("d")
     trio.run(MISMATCH_VALID_S / 2)  # unlike a mismatch, the failure is not remembered
     assert isinstance(do(trio, trio.leader(), "promote", trio["d"].id), list)
+
+
+def test_the_leader_and_the_learner_hash_at_the_same_time(trio):
+    add_and_start(trio, "d", is_learner=True)
+    trio.run(1.0)
+    check, events = trio[trio.leader()].engine.management.promotions._learners, []
+    store, ask = check._store, check._ask_hash
+
+    def hash_kv_steps(revision):
+        found = yield from store.hash_kv_steps(revision)
+        events.append("hashed")
+        return found
+
+    check._ask_hash = lambda *arguments: events.append("asked") or ask(*arguments)
+    check._store = SimpleNamespace(
+        revision=store.revision,
+        compact_revision=store.compact_revision,
+        hash_kv_steps=hash_kv_steps,
+    )
+    assert isinstance(do(trio, trio.leader(), "promote", trio["d"].id), list)
+    assert events == ["asked", "hashed"]
 
 
 def test_rejected_operations_leave_no_reference_cycles(trio):
