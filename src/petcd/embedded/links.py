@@ -88,6 +88,10 @@ class Link:
     def _report_snapshot(self, receiver_id: int, arrived: bool) -> None:
         self._loop.call_soon(_events(self._port).snapshot_sent, receiver_id, arrived)
 
+    def accepts_pages(self, member_id: int) -> bool:
+        """Return False, so that snapshots have their default format."""
+        return False
+
     def active_since_s(self, member_id: int) -> float | None:
         """Return the event loop time since which this member has been connected to the peer, or
         None if the peer is unreachable."""

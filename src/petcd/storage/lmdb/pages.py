@@ -38,6 +38,7 @@ from __future__ import annotations
 
 import mmap
 import os
+from collections.abc import Callable
 from struct import Struct, error, unpack_from
 from typing import Final, NamedTuple
 
@@ -64,6 +65,7 @@ MAIN_AT: Final = FREE_PAGES_AT + TREE.size
 ENDS_AT: Final = MAIN_AT + TREE.size
 PAGE_BYTES: Final = (512, 1024, 2048, 4096, 8192, 16384, 32768)
 _DEPTH_MAX: Final = 32
+_CLAIMS_PER_PAUSE: Final = 32
 # The meta page may record up to this many more pages than the file contains. A valid file can be
 # shorter than recorded, because free pages at its end may never have been written.
 _UNWRITTEN_MAX: Final = 1 << 20
@@ -101,10 +103,10 @@ def is_lmdb(path: str) -> bool:
         return file.read(HEAD_BYTES + 4)[HEAD_BYTES:] == MAGIC.to_bytes(4, "little")
 
 
-def check_pages(path: str) -> Checked:
+def check_pages(path: str, pause: Callable[[], None] | None = None) -> Checked:
     """Validate the file's structure, and count its rows. Raises BackendCorrupt, OSError.
 
-    No process may have the file open for writing.
+    No process may have the file open for writing. `pause` is called about once per millisecond.
     """
     with open(path, "rb") as file:
         try:
@@ -112,7 +114,7 @@ def check_pages(path: str) -> Checked:
         except ValueError:
             raise BackendCorrupt(path, "the file is empty") from None
         with pages:
-            walk = _Walk(path, pages)
+            walk = _Walk(path, pages, pause)
             fault = walk.run()
             return Checked(fault, walk.data_bytes)
 
@@ -142,11 +144,13 @@ class _Walk:
     """One pass over the pages reachable from the newest commit. `_seen` marks visited pages."""
 
     __slots__ = (
-        "_bucket", "_checksum_bytes", "_length", "_page_bytes", "_pages", "_path", "_seen",
-        "_subtrees", "data_bytes",
+        "_bucket", "_checksum_bytes", "_claims", "_length", "_page_bytes", "_pages", "_path",
+        "_pause", "_seen", "_subtrees", "data_bytes",
     )  # fmt: skip
 
-    def __init__(self, path: str, pages: mmap.mmap) -> None:
+    def __init__(self, path: str, pages: mmap.mmap, pause: Callable[[], None] | None) -> None:
+        self._pause = pause
+        self._claims = 0
         self._path = path
         self._pages = pages
         self._length = len(pages)
@@ -293,6 +297,9 @@ class _Walk:
 
         Returns the file offset of page `number`.
         """
+        self._claims += 1
+        if self._pause is not None and self._claims % _CLAIMS_PER_PAUSE == 0:
+            self._pause()
         seen, page_bytes = self._seen, self._page_bytes
         if number + count > len(seen) or (number + count) * page_bytes > self._length:
             raise self._corrupt(number * page_bytes, "it is past the end of the file")

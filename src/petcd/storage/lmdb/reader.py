@@ -69,7 +69,7 @@ class LmdbReader:
 
     def buckets(self) -> Iterator[tuple[bytes, Iterator[list[Row]]]]:
         """Yield each bucket's name and chunks of rows. Raises BackendCorrupt, ReadInterrupted."""
-        view = LmdbView(self._txn, self._tables, Views())
+        view = LmdbView(self._env, self._txn, self._tables, Views())
         for name in BUCKETS:
             yield name, self._undisturbed(view.scan_chunks(name, b"", None))
 

@@ -19,7 +19,8 @@ does not wait for the disk.
 A body is the snapshot's data: the path of a bbolt file for the LMDB backend, or the rows
 themselves for the memory backend. A member without enough disk space for the file generates the
 snapshot while sending it (`SnapshotStream`). This needs no file, but keeps the backend's read view
-open until the transfer ends.
+open until the transfer ends. Between petcd members, the file can also be a copy of the LMDB pages
+(`page_copy`).
 
 Callers decide whether to accept a snapshot, write the WAL, and reload the state machines.
 """
@@ -31,19 +32,22 @@ import os
 import weakref
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from tempfile import mkstemp
-from typing import Any, Final, Protocol
+from typing import Any, BinaryIO, Final, Protocol
 
 from petcd.storage.anchors import confirm
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.disk_space import FULL_ERRORS, DiskSpace
 from petcd.storage.errors import CopyFailed
-from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.backend import LmdbBackend, LmdbView
 from petcd.storage.lmdb.database_file import replace_database
+from petcd.storage.lmdb.pages import is_lmdb
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.file import LOCAL_KEYS, write_snapshot
+from petcd.storage.snapshots.page_copy import should_copy_pages, stage_pages, write_pages
 from petcd.storage.snapshots.staging import stage_snapshot
 from petcd.storage.snapshots.stream import SnapshotStream
 
@@ -53,6 +57,8 @@ STAGED_LOCK: Final = STAGED + "-lock"  # LMDB's lock file.
 _OUTGOING_PREFIX: Final = "outgoing-"
 _OUTGOING_SUFFIX: Final = ".tmp"
 ARRIVED_SUFFIX: Final = ".snap.db"
+# Fills a file and returns its size, with the `expect` callback of `write_snapshot`.
+_Write = Callable[[BinaryIO, Callable[[int], None]], int]
 
 
 class Saved:
@@ -131,12 +137,15 @@ class SnapshotStore(Protocol):
         CopyFailed or BackendCorrupt, the caller must close the view.
         """
 
+    def save_pages(self, view: View) -> Saved | None:
+        """Like `save`, but in `page_copy.FORMAT`. Return None if the caller should use `save`."""
+
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
         """Build a separate, durable backend from received snapshot data, on any thread.
 
         `edit` is called with the new backend, and its writes are committed before this method
         returns. Replaces any previously staged backend, and may destroy `body`. Raises
-        BoltCorrupt, StorageFailed and any error that `edit` raises.
+        BoltCorrupt, StorageError and any error that `edit` raises.
         """
 
     def move_in(self, staged: Backend) -> None:
@@ -200,7 +209,7 @@ class SnapshotFiles:
         """Save the view as a bbolt file, or as a stream if disk space is low."""
         try:
             disk_space = DiskSpace(self._directory)
-            saved = self._write(view, disk_space)
+            saved = self._write(partial(write_snapshot, view), disk_space)
         except OSError as error:
             raise CopyFailed(self._directory, error.strerror or str(error)) from error
         if saved is None:
@@ -209,7 +218,18 @@ class SnapshotFiles:
         view.close()
         return saved
 
-    def _write(self, view: View, disk_space: DiskSpace) -> Saved | None:
+    def save_pages(self, view: View) -> Saved | None:
+        """Copy the view's pages to a file, if that is faster than `save` and the disk has room."""
+        assert isinstance(view, LmdbView), view
+        saved = None
+        if should_copy_pages(self._backend.space):
+            with suppress(CopyFailed, OSError):  # `save` reports an error that affects it too.
+                saved = self._write(partial(write_pages, view), DiskSpace(self._directory))
+        if saved is not None:
+            view.close()
+        return saved
+
+    def _write(self, write: _Write, disk_space: DiskSpace) -> Saved | None:
         """Write the snapshot file. Return None if too little free space would remain for the WAL.
 
         The file is not synced, because it is useless after a crash.
@@ -225,7 +245,7 @@ class SnapshotFiles:
             fd, path = mkstemp(_OUTGOING_SUFFIX, _OUTGOING_PREFIX, confirm(self._directory))
             try:
                 with open(fd, "wb") as file:
-                    return Saved(Path(path), write_snapshot(view, file, expect), disk_space)
+                    return Saved(Path(path), write(file, expect), disk_space)
             except BaseException:
                 _remove(path)
                 raise
@@ -235,10 +255,13 @@ class SnapshotFiles:
             return None
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
-        """Convert the bbolt file to a separate LMDB file and apply `edit` to it."""
+        """Turn the received file into a separate LMDB database, and apply `edit` to it."""
         path = os.path.join(self._directory, STAGED)
-        data_bytes = stage_snapshot(str(body), path, self._check_running)
-        staged = LmdbBackend(path, data_bytes=data_bytes)
+        if is_lmdb(str(body)):
+            staged = stage_pages(str(body), path, self._check_running)
+        else:
+            data_bytes = stage_snapshot(str(body), path, self._check_running)
+            staged = LmdbBackend(path, data_bytes=data_bytes)
         try:
             edit(staged)
             staged.commit()
@@ -305,6 +328,10 @@ class MemorySnapshots:
         rows = {name: list(view.scan(name, b"", None)) for name in BUCKETS}
         size = sum(len(key) + len(value) for part in rows.values() for key, value in part)
         return Saved(rows, size)
+
+    def save_pages(self, view: View) -> Saved | None:
+        """Return None, because this backend has no pages."""
+        return None
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
         """Load the snapshot's rows into a new store, which waits in `MemoryStore.staged`."""

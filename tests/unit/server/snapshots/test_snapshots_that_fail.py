@@ -198,3 +198,24 @@ def test_a_leader_whose_disk_gets_full_aborts_the_transfer(trio: Trio) -> None:
     trio.at_leader.is_short = trio.refuses = False
     trio.recovers()
     assert len(trio.at_leader.made) == 2
+
+
+@pytest.mark.parametrize("failure", ["transfer", "staging", "peer restarts"])
+def test_a_page_copy_is_tried_once(trio: Trio, failure: str) -> None:
+    copies: list[Any] = []
+
+    def save_pages(view: Any) -> Any:
+        copies.append(trio.at_leader.save(view))
+        return copies[-1]
+
+    trio.at_leader.save_pages = save_pages
+    trio.sender._network.accepts_pages = lambda _: not (copies and failure == "peer restarts")
+    trio.refuses = failure == "transfer"
+    trio.at_receiver.failure = StorageFailed("db.staged", "Input/output error")
+    trio.cluster.net.heal()
+    trio.cluster.run(10.0)
+    (copy,) = copies
+    assert sum(body is copy.body for _, body in trio.sent) == (failure != "peer restarts")
+    assert trio.at_leader.dropped[0] is copy.body
+    trio.refuses, trio.at_receiver.failure = False, None
+    trio.recovers()

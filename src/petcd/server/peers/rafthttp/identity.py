@@ -10,6 +10,7 @@
     X-Petcd-Timeline       must not conflict with the receiver's claim (`core.member.timeline`)
     X-Petcd-Directories    the rest of that claim, which petcd 0.3.0 ignores
     X-Petcd-Committed      the sender's commit index, in hexadecimal
+    X-Petcd-Pages          the format of the page copies that the sender can install (streams only)
 
 IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp package.
 """
@@ -29,6 +30,7 @@ from petcd.server.peers.rafthttp.errors import (
     RestoredDifferently,
     TimelineMismatch,
 )
+from petcd.storage.snapshots import page_copy
 from petcd.transport.http import Header
 from petcd.version import ETCD_VERSION
 
@@ -44,6 +46,7 @@ _RESTORED = b"x-petcd-restored"
 _TIMELINE = b"x-petcd-timeline"
 _DIRECTORIES = b"x-petcd-directories"
 _COMMITTED = b"x-petcd-committed"
+_PAGES = b"x-petcd-pages"
 _DEFAULT_VERSION = b"2.0.0"
 _VERSION = re.compile(rb"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 
@@ -92,6 +95,7 @@ class Identity(Frozen):
         ]
         if to is not None:
             headers.append((b"x-raft-to", format_id(to).encode()))
+            headers.append((_PAGES, page_copy.FORMAT))
         if self.peer_urls:
             headers.append((b"x-peerurls", ",".join(self.peer_urls).encode()))
         if self.restored_checksum is not None:
@@ -142,6 +146,11 @@ def claim_of(other: Headers) -> str:
     """Return the peer claim in a request or response, or ""."""
     parts = other.header(_TIMELINE) or b"", other.header(_DIRECTORIES) or b""
     return b" ".join(parts).decode("latin-1").rstrip()
+
+
+def has_same_page_format(other: Headers) -> bool:
+    """Return whether the sender of a stream request can install a copy of this member's pages."""
+    return other.header(_PAGES) == page_copy.FORMAT
 
 
 def names_other_cluster(headers: Headers, cluster_id: int) -> bool:

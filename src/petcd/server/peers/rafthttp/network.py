@@ -175,6 +175,11 @@ class PeerNetwork:
         """Return the peer with this ID, or None."""
         return self._peers.get(member_id)
 
+    def accepts_pages(self, member_id: int) -> bool:
+        """Return whether the peer's open streams have announced this member's page format."""
+        peer = self._peers.get(member_id)
+        return peer is not None and peer.streaming and peer.has_same_page_format
+
     def active_since_s(self, member_id: int) -> float | None:
         """Return the event loop time since which this member has had a working connection to the
         peer, or None if the peer is unknown or currently unreachable."""

@@ -47,6 +47,7 @@ from petcd.server.peers.rafthttp.identity import (
     REMOVED_ID,
     Caller,
     claim_of,
+    has_same_page_format,
     names_other_cluster,
     parse_member_id,
     sender_of,
@@ -277,6 +278,7 @@ class PortHandler:
             send_error(respond, 412, "to field mismatch", headers)
         else:
             respond.start(200, headers + timeline_headers(self._context.identity.timeline))
+            peer.has_same_page_format = has_same_page_format(request)
             peer.attach(kind, respond, claim_of(request))
 
     def _probing(self, request: HttpRequest, respond: HttpResponder) -> None:

@@ -11,6 +11,7 @@ from petcd.server.peers.rafthttp.stream_kind import MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S, StreamReader
 from petcd.server.peers.rafthttp.streams import MessageWriter, frame
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
+from petcd.storage.snapshots import page_copy
 from petcd.transport.http import Header
 from petcd.transport.http1.client import Unreachable
 
@@ -62,6 +63,7 @@ def test_the_dial_identifies_the_local_member_and_the_target(rig: Rig) -> None:
         b"x-min-cluster-version": b"3.0.0",
         b"x-etcd-cluster-id": f"{CLUSTER_ID:x}".encode(),
         b"x-raft-to": b"b2",
+        b"x-petcd-pages": page_copy.FORMAT,
         b"x-peerurls": b"http://here:2380",
     }
 
