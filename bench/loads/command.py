@@ -3,12 +3,12 @@
 import argparse
 import asyncio
 import os
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+import time
+from collections.abc import Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
-from statistics import mean, median
 
+from bench.loads.estimates import ROUNDS_MIN, STABLE_ERROR, needs_round
 from bench.loads.releases import COMMITS, LAST_RELEASE
 from bench.loads.setups import (
     KEYS,
@@ -17,12 +17,28 @@ from bench.loads.setups import (
     QUICK_KEYS,
     SETUPS,
     SOURCE,
-    Figures,
+    Target,
     running_target,
 )
-from bench.loads.tables import Rows, heading, row, write_pages
+from bench.loads.tables import Rounds, Rows, heading, main_ratios, row, write_pages
 from testkit.go_programs import GoUnavailable, build_go_program
 from testkit.servers import ROOT, ServerFailed, compiled, real_version
+
+# With this limit for each load of each setup, a complete run takes under 40 minutes.
+TIME_LIMIT_S = 40
+
+
+def _add_round_options(parser: argparse.ArgumentParser) -> None:
+    rounds = parser.add_mutually_exclusive_group()
+    rounds.add_argument("--repeat", type=int, metavar="N", help="run exactly N rounds of each load")
+    rounds.add_argument(
+        "--time-limit",
+        type=int,
+        default=TIME_LIMIT_S,
+        metavar="SECONDS",
+        help=f"how long to repeat a load whose ratio is not within {STABLE_ERROR:.0%}%; at least "
+        f"{ROUNDS_MIN} rounds run (default: {TIME_LIMIT_S})",
+    )
 
 
 def options(arguments: list[str]) -> argparse.Namespace:
@@ -35,7 +51,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument("names", nargs="*", metavar="LOAD", help="run only these loads")
     parser.add_argument("--setup", choices=SETUPS, help="run only this setup")
-    parser.add_argument("--repeat", type=int, default=3, metavar="N", help="rounds (default: 3)")
+    _add_round_options(parser)
     parser.add_argument("--quick", action="store_true", help="run one short round on few keys")
     parser.add_argument(
         "--etcd",
@@ -62,7 +78,9 @@ def options(arguments: list[str]) -> argparse.Namespace:
     for name in chosen.names:
         if name not in LOADS:
             parser.error(f"no load {name!r}; --help lists the loads")
-    if chosen.repeat < 1:
+    if chosen.time_limit < 1:
+        parser.error("--time-limit must be at least 1")
+    if chosen.repeat is not None and chosen.repeat < 1:
         parser.error("--repeat must be at least 1")
     if chosen.readme and (chosen.names or chosen.setup or chosen.quick or chosen.etcd):
         parser.error("--readme needs a complete run against the default etcd")
@@ -88,42 +106,49 @@ def other_kinds(setup: str, chosen: argparse.Namespace) -> list[str]:
     return [*["etcd"] * (not chosen.together), *[PLAIN] * has_plain, *chosen.releases]
 
 
-def _turns(kinds: list[str], rounds: int, *, together: bool) -> Iterator[list[str]]:
-    """Yield the servers that run at the same time. Another server goes first in each round."""
-    for number in range(rounds):
-        first = number % len(kinds)
-        order = kinds[first:] + kinds[:first]
-        yield from [order] if together else [[kind] for kind in order]
+async def run_load(
+    name: str, targets: list[Target], count: int | None, chosen: argparse.Namespace
+) -> list[Rounds]:
+    """Run `count` rounds, or as many as the ratio needs. The servers take turns to go first."""
+    servers: dict[Target, Rounds] = {target: [] for target in targets}
+    duration_s, started_s = 0.2 if chosen.quick else 2.0, time.monotonic()
+    while True:
+        for turn in [targets] if chosen.together else [[target] for target in targets]:
+            start = asyncio.Barrier(len(turn))
+            running = (target.run(LOADS[name], duration_s, start) for target in turn)
+            for target, figures in zip(turn, await asyncio.gather(*running), strict=True):
+                servers[target].append(figures)
+        targets = targets[1:] + targets[:1]
+        ratios, elapsed_s = main_ratios(name, [*servers.values()]), time.monotonic() - started_s
+        goes_on = (
+            len(ratios) < count if count else needs_round(ratios, elapsed_s, chosen.time_limit)
+        )
+        if not goes_on:
+            return [*servers.values()]
 
 
 async def run_setup(setup: str, chosen: argparse.Namespace, say: Callable[[str], None]) -> Rows:
-    """Run the loads against all servers, and return the averages."""
+    """Run the loads against all servers, and return the figures of every round."""
     program = build_go_program(SOURCE)
-    keys, rounds, duration_s = (QUICK_KEYS, 1, 0.2) if chosen.quick else (KEYS, chosen.repeat, 2.0)
+    keys, count = (QUICK_KEYS, 1) if chosen.quick else (KEYS, chosen.repeat)
     rows: Rows = {}
     delays = SETUPS[setup]
-    # Two builds' medians could come from different rounds, and so from different noise.
-    average: Callable[[Iterable[float]], float] = mean if chosen.together else median
     default = [name for name, load in LOADS.items() if delays.round_trip_s or not load.pause_s]
     kinds = ["petcd", *other_kinds(setup, chosen)]
     # Of two equal clusters that run together, the one that started first is measurably slower.
     start_orders = [kinds[::-1], kinds] if chosen.together else [kinds]
-    runs: defaultdict[tuple[str, str], list[Figures]] = defaultdict(list)
     for start_order in start_orders:
         async with AsyncExitStack() as stack:
             targets = {
                 kind: await stack.enter_async_context(running_target(kind, delays, program, keys))
                 for kind in start_order
             }
-            for name in chosen.names or default:
-                for turn in _turns(kinds, rounds, together=chosen.together):
-                    start = asyncio.Barrier(len(turn))
-                    running = (targets[kind].run(LOADS[name], duration_s, start) for kind in turn)
-                    for kind, figures in zip(turn, await asyncio.gather(*running), strict=True):
-                        runs[name, kind].append(figures)
+            for name in dict.fromkeys(chosen.names or default):
+                servers = rows.setdefault(name, [[] for _ in kinds])
+                wanted = len(servers[0]) or count  # Both start orders get equally many rounds.
+                added = await run_load(name, [targets[kind] for kind in kinds], wanted, chosen)
+                rows[name] = [old + new for old, new in zip(servers, added, strict=True)]
                 if start_order is kinds:
-                    columns = (zip(*runs[name, kind], strict=True) for kind in kinds)
-                    rows[name] = [Figures(*map(average, each)) for each in columns]
                     say(row(setup, name, rows[name]))
     return rows
 
@@ -143,6 +168,9 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
         say(f"failed: {error}")
         return 1
     if chosen.readme:
-        flags = f"--repeat {chosen.repeat}" + " --with-plain" * chosen.with_plain
+        flags = (
+            f"--repeat {chosen.repeat}" if chosen.repeat else f"--time-limit {chosen.time_limit}"
+        )
+        flags += " --with-plain" * chosen.with_plain
         write_pages(ROOT, titles, results, flags)
     return 0

@@ -34,6 +34,11 @@ def options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--quick", action="store_const", const=10_000, dest="keys", help="use 10,000 keys"
     )
+    parser.add_argument(
+        "--catch-up",
+        action="store_true",
+        help="only load the keys and add the second member, which gets a snapshot at any size",
+    )
     chosen = parser.parse_args(arguments)
     if chosen.keys < 1:
         parser.error("--keys must be at least 1")
@@ -66,7 +71,7 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
         say(f"{server}: {size.keys:,} keys with values of {size.value_bytes:,} bytes")
         trial = Trial(server, size, say)
         try:
-            await trial.run()
+            await trial.run(only_catch_up=chosen.catch_up)
         except (LoadFailed, ServerFailed, GrpcError, OSError, TimeoutError) as error:
             say(f"  failed: {str(error) or type(error).__name__}")
             code = 1

@@ -19,10 +19,13 @@ from bench.probe import LAST_ANSWERS_S
 from bench.scale.keys import write_keys
 from petcd.wire.kv import RangeRequest, RangeResponse
 from testkit.clusters import call
-from testkit.requests import MILLION_PREFIX, RANGE, prefix_end
+from testkit.requests import MILLION_PREFIX, PUT, RANGE, one_put, prefix_end
 from testkit.servers import PRECISE_POLL_S, Server, ServerFailed
 
 QUOTA_FLAG = f"--quota-backend-bytes={256 << 30}"
+# A leader that still has its whole log sends entries instead of a snapshot.
+SNAPSHOT_COUNT = 500
+SHORT_LOG_FLAGS = (f"--snapshot-count={SNAPSHOT_COUNT}", "--snapshot-catchup-entries=100")
 PHASE_TIMEOUT_S = 3600.0
 PROGRESS_INTERVAL_S = 10.0
 MEMORY_INTERVAL_S = 0.05
@@ -65,16 +68,21 @@ class Trial:
         self._size = size
         self._say = say
 
-    async def run(self) -> None:
-        """Run all phases, and remove the members' data afterwards."""
+    async def run(self, *, only_catch_up: bool = False) -> None:
+        """Run the phases, and remove the members' data afterwards."""
+        flags = (QUOTA_FLAG, *SHORT_LOG_FLAGS * only_catch_up)
         with contextlib.ExitStack() as members:
-            first, second = (Server(self._kind, QUOTA_FLAG, name=name) for name in ("m1", "m2"))
+            first, second = (Server(self._kind, *flags, name=name) for name in ("m1", "m2"))
             members.callback(first.close)
             members.callback(second.close)
             await first.start()
             await self._load(first)
-            await self._restart(first)
-            await self._compact(first)
+            if only_catch_up:
+                for _ in range(2 * SNAPSHOT_COUNT):
+                    await call(first, PUT, one_put(), PHASE_TIMEOUT_S)
+            else:
+                await self._restart(first)
+                await self._compact(first)
             await self._add_member(first, second)
 
     async def _load(self, server: Server) -> None:

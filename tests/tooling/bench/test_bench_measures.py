@@ -220,16 +220,20 @@ def test_updating_a_page_keeps_the_text_around_the_table(pages: Path) -> None:
 
 
 def test_the_readme_gets_three_loads_of_the_cluster_setups(pages: Path) -> None:
-    three = [Figures(rate, 0.09, 0.2, 1e-5) for rate in (3.0, 2.0, 1.0)]
+    three = [[Figures(rate, 0.09, 0.2, 1e-5)] * 3 for rate in (300.0, 200.0, 100.0)]
+    sizing = pages / "docs" / "operating" / "sizing.md"
+    sizing.parent.mkdir()
+    sizing.write_text("<!-- capacity:begin --><!-- capacity:end -->")
     rows = dict.fromkeys(("one-put", "puts", "gets", "swaps"), three)
-    results = {"production": rows, "regions": rows, "single": {"puts": three}}
+    results = {"production": rows, "regions": rows, "single": {"puts": three[::-1]}}
     others = {setup: ["etcd 3.7.4", "petcd 0.2.0"] for setup in results}
     loads.write_pages(pages, others, results, "--repeat 3")
     content = (pages / "README.md").read_text()
     assert "stale" not in content and "old" in content and "90 callers" not in content
-    assert "| Puts, 100 connections | 3/s (1.50x) | 3/s (1.50x) |\n" in content
+    assert "| Puts, 100 connections | 300/s (1.50x ±0.01) | 300/s (1.50x ±0.01) |\n" in content
     manual = (pages / "docs" / "reference" / "performance.md").read_text()
-    assert "One member" in manual and "| 3/s | 2/s | 1/s | 1.50x | 81 or 121 | 90.0 / " in manual
+    assert "One member" in manual and "300 puts or 300 gets" in sizing.read_text()
+    assert "| 300/s | 200/s | 100/s | 1.50x ±0.01 | 81 or 121 | 90.0 / " in manual
 
 
 @pytest.mark.parametrize(
