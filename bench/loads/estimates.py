@@ -1,7 +1,7 @@
 """Averages the rounds of a load, and formats the result with the digits that they support."""
 
 from collections.abc import Sequence
-from math import expm1, floor, inf, log, log10, sqrt
+from math import ceil, expm1, floor, inf, log, log10, sqrt
 from statistics import geometric_mean, mean, stdev
 from typing import NamedTuple
 
@@ -25,11 +25,12 @@ class Estimate(NamedTuple):
         return _rounded(self.value, self._decimals())
 
     def ratio_text(self) -> str:
-        """Format the value as a ratio, with its error."""
+        """Format the value as a ratio, with its error rounded up."""
         if self.error == inf:
             return f"{self.text()}x"
         decimals = self._decimals()
-        return f"{self.text()}x ±{_rounded(max(self.error, 10.0**-decimals), decimals)}"
+        error = max(1, ceil(self.error * 10.0**decimals)) / 10.0**decimals
+        return f"{self.text()}x ±{_rounded(error, decimals)}"
 
     def _decimals(self) -> int:
         first = -floor(log10(self.value or 1))
