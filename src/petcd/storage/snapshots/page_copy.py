@@ -32,6 +32,10 @@ from petcd.storage.snapshots.file import LOCAL_KEYS, META
 
 FORMAT: Final = f"lmdb-2-{sys.byteorder}-{sys.maxsize.bit_length() + 1}-{mmap.PAGESIZE}".encode()
 """Members exchange pages only if this value is equal. The 2 is the format of `lmdb.tables`."""
+PREAMBLE: Final = FORMAT + b"\n"
+"""The first bytes of a request that carries a copy. A peer may have been replaced since it has
+announced its format, and etcd would install any file. etcd, petcd 0.5.0 and members with another
+format read these bytes as an excessive message length, and reject the request."""
 # Converting less data takes under a second, and gives the receiver full pages.
 DATA_BYTES_MIN: Final = 16 << 20
 # A copy omits free pages but keeps sparse ones, which take network time and the receiver's space.

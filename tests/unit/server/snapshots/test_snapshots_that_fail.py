@@ -200,7 +200,7 @@ def test_a_leader_whose_disk_gets_full_aborts_the_transfer(trio: Trio) -> None:
     assert len(trio.at_leader.made) == 2
 
 
-@pytest.mark.parametrize("failure", ["transfer", "staging", "peer restarts"])
+@pytest.mark.parametrize("failure", ["transfer", "staging"])
 def test_a_page_copy_is_tried_once(trio: Trio, failure: str) -> None:
     copies: list[Any] = []
 
@@ -209,13 +209,13 @@ def test_a_page_copy_is_tried_once(trio: Trio, failure: str) -> None:
         return copies[-1]
 
     trio.at_leader.save_pages = save_pages
-    trio.sender._network.accepts_pages = lambda _: not (copies and failure == "peer restarts")
+    trio.sender._network.accepts_pages = lambda _: True
     trio.refuses = failure == "transfer"
     trio.at_receiver.failure = StorageFailed("db.staged", "Input/output error")
     trio.cluster.net.heal()
     trio.cluster.run(10.0)
     (copy,) = copies
-    assert sum(body is copy.body for _, body in trio.sent) == (failure != "peer restarts")
+    assert sum(body is copy.body for _, body in trio.sent) == 1
     assert trio.at_leader.dropped[0] is copy.body
     trio.refuses, trio.at_receiver.failure = False, None
     trio.recovers()

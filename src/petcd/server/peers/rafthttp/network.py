@@ -135,6 +135,9 @@ class PeerNetwork:
         remote = self._remotes.pop(member_id, None)
         if remote is not None:
             remote.stop()
+        if not self._peers:  # The timer stops while there are no peers.
+            self._timer.cancel()
+            self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._peers[member_id] = Peer(
             context=self.context,
             member_id=member_id,
@@ -193,10 +196,15 @@ class PeerNetwork:
 
     def check_links(self, done: Callable[[], None]) -> None:
         """Call `done` once every link's probe results are current, unless `stop` comes first."""
-        checks = [check for peer in self._peers.values() if (check := peer.prober.check())]
+
+        def finish(checked: object) -> None:
+            if not self._stopped:
+                done()
+
+        results = [peer.prober.check() for peer in self._peers.values()]
+        checks = [check for check in results if check is not None]
         if checks:
-            checked = asyncio.gather(*checks, return_exceptions=True)
-            checked.add_done_callback(lambda _: None if self._stopped else done())
+            asyncio.gather(*checks, return_exceptions=True).add_done_callback(finish)
         else:
             done()
 
@@ -247,7 +255,8 @@ class PeerNetwork:
         await self.client.close()
 
     def _tick(self) -> None:
-        self._timer = self._loop.call_later(self._tick_s, self._tick)
+        if self._peers:
+            self._timer = self._loop.call_later(self._tick_s, self._tick)
         now = self._loop.time()
         for peer in list(self._peers.values()):
             peer.tick(now)

@@ -3,13 +3,15 @@
 A drift of more than one second is logged as a warning, because the leader's clock decides when
 leases expire.
 
-Open streams and heartbeats survive a wrong MTU, a new firewall rule or a bad certificate. A large
-request on a new connection shows these faults in advance, but costs forty times as many bytes as a
-probe. It is therefore sent:
+Open streams and heartbeats survive a new firewall rule or a bad certificate. A small request on a
+new connection therefore follows every second probe. etcd opens a connection for every probe, but
+checks the result only every 30 seconds.
+
+Only a large request shows a wrong MTU. It costs forty times as many bytes as a probe, and is sent:
 
     after every probe       while the link is new, slow or faulty
     after the next probe    when a stream has reconnected, as it does after a large entry stalls
-    at once                 when doctor asks about a link that was quick (`Prober.check`)
+    immediately             when the small request fails, or doctor asks (`Prober.check`)
     every five minutes      otherwise
 
 Doctor therefore never gets a result that is older than one probe interval and the probe itself.
@@ -44,6 +46,7 @@ LARGE_BYTES = 9_200
 """More than a jumbo frame."""
 ROUND_TRIPS_MAX = 10
 """The round trips that a large request may take, with the TCP and TLS handshakes."""
+PROBES_PER_SMALL = 2
 PROBES_PER_LARGE = 75
 QUICK_S = 0.2
 """A link is quick if its last large request has succeeded within this time."""
@@ -119,13 +122,15 @@ class Prober:
             await self.run_round()
 
     async def run_round(self) -> None:
-        """Send one probe, and a large request if one is due."""
+        """Send one probe, and a request on a new connection if one is due."""
         self._probes_left -= 1
         if not await self.probe():
             self._is_quick = False
         elif not self._is_quick or self._probes_left <= 0:
             self._probes_left = PROBES_PER_LARGE
             await self.probe_new_connection()
+        elif self._probes_left % PROBES_PER_SMALL == 0 and await self._post(0) is not None:
+            await self._check_quickly()  # The open connection would expire during a longer test.
 
     async def probe(self) -> bool:
         """Send one probe, record the result, and return whether the peer has responded."""
@@ -145,13 +150,7 @@ class Prober:
                     error=self.error,
                 )
             self._latest_s.clear()  # A broken link is not a slow one.
-            self._context.log.warn(
-                "prober detected unhealthy status",
-                remote_peer_id=self._peer_id,
-                url=url,
-                rtt=f"{self.round_trip_s:.6f}s",
-                error=str(error),
-            )
+            self._log_error(url)
             return False
         self._record(response.duration_s, their_unix_s)
         return True
@@ -202,6 +201,17 @@ class Prober:
         self.has_tls_error, self.error = isinstance(error, TlsFailed), str(error or "")
         self._report(_DROPS, isinstance(error, Unreachable) and not small, error=self.error)
         self._report(_REJECTS, bool(error and small and not self.has_tls_error), error=self.error)
+        if self.has_tls_error:
+            self._log_error(self._picker.pick())
+
+    def _log_error(self, url: str) -> None:
+        self._context.log.warn(
+            "prober detected unhealthy status",
+            remote_peer_id=self._peer_id,
+            url=url,
+            rtt=f"{self.round_trip_s:.6f}s",
+            error=self.error,
+        )
 
     async def _post(self, size_bytes: int) -> Exception | None:
         async def pieces() -> AsyncGenerator[bytes, None]:

@@ -27,6 +27,7 @@ from petcd.server.peers.rafthttp.http_errors import send_error
 from petcd.server.peers.rafthttp.incoming_file import IncomingFile
 from petcd.server.peers.rafthttp.messages import decode_message
 from petcd.server.peers.rafthttp.streams import MESSAGE_BYTES_MAX
+from petcd.storage.snapshots.page_copy import PREAMBLE
 from petcd.transport.http import Header, HttpResponder
 
 WAITING_BYTES_MAX = 4 << 20
@@ -99,7 +100,9 @@ class SnapshotSink:
 
     def _take_head(self) -> None:
         head = self._head
-        if len(head) < 8:
+        if head.startswith(PREAMBLE):
+            del head[: len(PREAMBLE)]
+        if len(head) < 8 or PREAMBLE.startswith(head):
             return
         length = int.from_bytes(head[:8], "big")
         if length > MESSAGE_BYTES_MAX:

@@ -9,6 +9,7 @@ from peer_fakes import Bench, response
 from petcd.server.peers.rafthttp.prober import LARGE_BYTES, PROBES_PER_LARGE, Prober
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http1.client import Unreachable
+from petcd.transport.http1.connection import TlsFailed
 
 HEALTHY = response(200, b'{"OK":true,"Now":"2023-11-14T22:13:20Z"}')
 
@@ -19,6 +20,7 @@ class Link(Bench):
     def __init__(self) -> None:
         super().__init__()
         self.large, self.took_s, self.hangs_from = 0, 0.0, float("inf")
+        self.failure: Exception | None = None
         self.client.answer, self.client.post = lambda *_: HEALTHY, self.post
         self.prober = Prober(self.context, 0xB2, UrlPicker(["http://one:2380"]), lambda: 1.7e9)
         self.prober.stop()  # The tests run the rounds.
@@ -26,6 +28,8 @@ class Link(Bench):
     async def post(self, url, target, headers, length, *rest) -> None:
         self.large += length == LARGE_BYTES
         self.clock.pass_by(self.took_s)
+        if self.failure:
+            raise self.failure
         if length >= self.hangs_from:
             await asyncio.Event().wait()
 
@@ -55,6 +59,22 @@ def test_large_requests_are_rare_unless_the_link_is_suspect_or_slow() -> None:
         link.client.answer, link.took_s = lambda *_: HEALTHY, 0.5
         assert await link.large_requests_in(3) == 3
         assert link.prober.check() is None
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("rounds_before", [0, 1])
+@pytest.mark.parametrize(
+    ("kind", "text"),
+    [(ConnectionRefusedError, "cannot open a new connection"), (TlsFailed, "unhealthy status")],
+)
+def test_failing_connections_are_logged_within_two_rounds(kind, text, rounds_before) -> None:
+    async def scenario(link: Link) -> None:
+        assert await link.large_requests_in(rounds_before) == 0
+        link.failure = kind("the reason")
+        await link.large_requests_in(2)
+        assert link.log.has(text) and link.prober.error == "the reason"
+        assert link.prober.has_tls_error == (kind is TlsFailed)
 
     run(scenario)
 

@@ -25,6 +25,7 @@ from petcd.server.peers.rafthttp.port_handler import (
 )
 from petcd.server.peers.rafthttp.snapshot_sink import SnapshotSink
 from petcd.server.peers.rafthttp.streams import MESSAGE_BYTES_MAX, frame
+from petcd.storage.snapshots.page_copy import PREAMBLE
 from petcd.transport.http import HttpRequest
 
 
@@ -225,12 +226,13 @@ async def until(true: Callable[[], bool]) -> None:
 
 
 @pytest.mark.parametrize("size", [1, 7, 1 << 20])
-def test_a_snapshot_is_saved_however_it_comes(rig: Rig, size: int) -> None:
+@pytest.mark.parametrize("preamble", [b"", PREAMBLE], ids=["bbolt", "pages"])
+def test_a_snapshot_is_saved_however_it_comes(rig: Rig, size: int, preamble: bytes) -> None:
     content = bytes(range(256))
 
     async def scenario() -> None:
         sink, respond = rig.open()
-        body = snapshot() + content
+        body = preamble + snapshot() + content
         for start in range(0, len(body), size):
             sink.write(body[start : start + size])
         sink.end()
