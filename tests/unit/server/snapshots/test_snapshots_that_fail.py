@@ -219,3 +219,14 @@ def test_a_page_copy_is_tried_once(trio: Trio, failure: str) -> None:
     assert trio.at_leader.dropped[0] is copy.body
     trio.refuses, trio.at_receiver.failure = False, None
     trio.recovers()
+
+
+@pytest.mark.parametrize("is_announced", [True, False])
+def test_the_sender_waits_briefly_for_the_page_format(trio: Trio, is_announced: bool) -> None:
+    views: list[Any] = []
+    unknown = iter([None] * 10)
+    trio.at_leader.save_pages = views.append
+    trio.sender._network.accepts_pages = lambda _: next(unknown, is_announced or None)
+    trio.cluster.net.heal()
+    trio.recovers()
+    assert len(views) == is_announced

@@ -178,10 +178,10 @@ class PeerNetwork:
         """Return the peer with this ID, or None."""
         return self._peers.get(member_id)
 
-    def accepts_pages(self, member_id: int) -> bool:
-        """Return whether the peer's open streams have announced this member's page format."""
+    def accepts_pages(self, member_id: int) -> bool | None:
+        """Return whether the peer's last stream request, if any, had this member's page format."""
         peer = self._peers.get(member_id)
-        return peer is not None and peer.streaming and peer.has_same_page_format
+        return False if peer is None else peer.has_same_page_format
 
     def active_since_s(self, member_id: int) -> float | None:
         """Return the event loop time since which this member has had a working connection to the

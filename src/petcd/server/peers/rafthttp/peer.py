@@ -47,7 +47,7 @@ class Peer:
         self.member_id = member_id
         self._context = context
         self._was_streaming_at_refusal = False
-        self.has_same_page_format = False  # according to the latest stream request
+        self.has_same_page_format: bool | None = None  # according to the latest stream request
         self.last_stop = ""
         """See `PeerFacts.last_stop`."""
         self.counters = context.counters.of(member_id)

@@ -76,6 +76,15 @@ def test_messages_arrive_in_order_by_the_stream_of_their_kind(tmp_path: Path) ->
     run(tmp_path, scenario)
 
 
+def test_a_member_that_was_alone_sends_link_heartbeats(tmp_path: Path) -> None:
+    async def scenario(a: Endpoint, b: Endpoint) -> None:
+        await asyncio.sleep(1.0)  # The timer stops at its first run.
+        await connect(a, b)
+        await async_wait_until(lambda: a.network.counters.of(B).sent_bytes, timeout_s=30)
+
+    run(tmp_path, scenario)
+
+
 def test_without_streams_messages_go_as_single_requests(tmp_path: Path) -> None:
     async def scenario(a: Endpoint, b: Endpoint) -> None:
         a.knows(b)
