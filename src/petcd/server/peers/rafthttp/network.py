@@ -196,16 +196,16 @@ class PeerNetwork:
 
     def check_links(self, done: Callable[[], None]) -> None:
         """Call `done` once every link's probe results are current, unless `stop` comes first."""
-
-        def finish(checked: object) -> None:
-            if not self._stopped:
-                done()
-
         results = [peer.prober.check() for peer in self._peers.values()]
         checks = [check for check in results if check is not None]
         if checks:
-            asyncio.gather(*checks, return_exceptions=True).add_done_callback(finish)
+            checked = asyncio.gather(*checks, return_exceptions=True)
+            checked.add_done_callback(lambda _: self._unless_stopped(done))
         else:
+            done()
+
+    def _unless_stopped(self, done: Callable[[], None]) -> None:
+        if not self._stopped:
             done()
 
     def probe_error(self, member_id: int) -> tuple[str, bool]:
