@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S
+from petcd.api.tasks import callback_arguments
 from petcd.doctor.examination import observe
 from petcd.doctor.findings import SETUP, Options
 from petcd.doctor.pages import READYZ, facts_in_state, probe_in, state_target, timed_out
@@ -113,6 +114,7 @@ class OpenPages:
         return report
 
     async def _survey(self) -> Survey:
+        await callback_arguments(self.own.refresh)
         config, facts = self._config, self.own.message()
         own = Surveyed(Member(name=config.name, clientURLs=[*config.advertise_client_urls]), facts)
 

@@ -198,3 +198,35 @@ def test_a_leader_whose_disk_gets_full_aborts_the_transfer(trio: Trio) -> None:
     trio.at_leader.is_short = trio.refuses = False
     trio.recovers()
     assert len(trio.at_leader.made) == 2
+
+
+@pytest.mark.parametrize("failure", ["transfer", "staging"])
+def test_a_page_copy_is_tried_once(trio: Trio, failure: str) -> None:
+    copies: list[Any] = []
+
+    def save_pages(view: Any) -> Any:
+        copies.append(trio.at_leader.save(view))
+        return copies[-1]
+
+    trio.at_leader.save_pages = save_pages
+    trio.sender._network.accepts_pages = lambda _: True
+    trio.refuses = failure == "transfer"
+    trio.at_receiver.failure = StorageFailed("db.staged", "Input/output error")
+    trio.cluster.net.heal()
+    trio.cluster.run(10.0)
+    (copy,) = copies
+    assert sum(body is copy.body for _, body in trio.sent) == 1
+    assert trio.at_leader.dropped[0] is copy.body
+    trio.refuses, trio.at_receiver.failure = False, None
+    trio.recovers()
+
+
+@pytest.mark.parametrize("is_announced", [True, False])
+def test_the_sender_waits_briefly_for_the_page_format(trio: Trio, is_announced: bool) -> None:
+    views: list[Any] = []
+    unknown = iter([None] * 10)
+    trio.at_leader.save_pages = views.append
+    trio.sender._network.accepts_pages = lambda _: next(unknown, is_announced or None)
+    trio.cluster.net.heal()
+    trio.recovers()
+    assert len(views) == is_announced
