@@ -392,7 +392,7 @@ def test_a_client_certificate_is_reported_until_it_is_renewed(tmp_path: Path) ->
         enable_auth(member)
         ask = command(member, "--user=root:secret")
         assert not has(ask(), code)
-        finding(lambda: connect(5) or ask(), code, details='"billing" from 127.0.0.1')
+        finding(lambda: connect(2) or ask(), code, details='"billing" from 127.0.0.1')
         assert "billing" not in json.dumps(finding(command(member, "--user=app:secret"), code))
         until(lambda: connect(365) or ask(), lambda report: not has(report, code))
 

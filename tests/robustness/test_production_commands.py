@@ -1,6 +1,6 @@
 """Each command of the operating pages and of the article, on the production setup.
 
-A new page or command runs without a change to this file. A command is left out only by name, if it
+A new page or command runs without a change to this file. A command is skipped only by name, if it
 sets up a server in another way or needs an etcd member. tests/conformance runs those commands.
 """
 
@@ -89,10 +89,19 @@ def follow_article(cluster: ProductionCluster, step: article.Step, saved: dict[s
         saved[step.names[0]] = found[1]
 
 
+def test_the_service_looks_as_in_the_article(cluster: ProductionCluster) -> None:
+    host = cluster.members["m1"]
+    assert "ETCD_" in host.run("grep -Ev '^#|^$' /etc/etcd/etcd.conf")
+    status = host.run("systemctl enable etcd; systemctl start etcd; systemctl status etcd")
+    assert "active (running)" in status and re.search(r"Main PID: \d+ \(etcd\)", status)
+    listeners = host.run("ss -lntup | grep etcd")  # The hosts have no netstat.
+    assert ":2379 " in listeners and ":2380 " in listeners
+
+
 def test_each_command_of_the_article_works(cluster: ProductionCluster) -> None:
     cluster.members["m1"].run("mkdir article; touch article/{Documentation,config,etcd,etcdctl}")
     saved = {
-        "endpoint": "127.0.0.1:2379",
+        "endpoint": "127.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379",
         "data_dir": f"{WORK}/m1.etcd",
         "restore_dir": "/root/restored",
         "peer_url": "https://10.0.0.3:2380",

@@ -216,6 +216,8 @@ OPTIONS = [
         code=4,
     ),
     Step("rm /o/k --with-value b", "\n"),
+    Step("rm --dir /o/k", "PrevNode.Value: c\n", before=("set /o/k c",)),
+    Step("rmdir /o/k", "PrevNode.Value: d\n", before=("set /o/k d",)),
     Step("rm --dir /o", before=("rmdir /o/d",)),
 ]
 

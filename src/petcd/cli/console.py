@@ -33,7 +33,7 @@ def run(session: Session) -> None:
         if console.user:
             session.console.error_line(
                 f"This URL has the permissions of the certificate of {escaped(console.user)}. "
-                "Keep it private, and paste it into the browser's address bar."
+                "Keep the URL secret, and paste it into a new private browser window."
             )
         elif console.common_name:
             session.warn("--listen-addr is not a loopback address, so users need their passwords")

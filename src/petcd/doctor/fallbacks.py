@@ -3,7 +3,7 @@
 Invariants:
 
 * A fallback may rename data or compact the history, but deletes no file and no key.
-* A fallback has a condition that only the operator can judge, such as that a disk is lost for good.
+* A fallback has a condition that only the operator can judge, such as that a disk is destroyed.
 * Only `recovery` replaces a member's data.
 * `interruptions` drops a fallback that would cost the quorum.
 """

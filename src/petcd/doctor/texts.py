@@ -158,7 +158,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "no_quorum": (
         "The cluster has no quorum: {responding} of {voters} voters can vote, and {needed} are "
         "needed. Writes and linearizable reads fail.",
-        "Bring the other members back with their data. Only if that data is lost for good, run "
+        "Bring the other members back with their data. Only if that data is permanently lost, run "
         "petcd recover on the member with the most recent log.",
     ),
     "quorum_lost": (
@@ -219,7 +219,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "backup_key_mismatch": (
         "Member {member} lacks a key with which its backup directory is encrypted.",
         "Give all members the same --backup-key-file, with the old key on the second line after a "
-        "rotation, and restart them. The member's log tells whether the member still writes files.",
+        "rotation, and restart them. The member's log shows whether the member still writes files.",
     ),
     "backup_not_restorable": (
         "The backup directory of {members} does not restore as a whole: {reason}.",

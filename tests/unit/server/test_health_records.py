@@ -13,8 +13,11 @@ from petcd.server.backup.verifier import is_inconclusive
 from petcd.server.health.client_certificates import IDLE_S_MAX, TRACKED_MAX, ClientCertificates
 from petcd.server.health.disks import Volumes, read_disks
 from petcd.server.health.unclean_starts import record_start, unclean_start_ages_s
+from petcd.tools.cluster_files.authority import Authority
+from petcd.tools.cluster_files.folder import ROLES
 
 DAY_S = 86_400
+INIT_CA = Authority.make(ROLES[0].title, datetime.now(UTC)).identity.name
 
 
 class Clients(ClientCertificates):
@@ -22,11 +25,14 @@ class Clients(ClientCertificates):
         super().__init__(lambda: self.time_s)
         self.time_s = 0.0
 
-    def connect(self, days: float, host: str = "a") -> object:
+    def connect(
+        self, days: float, host: str = "a", *, issuer: str = INIT_CA, first_day: float = 0
+    ) -> object:
         certificate = SimpleNamespace(
             identity=SimpleNamespace(common_name="app"),
-            not_before=datetime.fromtimestamp(0, UTC),
-            not_after=datetime.fromtimestamp(days * DAY_S, UTC),
+            issuer=issuer.encode(),
+            not_before=datetime.fromtimestamp(first_day * DAY_S, UTC),
+            not_after=datetime.fromtimestamp((first_day + days) * DAY_S, UTC),
         )
         self.time_s += 1
         self.opened(connection := object(), f"{host}:1", certificate)
@@ -60,10 +66,42 @@ def test_a_renewal_counts_only_for_its_host_and_for_closed_connections() -> None
 
 def test_a_short_lived_certificate_is_reported_only_if_its_renewal_is_overdue() -> None:
     clients = Clients()
-    clients.connect(1)
+    clients.connect(1, issuer="other")
     clients.time_s = 0.8 * DAY_S
     assert not clients.hosts()
-    clients.connect(1)
+    clients.connect(1, issuer="other")
+    assert clients.hosts() == ["a"]
+
+
+@pytest.mark.parametrize("days", [1, 2, 29])
+def test_a_new_certificate_of_petcd_init_is_reported_whatever_its_lifetime(days: int) -> None:
+    clients = Clients()
+    clients.closed(clients.connect(days))
+    clients.connect(days, first_day=0.001)
+    assert clients.hosts() == ["a"]
+
+
+@pytest.mark.parametrize(("days", "due_day"), [(3, 1), (7, 5), (30, 22.5), (48, 36), (365, 335)])
+def test_another_ca_gets_time_to_renew_its_certificate(days: int, due_day: float) -> None:
+    clients = Clients()
+    clients.connect(days, issuer="other")
+    clients.time_s = due_day * DAY_S - 1
+    assert not clients.hosts()
+    clients.time_s += 2
+    assert clients.hosts() == ["a"]
+
+
+@pytest.mark.parametrize("from_init", [True, False])
+def test_regular_renewals_are_reported_only_when_they_stop(from_init: bool) -> None:
+    clients, issuer = Clients(), INIT_CA if from_init else "other"
+    connection = clients.connect(3, issuer=issuer)
+    clients.time_s = 2 * DAY_S
+    for day in 2, 4:
+        clients.closed(connection)
+        connection = clients.connect(3, issuer=issuer, first_day=day)
+        clients.time_s += 2 * DAY_S
+        assert not clients.hosts()
+    clients.time_s += DAY_S / 2
     assert clients.hosts() == ["a"]
 
 
@@ -108,7 +146,7 @@ def test_short_lived_certificates_do_not_displace_one_that_is_due() -> None:
     clients = Clients()
     clients.connect(5)
     for number in range(3 * TRACKED_MAX):
-        clients.connect(1, str(number))
+        clients.connect(1, str(number), issuer="other")
     assert clients.hosts() == ["a"]
 
 

@@ -10,6 +10,9 @@ someone logs in on the page. These checks keep those permissions with the user w
 * The command starts no browser, because other users can read a process's arguments. A click on the
   URL can expose the key in that way, so on Linux other users are rejected even with the key.
 
+A service worker from an earlier server on the same port can replace the page without a request to
+this server, so no check here can stop it. A new private browser window has no service workers.
+
 On any other address, the key crosses the network unencrypted. Requests are then marked as
 forwarded, so that the members take the user only from a login.
 """

@@ -4,10 +4,14 @@ A certificate is in use while it has a connection, and for `IDLE_S_MAX` afterwar
 has since connected with a later certificate of the same name. A connection outlasts the expiry of
 its certificate, so such an application fails only when it has to reconnect.
 
+Automatic renewal usually replaces a certificate when a third of its lifetime is left, so a
+certificate is due in its last quarter. It is due earlier if an operator may have to renew it.
+
 Invariant: the `TRACKED_MAX` most urgent certificates are kept. The table may grow to twice that
 size before it is sorted, so that a new connection rarely costs a sort.
 """
 
+import math
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
@@ -21,6 +25,8 @@ if TYPE_CHECKING:
 IDLE_S_MAX = 3600.0
 TRACKED_MAX = 256
 SHORT_LIFETIME_S = 25 * 3600
+MANUAL_NOTICE_S_MIN = 2 * 86_400
+_INIT_ISSUER = b"petcd client CA "
 _NAME_CHARACTERS_MAX = 64
 
 
@@ -32,10 +38,32 @@ class _Key(NamedTuple):
 
 @dataclass(slots=True)
 class _Use:
-    is_renewed_automatically: bool = False
+    expiry_s: int
+    lifetime_s: float
+    is_from_init: bool
+    is_regular_renewal: bool = False
     connections: set[Hashable] = field(default_factory=set)
     opened_s: float = 0.0
     closed_s: float = 0.0
+
+    def is_due(self, now_s: float) -> bool:
+        """Return whether the certificate should have been renewed by now."""
+        left_s, quarter_s = self.expiry_s - now_s, self.lifetime_s / 4
+        if left_s >= CERTIFICATE_WARNING_S:
+            return False
+        if self.is_from_init and not self.is_regular_renewal:
+            return True
+        if self.lifetime_s <= SHORT_LIFETIME_S:
+            # Connections routinely outlast such a certificate, so only the last handshake counts.
+            return self.expiry_s - self.opened_s < quarter_s
+        if self.is_regular_renewal:
+            return left_s < quarter_s
+        return left_s < max(quarter_s, MANUAL_NOTICE_S_MIN)
+
+    def follows(self, earlier: "_Use") -> bool:
+        """Return whether this certificate looks like the scheduled renewal of `earlier`."""
+        has_same_lifetime = math.isclose(self.lifetime_s, earlier.lifetime_s, rel_tol=0.1)
+        return has_same_lifetime and self.expiry_s - earlier.expiry_s > self.lifetime_s / 10
 
 
 class ClientCertificates:
@@ -50,8 +78,9 @@ class ClientCertificates:
         """Record a connection with a verified certificate."""
         name = certificate.identity.common_name[:_NAME_CHARACTERS_MAX]
         key = _Key(int(certificate.not_after.timestamp()), name, address.rpartition(":")[0])
-        use = self._uses.setdefault(key, _Use())
-        use.is_renewed_automatically = _is_renewed_automatically(certificate, self._now_s())
+        lifetime_s = (certificate.not_after - certificate.not_before).total_seconds()
+        is_from_init = _INIT_ISSUER in certificate.issuer
+        use = self._uses.setdefault(key, _Use(key.expiry_s, lifetime_s, is_from_init))
         use.connections.add(connection)
         use.opened_s = self._now_s()
         self._by_connection[connection] = use
@@ -70,14 +99,13 @@ class ClientCertificates:
         return [
             ClientCertificate(name=key.name, source=key.host, unix_s=key.expiry_s)
             for key, use in self._uses.items()
-            if key.expiry_s - self._now_s() < CERTIFICATE_WARNING_S
-            if not use.is_renewed_automatically
+            if use.is_due(self._now_s())
         ]
 
     def _trim(self) -> None:
         self._forget_unused()
-        uses = self._uses
-        by_urgency = sorted(uses, key=lambda key: (uses[key].is_renewed_automatically, key))
+        uses, now_s = self._uses, self._now_s()
+        by_urgency = sorted(uses, key=lambda key: (not uses[key].is_due(now_s), key))
         for key in by_urgency[TRACKED_MAX:]:
             del uses[key]
 
@@ -85,13 +113,8 @@ class ClientCertificates:
         now_s = self._now_s()
         latest = {(key.name, key.host): self._uses[key] for key in sorted(self._uses)}
         for key, use in list(self._uses.items()):
-            is_renewed = latest[key.name, key.host].opened_s > use.opened_s
+            successor = latest[key.name, key.host]
+            successor.is_regular_renewal |= successor.follows(use)
+            is_renewed = successor.opened_s > use.opened_s
             if not use.connections and (is_renewed or abs(now_s - use.closed_s) > IDLE_S_MAX):
                 del self._uses[key]
-
-
-def _is_renewed_automatically(certificate: "Certificate", now_s: float) -> bool:
-    """A short-lived certificate is overdue only if a client presents it in its last quarter."""
-    lifetime_s = (certificate.not_after - certificate.not_before).total_seconds()
-    left_s = certificate.not_after.timestamp() - now_s
-    return lifetime_s <= SHORT_LIFETIME_S and left_s > lifetime_s / 4
