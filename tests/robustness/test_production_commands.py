@@ -318,9 +318,11 @@ REPLACEMENTS = {
         "10.0.0.8": "10.0.0.1",
     },
 }
+# backup.md is last, because its snapshot restore leaves two unrelated timelines in the backup.
+ORDER = sorted(STEPS | PAGES, key=lambda name: name == "backup.md")
 
 
-@pytest.mark.parametrize("name", [name for name in STEPS | PAGES if examples(PAGES[name])])
+@pytest.mark.parametrize("name", [name for name in ORDER if examples(PAGES[name])])
 def test_each_command_of_a_page_works(cluster: ProductionCluster, name: str) -> None:
     page = ProductionPage(name, cluster, REPLACEMENTS.get(name, {}))
     with page.shell:
