@@ -112,6 +112,8 @@ class Facts(Protocol):
 
     def check_write(self, verdict: Verdict) -> None: ...
 
+    def refresh(self, done: Callable[[], None]) -> None: ...
+
     def shown_to(
         self, *, is_trusted: bool, is_root: bool, addresses: Sequence[str]
     ) -> MemberFacts: ...
@@ -548,8 +550,8 @@ def _send_facts(facts: Facts, request: HttpRequest, query: Query, respond: Respo
         facts.relay(int(peer, 16), partial(_send_encoded, respond))
     else:
         addresses = query["facts"][0].split(",")
-        shown = facts.shown_to(is_trusted=bool(user), is_root=user == "root", addresses=addresses)
-        _send_encoded(respond, 200, shown.encode())
+        shown = partial(facts.shown_to, is_trusted=bool(user), is_root=user == "root")
+        facts.refresh(lambda: _send_encoded(respond, 200, shown(addresses=addresses).encode()))
 
 
 def _send_encoded(respond: Responder, status: int, body: bytes) -> None:

@@ -135,6 +135,9 @@ class PeerNetwork:
         remote = self._remotes.pop(member_id, None)
         if remote is not None:
             remote.stop()
+        if not self._peers:  # The timer stops while there are no peers.
+            self._timer.cancel()
+            self._timer = self._loop.call_later(self._tick_s, self._tick)
         self._peers[member_id] = Peer(
             context=self.context,
             member_id=member_id,
@@ -175,6 +178,11 @@ class PeerNetwork:
         """Return the peer with this ID, or None."""
         return self._peers.get(member_id)
 
+    def accepts_pages(self, member_id: int) -> bool | None:
+        """Return whether the peer's last stream request, if any, had this member's page format."""
+        peer = self._peers.get(member_id)
+        return False if peer is None else peer.has_same_page_format
+
     def active_since_s(self, member_id: int) -> float | None:
         """Return the event loop time since which this member has had a working connection to the
         peer, or None if the peer is unknown or currently unreachable."""
@@ -185,6 +193,20 @@ class PeerNetwork:
         """Return the recent round-trip time to each peer that has responded to two probes."""
         times = {peer_id: peer.prober.recent_round_trip_s for peer_id, peer in self._peers.items()}
         return {peer_id: time_s for peer_id, time_s in times.items() if time_s}
+
+    def check_links(self, done: Callable[[], None]) -> None:
+        """Call `done` once every link's probe results are current, unless `stop` comes first."""
+        results = [peer.prober.check() for peer in self._peers.values()]
+        checks = [check for check in results if check is not None]
+        if checks:
+            checked = asyncio.gather(*checks, return_exceptions=True)
+            checked.add_done_callback(lambda _: self._unless_stopped(done))
+        else:
+            done()
+
+    def _unless_stopped(self, done: Callable[[], None]) -> None:
+        if not self._stopped:
+            done()
 
     def probe_error(self, member_id: int) -> tuple[str, bool]:
         """Return why the peer's last probe has failed, or "", and whether the cause is TLS."""
@@ -233,7 +255,8 @@ class PeerNetwork:
         await self.client.close()
 
     def _tick(self) -> None:
-        self._timer = self._loop.call_later(self._tick_s, self._tick)
+        if self._peers:
+            self._timer = self._loop.call_later(self._tick_s, self._tick)
         now = self._loop.time()
         for peer in list(self._peers.values()):
             peer.tick(now)
