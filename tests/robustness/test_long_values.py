@@ -16,7 +16,8 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the limit is se
 
 VALUES = 150
 VALUE_BYTES = 1_000_000
-MEMORY_BYTES = 136 << 20  # less than the values; the stack of each thread counts with 8 MiB
+MEMORY_BYTES = 112 << 20  # less than the values
+STACK_BYTES = 2 << 20  # The limit counts each thread's whole stack, and threads start on demand.
 WAIT_S = 60.0
 
 
@@ -45,7 +46,7 @@ async def watched(connection: Connection) -> list[bytes]:
 
 def test_memory_does_not_depend_on_the_length_of_values(monkeypatch: pytest.MonkeyPatch) -> None:
     command = Server.command
-    prlimit = ["prlimit", f"--data={MEMORY_BYTES}:{MEMORY_BYTES}"]
+    prlimit = ["prlimit", f"--data={MEMORY_BYTES}:{MEMORY_BYTES}", f"--stack={STACK_BYTES}"]
     monkeypatch.setattr(Server, "command", lambda server: [*prlimit, *command(server)])
 
     async def scenario() -> None:
