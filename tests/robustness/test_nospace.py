@@ -255,6 +255,22 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
         wait_until(lambda: len({each.dbSizeInUse for each in statuses()}) == 1, statuses)
 
 
+def test_writes_right_after_a_compaction_reuse_its_pages_on_a_full_disk(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        (member,) = _start(stack, tmp_path, 1, "disk with other files", False).members
+        site = Site(member, stack)
+        for _ in range(20):
+            site.client.put("/junk/state", "x" * 100_000)
+        revision = site.client.put("/junk/state", "").revision
+        site.client.compact(1, physical=True)  # commits the writes
+        release(member.folder / "data")
+        fill(member.folder / "data", 400_000)
+        site.client.compact(revision, physical=True)
+        puts = [petcd.Put(_name(n), "x" * 4100) for n in range(80)]
+        site.client.compact(site.client.transaction(then=puts).revision, physical=True)
+        assert member.process.poll() is None, member.log()
+
+
 @pytest.mark.parametrize("limit", ["file size limit", "disk quota"])
 def test_a_limit_that_the_disk_does_not_show_raises_the_alarm(tmp_path: Path, limit: str) -> None:
     """The limit holds the quota in pages and the WAL, but not the pages of a full quota of data."""

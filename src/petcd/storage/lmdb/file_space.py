@@ -94,6 +94,11 @@ class FileSpace:
         self.limit_bytes = NO_LIMIT
         self._quota_bytes = self._tried_live_bytes = 0
 
+    @property
+    def is_disk_short(self) -> bool:
+        """Whether a large commit may depend on the free pages inside the file."""
+        return min(self.disk.free_bytes, self.limit_bytes - self.file_bytes) < RESERVE_BYTES_MAX
+
     def note_new_file(self) -> None:
         """Call this before `note_pages` for a file that has just been written, and so is packed."""
         self._unpackable_bytes = NO_LIMIT
