@@ -97,7 +97,8 @@ class FileSpace:
     @property
     def is_disk_short(self) -> bool:
         """Whether a large commit may depend on the free pages inside the file."""
-        return min(self.disk.free_bytes, self.limit_bytes - self.file_bytes) < RESERVE_BYTES_MAX
+        growth_bytes = min(self.limit_bytes, self.map_bytes) - self.file_bytes
+        return min(self.disk.free_bytes, growth_bytes) < RESERVE_BYTES_MAX
 
     def note_new_file(self) -> None:
         """Call this before `note_pages` for a file that has just been written, and so is packed."""

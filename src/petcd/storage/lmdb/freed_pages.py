@@ -3,6 +3,8 @@
 LMDB reuses a page at the earliest two commits after freeing it, because the older meta page still
 refers to that page. `FileSpace.disk_quota` counts the page as free at once. On a nearly full disk,
 the writes that follow a compaction would therefore be accepted, and their commit would fail.
+
+As in etcd, the pages that an open view can read stay unavailable until that view is closed.
 """
 
 from typing import Any

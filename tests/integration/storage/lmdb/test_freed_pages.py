@@ -1,4 +1,4 @@
-"""The commit that releases freed pages is optional, so a full disk must not make it fatal."""
+"""On a nearly full disk, the next batch can use the pages that a commit has freed."""
 
 import resource
 from contextlib import closing
@@ -7,6 +7,20 @@ from pathlib import Path
 from petcd.storage.backend import KEY
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.freed_pages import release_freed_pages
+
+
+def test_a_batch_that_adds_more_than_it_deletes_releases_its_pages(tmp_path: Path) -> None:
+    with closing(LmdbBackend(str(tmp_path / "db"))) as backend:
+        backend.space.limit_bytes = 100 << 20
+        backend.put(KEY, b"a" * 17, bytes(1_000_000))
+        backend.commit()
+        backend.delete(KEY, b"a" * 17)
+        backend.put(KEY, b"b" * 17, bytes(1_100_000))
+        backend.commit()
+        size_bytes = backend.size()
+        backend.put(KEY, b"c" * 17, bytes(500_000))
+        backend.commit()
+        assert backend.size() == size_bytes
 
 
 def test_the_database_stays_usable_if_no_page_can_be_written(tmp_path: Path) -> None:
