@@ -22,6 +22,12 @@ Http = Callable[[Answers], FakeHttp]
 NODE = '{"action":"set","node":{"key":"/a","value":"1","modifiedIndex":5,"createdIndex":4}}'
 
 
+@pytest.fixture(autouse=True)
+def keep_signal_handlers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a `watch` in this process, any SIGINT would otherwise end pytest with code 0."""
+    monkeypatch.setattr("petcd.cli.ctl2.watch.end_on_interrupt", lambda: None)
+
+
 def one_member(asked: Asked) -> bytes:
     """A cluster that has published nothing that helps, and takes every write."""
     if "/v2/members" in asked.line:
