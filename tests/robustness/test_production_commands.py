@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 import article
 import pytest
 from doc_examples import DOCS, blocks, examples
-from production_pages import INIT, PATIENCE, WORK, HostShell, ProductionPage
+from production_pages import INIT, TIMEOUTS, WORK, HostShell, ProductionPage
 from real_hosts import require_hosts
 
 from devtools.packaging.development import current_deb
@@ -48,7 +48,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProductionCl
 
 @pytest.fixture
 def cluster(installed: ProductionCluster) -> ProductionCluster:
-    installed.admin(f"export {PATIENCE}; etcdctl del --prefix ''; etcdctl put greeting hello")
+    installed.admin(f"export {TIMEOUTS}; etcdctl del --prefix ''; etcdctl put greeting hello")
     return installed
 
 
@@ -57,7 +57,7 @@ def cluster(installed: ProductionCluster) -> ProductionCluster:
 
 def follow_article(cluster: ProductionCluster, step: article.Step, saved: dict[str, str]) -> None:
     host = cluster.members["m1"]
-    setup = f". /etc/etcd/etcdctl.env; export ETCDCTL_API={step.api} {PATIENCE}; cd article\n"
+    setup = f". /etc/etcd/etcdctl.env; export ETCDCTL_API={step.api} {TIMEOUTS}; cd article\n"
     etcdctl = "etcdctl --timeout 30s --total-timeout 60s" if step.api == "2" else "etcdctl"
     for line in step.before:
         if line.startswith("(wait"):
@@ -134,7 +134,7 @@ def test_the_tools_find_the_cluster(cluster: ProductionCluster) -> None:
 def test_the_guide_connects_the_python_client_and_the_console(cluster: ProductionCluster) -> None:
     for block in manual.blocks("Connect"):
         if block.where == "On the admin machine":
-            cluster.operator.run(f"export {PATIENCE}\n{block.script}")
+            cluster.operator.run(f"export {TIMEOUTS}\n{block.script}")
     [program] = manual.blocks("Connect", language="python")
     assert cluster.operator.run("/usr/lib/petcd/bin/python", stdin=program.script) == "hello\n"
     cluster.admin("etcdctl role delete app")  # authentication.md adds it

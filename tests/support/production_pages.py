@@ -25,7 +25,7 @@ ADDRESSES = {
     for number, port in enumerate((12379, 22379, 32379, 14379), 1)
     for offset in (0, 1)
 }
-PATIENCE = "ETCDCTL_DIAL_TIMEOUT=20s ETCDCTL_COMMAND_TIMEOUT=30s"
+TIMEOUTS = "ETCDCTL_DIAL_TIMEOUT=20s ETCDCTL_COMMAND_TIMEOUT=30s"
 _FUNCTIONS = """
 on() { ssh -nq root@10.0.0.${1#m} "${@:2}"; }
 start_member() { on $1 systemctl start --no-block etcd; }
@@ -42,11 +42,11 @@ class HostShell(Shell):
     def __init__(self, cluster: ProductionCluster, replace: Mapping[str, str]) -> None:
         super().__init__(cluster.shared, replace={str(cluster.shared): "/mnt", **replace})
         self._cluster = cluster
-        (cluster.shared / "variables").write_text(_FUNCTIONS + PATIENCE)
+        (cluster.shared / "variables").write_text(_FUNCTIONS + TIMEOUTS)
 
     def run(self, command: str) -> tuple[int, str]:
         if "--endpoints" not in command:
-            command = re.sub(r"^(\{ exec )?petcd ", rf"\1env -i {PATIENCE} petcd ", command)
+            command = re.sub(r"^(\{ exec )?petcd ", rf"\1env -i {TIMEOUTS} petcd ", command)
         named = re.search(r"--data-dir (m\d)\.etcd", command)
         output = self._cluster.shared / "output"
         output.unlink(missing_ok=True)  # A background process may still write to the old file.
