@@ -1,19 +1,35 @@
-"""Ctrl-C ends a v2 watch at any moment."""
+"""A signal ends a v2 watch, and the wait between two renders, at any moment."""
 
 import subprocess
 import sys
 
-# A restarted read has the same effect as a signal that arrives just before the read.
+import pytest
+
+# `interrupt_main` has the effect of a signal that arrives just before a blocking call.
 PROGRAM = """
-import os, signal, threading
+import _thread, socket, threading, time
+from unittest.mock import Mock
 from petcd.cli.ctl2.watch import end_on_interrupt
+from petcd.client.v2.exchange import HttpConnection, Request
+from petcd.tools.config_render.renderer import keep_updated
+
+def watch(until):
+    ours, theirs = socket.socketpair()
+    HttpConnection(ours).ask(Request("GET", "/v2/keys/a?wait=true"), "host", until, until)
 
 end_on_interrupt()
-signal.siginterrupt(signal.SIGINT, False)
-threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGINT)).start()
-os.read(os.pipe()[0], 1)
+threading.Timer(1.5, _thread.interrupt_main).start()
 """
 
 
-def test_a_signal_that_does_not_interrupt_the_read_ends_the_process() -> None:
-    assert subprocess.run([sys.executable, "-c", PROGRAM], timeout=30, check=False).returncode == 0
+@pytest.mark.parametrize(
+    "wait",
+    [
+        "watch(None)",
+        "watch(time.monotonic() + 600)",
+        "keep_updated(Mock(), Mock(), Mock(), interval_s=600, debounce_s=0)",
+    ],
+)
+def test_a_signal_that_does_not_interrupt_the_wait_ends_the_process(wait: str) -> None:
+    command = [sys.executable, "-c", PROGRAM + wait]
+    assert subprocess.run(command, timeout=30, check=False).returncode == 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import _thread
 import os
 import signal
 from collections.abc import Iterator
@@ -49,22 +48,7 @@ def events(keys: Keys, key: str, after_index: int, recursive: bool) -> Iterator[
 
 
 def end_on_interrupt() -> None:
-    """Make Ctrl-C exit the process with code 0.
-
-    Python delays the handler of a signal that arrives just before a blocking read, until that read
-    returns. A watch has no timeout, so a thread waits for the signal too.
-    """
-    reader, writer = os.pipe()
-    os.set_blocking(writer, False)
-    signal.set_wakeup_fd(writer)
-
-    def wait() -> None:
-        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # for the main thread
-        while os.read(reader, 1)[0] != signal.SIGINT:
-            pass
-        os._exit(SUCCESS)
-
-    _thread.start_new_thread(wait, ())  # Importing `threading` would slow down each command.
+    """Make Ctrl-C exit the process with code 0."""
     signal.signal(signal.SIGINT, lambda number, frame: os._exit(SUCCESS))
 
 

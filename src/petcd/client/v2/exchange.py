@@ -11,7 +11,7 @@ import contextlib
 import time
 from collections.abc import Mapping
 
-from petcd.base.durations import SOCKET_WAIT_S_MAX
+from petcd.base.durations import SIGNAL_WAIT_S_MAX, SOCKET_WAIT_S_MAX
 from petcd.base.go_text.quoting import quote
 from petcd.client.dialing import error_text
 from petcd.client.v2.errors import EndpointFailure
@@ -138,28 +138,28 @@ class HttpConnection:
         return EndpointFailure(f"read {where}: read: {reason}", connecting=True)
 
     def _send(self, data: bytes, until: float | None) -> None:
-        self._wait_at_most(until)
+        self._wait_at_most(SOCKET_WAIT_S_MAX, until)
         try:
             self._sock.sendall(data)
         except TimeoutError:
             raise TimeUp from None
 
-    def _wait_at_most(self, until: float | None) -> None:
-        if until is None:
-            self._sock.settimeout(None)
-            return
-        left = until - time.monotonic()
-        if left <= 0:
+    def _wait_at_most(self, wait_s: float, until: float | None) -> None:
+        if until is not None:
+            wait_s = min(wait_s, until - time.monotonic())
+        if wait_s <= 0:
             raise TimeUp
-        self._sock.settimeout(min(left, SOCKET_WAIT_S_MAX))
+        self._sock.settimeout(wait_s)
 
     def _receive(self, until: float | None) -> bytes:
         """Receive the next bytes, or empty bytes at the end of the connection."""
-        self._wait_at_most(until)
-        try:
-            return self._sock.recv(RECEIVE_BYTES)
-        except TimeoutError:
-            raise TimeUp from None
+        while True:
+            self._wait_at_most(SIGNAL_WAIT_S_MAX, until)
+            try:
+                return self._sock.recv(RECEIVE_BYTES)
+            except TimeoutError as error:
+                if error.errno:  # The kernel has closed the connection.
+                    raise TimeUp from None
 
 
 def _encoded(request: Request, host: str) -> bytes:

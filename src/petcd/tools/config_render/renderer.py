@@ -16,6 +16,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Final, NoReturn, Protocol
 
+from petcd.base.durations import SIGNAL_WAIT_S_MAX
 from petcd.base.saved_text import to_os
 from petcd.tools.config_render.dependencies import Dependencies
 from petcd.tools.config_render.functions import FUNCTIONS, Keys
@@ -216,7 +217,13 @@ def keep_updated(
         outage.end()
         renderer.update(values, reader.revisions)
         if interval_s:
-            time.sleep(interval_s)
+            _sleep(interval_s)
         else:
             reader.wait()
-            time.sleep(debounce_s)
+            _sleep(debounce_s)
+
+
+def _sleep(duration_s: float) -> None:
+    until = time.monotonic() + duration_s
+    while (left_s := until - time.monotonic()) > 0:
+        time.sleep(min(left_s, SIGNAL_WAIT_S_MAX))
