@@ -7,6 +7,7 @@ directory   indexes the records by name
 answers     resolves a query to records, NXDOMAIN or REFUSED
 ordering    orders the records of each response, to spread the load
 encoding    encodes as many records as fit into a response
+templates   reuses an encoded response, with a new order of its records
 replies     parses queries, caches their answers and builds the responses
 mirror      watches the keys and tracks cluster outages
 listeners   receives queries over UDP and TCP

@@ -33,6 +33,8 @@ class Sections:
     def __init__(self, question: bytes, size: int, *, compresses_srv: bool = False) -> None:
         self.wire = bytearray(question)
         self.counts = [0, 0, 0]
+        self.answer_ends: list[int] = []
+        """The offset in `wire` at which each record of the answer section ends."""
         self.compresses_srv = compresses_srv
         self._size = size - HEADER_BYTES
         self._saved_bytes = 0
@@ -76,6 +78,8 @@ class Sections:
         if not self._is_full:
             self.wire += encoded
             self.counts[section] += 1
+            if section == ANSWER:
+                self.answer_ends.append(len(self.wire))
         return not self._is_full
 
     def _compress(self, name: bytes, offset: int) -> bytes:

@@ -13,7 +13,7 @@ them no requests, so a truncated response with only those records would leave it
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from random import sample
+from random import sample, shuffle
 
 from dns.rdatatype import MX, SRV
 
@@ -33,10 +33,10 @@ class Ordering:
     """Chooses the order of one RRset in successive responses."""
 
     def __init__(self, records: Sequence[ResourceRecord]) -> None:
-        self._has_priorities = bool(records) and records[0].kind in (SRV, MX)
+        self.has_priorities = bool(records) and records[0].kind in (SRV, MX)
         groups: dict[int, list[ResourceRecord]] = {}
         for each in records:
-            priority = _priority(each) if self._has_priorities else 0
+            priority = _priority(each) if self.has_priorities else 0
             groups.setdefault(priority, []).append(each)
         self._groups = dict(sorted(groups.items()))
         self._rounds: dict[int, list[int]] = {priority: [] for priority in groups}
@@ -49,11 +49,12 @@ class Ordering:
         """
         positions = {}
         for priority, group in self._groups.items():
-            if self._has_priorities and priority in previous:
+            if self.has_priorities and priority in previous:
                 positions[priority] = (previous[priority] + 1) % len(group)
                 continue
             if not self._rounds[priority]:
-                self._rounds[priority] = sample(range(len(group)), len(group))
+                self._rounds[priority] += range(len(group))
+                shuffle(self._rounds[priority])
             positions[priority] = self._rounds[priority].pop()
         return positions
 
@@ -63,7 +64,7 @@ class Ordering:
         for priority, group in self._groups.items():
             first = positions[priority]
             others = group[first + 1 :] + group[:first]
-            if not self._has_priorities and len(others) > 1:
+            if not self.has_priorities and len(others) > 1:
                 others = sample(others, min(len(others), records_max))
             found += [group[first], *others]
         return found[:records_max]

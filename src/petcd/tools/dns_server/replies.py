@@ -12,8 +12,9 @@
 A response that is too long has as many records as fit, and the TC flag, so that the client can
 retry over TCP. A UDP response may be as long as the client's EDNS payload size.
 
-Answers are cached until a key changes. Each response is encoded anew, with its own order of the
-records: a few cached orders would send all clients of a large service to the same few instances.
+Answers are cached until a key changes. `Ordering` chooses the first record of each response: a few
+cached orders would send all clients of a large service to the same few instances. A small, complete
+response is encoded once for each first record, and kept as a `Template`.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ from petcd.tools.dns_server.answers import Answer, Answers
 from petcd.tools.dns_server.encoding import FIELDS, HEADER_BYTES, Sections, encode
 from petcd.tools.dns_server.ordering import Ordering, Positions
 from petcd.tools.dns_server.records import wire_of
+from petcd.tools.dns_server.templates import Template
 
 QUERY_BYTES_MAX: Final = 1232
 """No real query is longer, and a longer query would be slow to parse."""
@@ -46,6 +48,7 @@ UDP_BYTES: Final = 512
 UDP_BYTES_MAX: Final = 65507
 """The largest UDP payload of an IPv4 packet."""
 TCP_BYTES_MAX: Final = 65535
+ID_BYTES: Final = 2
 RECORD_BYTES_MIN: Final = 13
 OPT_RECORD: Final = b"\0" + FIELDS.pack(OPT, QUERY_BYTES_MAX, 0, 0)
 CACHE_RECORDS_MAX: Final = 100_000
@@ -54,6 +57,9 @@ CACHE_ENTRY_RECORDS: Final = 5
 """An empty cached answer uses about as much memory as this many records."""
 QUERIES_MAX: Final = 8192
 """How many parsed queries are cached. HAProxy may send two queries for each instance."""
+TEMPLATES_MAX: Final = 2048
+"""Limits the templates to about 11 MB. Clearing them keeps the answers and their rounds."""
+TEMPLATE_BYTES_MAX: Final = 1232
 CLIENTS_MAX: Final = 10_000
 """How many of the latest recipients of incomplete responses are remembered."""
 FAILURE: Final = Answer(SERVFAIL, is_authoritative=False)
@@ -92,6 +98,7 @@ class Replies:
         self._report = report
         self._cache: dict[Key, tuple[Answer, Ordering]] = {}
         self._cached_at = self._cached_records = 0
+        self._templates: dict[Hashable, Template] = {}
         self._positions: OrderedDict[tuple[Key, Hashable], Positions] = OrderedDict()
 
     def reply(self, question: bytes, *, is_udp: bool, client: Hashable = None) -> bytes | None:
@@ -115,8 +122,11 @@ class Replies:
     def _respond(self, query: Query, client: Hashable, *, is_udp: bool) -> bytes:
         key = query.question[:-4].lower(), query.kind, is_udp
         answer, ordering = self._resolve(key, query)
-        size = query.udp_bytes if is_udp else TCP_BYTES_MAX
         positions = ordering.next(self._positions.pop((key, client), {}))
+        size = query.udp_bytes if is_udp else TCP_BYTES_MAX
+        variant = query.question, query.flags, query.opt, size, *positions.values()
+        if template := self._templates.get(variant):
+            return template.response()
         records = ordering.records(positions, min(answer.count, size // RECORD_BYTES_MIN))
         sections = encode(query.question, answer, [*answer.chain, *records], size - len(query.opt))
         sent = sum(sections.counts[:2])
@@ -130,12 +140,18 @@ class Replies:
                 f"truncated {_shown(query)} to {size} bytes: sent {sent} of {total} records{advice}"
             )
         is_truncated = sent < total or (is_udp and sections.compresses_srv)
-        return _response(query, answer, sections, is_truncated=is_truncated)
+        response = _response(query, answer, sections, is_truncated=is_truncated)
+        if sent == total and (template := _template(response, answer, ordering, sections)):
+            if len(self._templates) >= TEMPLATES_MAX:
+                self._templates.clear()
+            self._templates[variant] = template
+        return response
 
     def _resolve(self, key: Key, query: Query) -> tuple[Answer, Ordering]:
         is_full = self._cached_records > CACHE_RECORDS_MAX and key not in self._cache
         if is_full or self._cached_at != self._answers.changes:
             self._cache.clear()
+            self._templates.clear()
             self._cached_at, self._cached_records = self._answers.changes, 0
         if key not in self._cache:
             answer = self._answers.answer(query.name, query.kind)
@@ -188,6 +204,20 @@ def _response(query: Query, answer: Answer, sections: Sections, *, is_truncated:
     answers, authority, additional = sections.counts
     header = struct.pack("!5H", flags, 1, answers, authority, additional + bool(query.opt))
     return header + sections.wire + query.opt
+
+
+def _template(
+    response: bytes, answer: Answer, ordering: Ordering, sections: Sections
+) -> Template | None:
+    """Return a template of a complete response, or None if the response cannot be reused."""
+    if len(response) > TEMPLATE_BYTES_MAX:
+        return None
+    if ordering.has_priorities or answer.count <= 2:  # The positions determine the whole order.
+        return Template(response)
+    if answer.records[0].target:
+        return None
+    ends = sections.answer_ends[len(answer.chain) :]
+    return Template(response, [HEADER_BYTES - ID_BYTES + end for end in ends])
 
 
 def _failed(question: bytes, rcode: Rcode) -> bytes:

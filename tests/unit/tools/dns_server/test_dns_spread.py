@@ -50,6 +50,31 @@ def test_a_client_that_skips_responses_and_addresses_spreads_its_load() -> None:
     assert max(used.values()) < 205  # 150, plus six standard deviations
 
 
+@pytest.mark.parametrize("payload", [None, 1232])
+@pytest.mark.parametrize(
+    ("kind", "name", "orders"),
+    [("A", "web", 24), ("A", "ALIAS", 24), ("TXT", "text", 24), ("SRV", "web", 4), ("A", "no", 1)],
+)
+def test_a_repeated_query_gets_every_order_without_new_encoding(
+    kind, name, orders, payload, monkeypatch
+) -> None:
+    keys = {f"web_{n}": {"host": f"10.0.0.{n}"} for n in range(4)}
+    keys |= {f"text_{n}": {"text": "x" * (1 + 9 * n)} for n in range(4)}
+    answers = answers_of(skydns(alias={"host": "web.skydns.local"}, **keys))
+    query = dns.message.make_query(f"{name}.skydns.local", kind, payload=payload).to_wire()
+
+    def responses(count: int) -> set[bytes]:
+        return {replies.reply(query, is_udp=True) for _ in range(count)}
+
+    replies = Replies(answers, lambda: False, pytest.fail)
+    with monkeypatch.context() as patch:
+        patch.setattr("petcd.tools.dns_server.replies.TEMPLATE_BYTES_MAX", 0)
+        encoded = responses(800)
+    responses(4)
+    monkeypatch.delattr("petcd.tools.dns_server.replies.encode")
+    assert responses(800) == encoded and len(encoded) == orders
+
+
 def test_a_load_balancer_replaces_one_server_per_truncated_response() -> None:
     replies = serving(100, "10.0.0.1{:02}")
     before = values(ask(replies, "SRV", client="haproxy"))
