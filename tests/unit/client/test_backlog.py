@@ -187,6 +187,16 @@ def test_the_order_is_bounded_by_the_number_of_workers(workers: int, batch: int)
     assert cost["late"] <= (24 + 4 * 12) * workers  # Each worker may pass over it for four runs.
 
 
+def test_one_candidate_per_client_makes_the_cost_grow_with_the_workers(monkeypatch) -> None:
+    def growth(jobs: int) -> float:
+        return drain(50, jobs, 50)["requests"] / drain(5, 500, 50)["requests"]
+
+    assert growth(3000) < 1.5
+    monkeypatch.setattr("petcd.client.aio.recipes.candidates.SPREAD_PER_CLIENT", 1)
+    monkeypatch.setattr("petcd.client.aio.recipes.candidates.SPREAD_RUN_JOBS", 1)
+    assert growth(3000) > 1.5
+
+
 def test_a_worker_that_keeps_losing_still_chooses_the_oldest_job() -> None:
     store = Store()
     store.push(3, claim=1, gap=1000)

@@ -36,7 +36,8 @@ SEARCH_JOBS, RUN_JOBS = 8, 24
 SPREAD_MIN = 4
 """The number of jobs among which a worker chooses after its first lost claim."""
 SPREAD_PER_CLIENT = 24
-"""Room for two runs. With less room or shorter runs, the cost per job grows with the workers."""
+"""The length of two runs. Among N jobs, at most N claims succeed per round trip. With few jobs per
+client or short runs, the cost per job therefore grows with the number of workers."""
 SPREAD_RUN_JOBS, SAMPLE_JOBS = 12, 12
 """The longest run of a competing worker, and the number of jobs that it reads at its offset."""
 WIDE_SPREAD = 16
