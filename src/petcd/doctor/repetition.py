@@ -101,6 +101,14 @@ def remove_repeated_evidence(groups: list[Group]) -> None:
                 if not any(text in earlier for earlier in shown):
                     found.details.append(_without_quotations(text, shown))
                     shown.append(text)
+            if found.is_condition and found.details != details:
+                found.add_details(*_peer_references(found))
+
+
+def _peer_references(found: Found) -> list[str]:
+    """Only the evidence of a condition names the peer. Without it, the reporter seems at fault."""
+    reporters = [*_names_in_text(found), *found.also]
+    return [f"peer {each.name}, {_REFERENCE}" for each in found.about if each.name not in reporters]
 
 
 def _without_quotations(text: str, shown: list[str]) -> str:

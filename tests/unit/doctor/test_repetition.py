@@ -82,3 +82,15 @@ def test_every_backup_that_has_failed_is_verified() -> None:
         each.facts.backup = d.BackupFacts(is_verification_failing=True)
     (found,) = incidents(*members)
     assert hosts(found.commands, "backup verify") == ["m2", "m3"]
+
+
+@pytest.mark.parametrize("code", ["peer_rejects_requests", "foreign_peer"])
+@pytest.mark.parametrize("reporters", [1, 2])
+def test_a_consequence_without_its_evidence_still_names_the_peer(code: str, reporters: int) -> None:
+    members = up(1), up(2), up(3)
+    members[2].facts.conditions = [d.ConditionFacts(code="lookup_failing", detail="no such host")]
+    for each in members[:reporters]:
+        each.facts.conditions = [d.ConditionFacts(code=code, peer=3, detail="403 Forbidden")]
+    cause, effect = incidents(*members)[:2]
+    assert "403 Forbidden" in cause.problem
+    assert effect.code == code and effect.problem.endswith("Details: peer m3, as above")
