@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
 
-from testkit.hosts.host import Host
+from testkit.hosts.host import TIMEOUT_S, Host
 from testkit.hosts.production import ProductionCluster
 from testkit.polling import wait_until
 from testkit.servers import ROOT
@@ -160,5 +160,6 @@ class Site:
     def run_advice(self, node: Node | None, command: str) -> subprocess.CompletedProcess[str]:
         """Run a command in root's login shell on a host, or else where doctor ran."""
         hosts = len(self.nodes) if command.startswith("petcd apply") else 1
-        script = f"EDITOR=true timeout {100 * hosts} bash -c {shlex.quote(command)}"
+        limit_s = min(100 * hosts, TIMEOUT_S - 20)  # `attempt` raises after TIMEOUT_S
+        script = f"EDITOR=true timeout {limit_s} bash -c {shlex.quote(command)}"
         return node.host.attempt(script) if node else self._cluster.attempt(script)
