@@ -93,7 +93,7 @@ def test_trimming_takes_steps_and_starts_again_only_after_a_compaction(rig, view
     view.store.compact(6)
     assert view.trim_step()
     view.store.compact(7)
-    assert [view.trim_step() for _ in range(5)] == [False, True, True, False, False]
+    assert [view.trim_step() for _ in range(4)] == [True, True, False, False]
 
 
 def test_every_operation_is_counted(rig, view):

@@ -166,20 +166,18 @@ class Notes:
         periodically.
 
         Compaction retains each key's latest version at the compacted revision. The metadata of the
-        revision that wrote such a version is retained too.
+        revision that wrote such a version is retained too. A further compaction restarts the pass.
         """
-        compacted = store.compact_revision
-        if compacted <= self._trimmed:
-            return
-        self._trimmed = compacted
-        rows = self._backend.scan(BUCKET, b"", compacted.to_bytes(8, "big"))
-        for count, (key, data) in enumerate(rows, 1):
-            if not _is_needed(store, int.from_bytes(key, "big"), Note.decode(data), compacted):
-                self._backend.delete(BUCKET, key)
-            if count % STEP_ROWS == 0:
-                yield
-                if store.compact_revision != compacted:
-                    return
+        while (compacted := store.compact_revision) > self._trimmed:
+            self._trimmed = compacted
+            rows = self._backend.scan(BUCKET, b"", compacted.to_bytes(8, "big"))
+            for count, (key, data) in enumerate(rows, 1):
+                if not _is_needed(store, int.from_bytes(key, "big"), Note.decode(data), compacted):
+                    self._backend.delete(BUCKET, key)
+                if count % STEP_ROWS == 0:
+                    yield
+                    if store.compact_revision != compacted:
+                        break
 
 
 def _is_needed(store: Store, revision: int, note: Note, compacted: int) -> bool:
