@@ -8,6 +8,7 @@ A test server runs all members of a cluster in this process, on 127.0.0.1:
     member         one member's lifecycle across restarts
     site           allocates the server's ports, TLS certificate and directories
     proposals      deletes all data and creates users by proposing Raft entries
+    recovery       waits until the members have recovered from injected faults
     program        runs an external etcd binary behind the API of `petcd.Server`
 
 A production member is one member of a cluster, with a data directory and etcd's defaults:

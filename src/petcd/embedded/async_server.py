@@ -21,6 +21,7 @@ from petcd.embedded.errors import ServerError
 from petcd.embedded.links import Links
 from petcd.embedded.member import EmbeddedMember
 from petcd.embedded.options import Options
+from petcd.embedded.recovery import wait_for_recovery
 from petcd.embedded.site import Site
 from petcd.server.config.bcrypt_hashes import hash_at
 from petcd.server.config.flag_texts import ConfigError
@@ -410,7 +411,8 @@ class AsyncServer:
             raise ServerError(
                 "cannot clear the server: its membership changed; create a new server"
             )
-        await proposals.empty(engine)
+        await wait_for_recovery(members, AGREEMENT_S)
+        await proposals.empty(await self._engine())
         self._wall.reset()
         await self._set_up_users()
 
