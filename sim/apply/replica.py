@@ -14,6 +14,7 @@ from petcd.core.member.meta import LOG_START, load_conf_state
 from petcd.core.member.v2.markers import mark_noted
 from petcd.core.member.v2.nodes import Event
 from petcd.core.mvcc.store import DeleteOutcome, PutOutcome
+from petcd.core.mvcc.txn import delete_response
 from petcd.core.mvcc.txn_response import TxnResult
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.core.raft import Entry, Message, MessageType, Snapshot, SnapshotMetadata
@@ -145,6 +146,8 @@ def _comparable(outcome: Outcome) -> object:
     if isinstance(outcome, PutOutcome):
         return outcome.revision, outcome.prev
     if isinstance(outcome, DeleteOutcome):
-        prevs = finish(outcome.unread.read_steps()).kvs if outcome.unread else outcome.prevs
-        return outcome.revision, outcome.deleted, prevs
+        # Only the bytes count. The steps of a read depend on how far compaction has progressed.
+        parts = finish(outcome.unread.read_steps()).kvs if outcome.unread else []
+        response = delete_response(b"", outcome.deleted, outcome.prevs)
+        return outcome.revision, response + b"".join(parts)
     return outcome.encode(b"") if isinstance(outcome, TxnResult) else repr(outcome)
