@@ -396,7 +396,7 @@ def test_a_client_certificate_is_reported_until_it_is_renewed(tmp_path: Path) ->
     with running([member]):
 
         def connect(days: int) -> None:
-            pair = authority.sign("billing", days=(-1, days))
+            pair = authority.sign("billing", days=(-28, days))
             run(etcdctl, *flags_of(member), f"--cert={pair.cert}", f"--key={pair.key}", "get", "k")
 
         enable_auth(member)

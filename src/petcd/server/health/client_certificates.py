@@ -5,7 +5,8 @@ has since connected with a later certificate of the same name. A connection outl
 its certificate, so such an application fails only when it has to reconnect.
 
 Automatic renewal usually replaces a certificate when a third of its lifetime is left, so a
-certificate is due in its last quarter. It is due earlier if an operator may have to renew it.
+certificate is due in its last quarter. One from `petcd init` is due earlier, because an operator
+may have to renew it.
 
 Invariant: the `TRACKED_MAX` most urgent certificates are kept. The table may grow to twice that
 size before it is sorted, so that a new connection rarely costs a sort.
@@ -24,8 +25,8 @@ if TYPE_CHECKING:
 
 IDLE_S_MAX = 3600.0
 TRACKED_MAX = 256
-SHORT_LIFETIME_S = 25 * 3600
-MANUAL_NOTICE_S_MIN = 2 * 86_400
+SHORT_LIFETIME_S = 8 * 86_400
+"""A week, and a day by which a CA may backdate a certificate."""
 _INIT_ISSUER = b"petcd client CA "
 _NAME_CHARACTERS_MAX = 64
 
@@ -56,9 +57,7 @@ class _Use:
         if self.lifetime_s <= SHORT_LIFETIME_S:
             # Connections routinely outlast such a certificate, so only the last handshake counts.
             return self.expiry_s - self.opened_s < quarter_s
-        if self.is_regular_renewal:
-            return left_s < quarter_s
-        return left_s < max(quarter_s, MANUAL_NOTICE_S_MIN)
+        return left_s < quarter_s
 
     def follows(self, earlier: "_Use") -> bool:
         """Return whether this certificate looks like the scheduled renewal of `earlier`."""
