@@ -2,12 +2,16 @@
 
 import json
 import os
+import pty
 import socket
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from http.client import HTTPConnection
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
 
 import browser as browser_module
@@ -38,12 +42,16 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
 
 
 @contextmanager
-def console(member: SecuredMember, client: str, address: str = "127.0.0.1:0") -> Iterator[str]:
+def console(
+    member: SecuredMember, client: str, address: str = "127.0.0.1:0", *, on_terminal: bool = False
+) -> Iterator[str]:
     command = [sys.executable, "-m", "petcd.cli.petcd", "console", "--listen-addr", address]
     env = os.environ | member.variables(client)
-    with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True) as process:
+    reader, writer = pty.openpty() if on_terminal else os.pipe()
+    with open(reader) as output, subprocess.Popen(command, env=env, stdout=writer) as process:
+        os.close(writer)
         try:
-            yield process.stdout.readline().split()[1]
+            yield output.readline().split()[1]
         finally:
             process.terminate()
 
@@ -113,6 +121,59 @@ def test_the_permissions_need_the_key_the_origin_and_no_other_login(member: Secu
             assert post(url[:-1], path)[0] == 403
             assert post(url, path, origin="http://127.0.0.1:1")[0] == 403
             assert post(url, path, host="rebound.example")[0] == 421
+
+
+def leave_service_worker(page: Browser, folder) -> str:
+    """Leave a service worker that replaces the console's page, and return the server's address."""
+    (folder / "favicon.ico").touch()
+    (folder / "worker.js").write_text(
+        "onfetch = (event) => { if (event.request.mode == 'navigate') "
+        "event.respondWith(new Response('replaced')) }"
+    )
+    handler = partial(SimpleHTTPRequestHandler, directory=folder)
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        address = f"127.0.0.1:{server.server_port}"
+        try:
+            page.go(f"http://{address}/")
+            page.run(
+                "const all = navigator.serviceWorker; "
+                "return all.register('/worker.js').then(() => all.ready).then(() => true)"
+            )
+        finally:
+            server.shutdown()
+    return address
+
+
+def test_a_service_worker_of_an_earlier_server_gets_no_permissions(member, tmp_path) -> None:
+    with closing(Browser(tmp_path)) as page:
+        address = leave_service_worker(page, tmp_path)
+        with console(member, "root", address, on_terminal=True) as url:
+            page.go(url)
+            page.see("root", ".who")
+            page.go(f"http://{address}/console/")
+            page.see("replaced")
+            fetch = (
+                "const [path, method, key] = arguments; "
+                "return fetch(path, {method, headers: {'x-console-key': key}}).then(r => r.text())"
+            )
+            key = url.split("=")[1]
+            assert "user name is empty" in page.run(fetch, USERS, "POST", key)
+            assert "authentication is required" in page.run(fetch, "/v3/keys/a", "GET", key)
+
+
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel lacks IPv6")
+def test_no_name_is_used_if_another_server_has_the_ipv6_port(member: SecuredMember) -> None:
+    with console(member, "root") as url:
+        port = urlsplit(url).port
+        with pytest.raises(OSError, match="in use"):
+            socket.create_server(("::1", port), family=socket.AF_INET6)
+    with (
+        socket.create_server(("::1", port), family=socket.AF_INET6),
+        console(member, "root", f"127.0.0.1:{port}", on_terminal=True) as url,
+    ):
+        assert urlsplit(url).hostname == "127.0.0.1" and post(url, USERS)[0] == 200
+        assert "user name is empty" in post(url, USERS, origin=f"http://127.0.0.1:{port}")[1]
 
 
 def test_only_an_open_connection_has_an_owner() -> None:

@@ -1,5 +1,7 @@
 """`petcd console`: serves a local web console for any petcd or etcd cluster."""
 
+from urllib.parse import urlsplit
+
 from cryptography import x509
 
 from petcd.api.console.standalone import DIAL_TIMEOUT_S, Standalone
@@ -26,23 +28,34 @@ def run(session: Session) -> None:
         console = console_of(session)
     except (InvalidArgument, ValueError) as error:
         raise UsageError(str(error)) from None
-
-    def announce() -> None:
-        session.console.line(f"Open {console.address}")
-        session.console.flush()
-        if console.user:
-            session.console.error_line(
-                f"This URL has the permissions of the certificate of {escaped(console.user)}. "
-                "Keep the URL secret, and paste it into a new private browser window."
-            )
-        elif console.common_name:
-            session.warn("--listen-addr is not a loopback address, so users need their passwords")
-
     try:
-        serve(console, _log(), announce)
+        serve(console, _log(), lambda: _announce(session, console))
     except OSError as error:
         where = session.flags.string("listen-addr")
         raise CommandError(ERROR, f"cannot listen on {where}: {error.strerror or error}") from None
+
+
+def _announce(session: Session, console: Standalone) -> None:
+    """Print the URL. A program that reads stdout gets one with a host that it can resolve."""
+    out, for_browser = session.console, console.browser_address
+    out.line("Open", for_browser if for_browser and out.is_terminal() else console.address)
+    out.flush()
+    if not console.user:
+        if console.common_name:
+            session.warn("--listen-addr is not a loopback address, so users need their passwords")
+        return
+    out.error_line(
+        f"This URL has the permissions of the certificate of {escaped(console.user)}. "
+        "Keep the URL secret."
+    )
+    if not for_browser:
+        session.warn(
+            "users of a browser need their passwords, because the console does not have its port "
+            "on both 127.0.0.1 and ::1; try --listen-addr 127.0.0.1:0"
+        )
+    elif not out.is_terminal():
+        host = urlsplit(for_browser).hostname
+        out.error_line(f"For a browser, replace the URL's IP address with {host}.")
 
 
 def console_of(session: Session) -> Standalone:

@@ -119,6 +119,11 @@ class Listener(ConnectionGroup):
         server = await create(factory, sock=bound, backlog=_BACKLOG)
         self._started(server)
 
+    def addresses(self) -> list[tuple[str, int]]:
+        """Return the IP address and the port of each listening TCP socket."""
+        bound = [each for server in self._servers for each in cast(Any, server).sockets]
+        return [each.getsockname()[:2] for each in bound if each.family != socket.AF_UNIX]
+
     def _started(self, server: asyncio.Server) -> None:
         self._servers.append(server)
         if self._sweeper is None:

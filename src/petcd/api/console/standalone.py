@@ -9,9 +9,10 @@ someone logs in on the page. These checks keep those permissions with the user w
 * Other web pages lack the key, and their origin is rejected. So is a rebound DNS name.
 * The command starts no browser, because other users can read a process's arguments. A click on the
   URL can expose the key in that way, so on Linux other users are rejected even with the key.
-
-A service worker from an earlier server on the same port can replace the page without a request to
-this server, so no check here can stop it. A new private browser window has no service workers.
+* A browser gets the permissions only under a random name below `localhost`, which is new at each
+  start. An earlier server on this port may have left a service worker or a cached script, but only
+  for an origin that it knew. Browsers resolve the name to 127.0.0.1 and ::1, so this server holds
+  the port on both. Other programs use the IP address, because many cannot resolve such names.
 
 On any other address, the key crosses the network unencrypted. Requests are then marked as
 forwarded, so that the members take the user only from a login.
@@ -20,9 +21,11 @@ forwarded, so that the members take the user only from a login.
 from __future__ import annotations
 
 import asyncio
+import errno
 import hmac
 import json
 import secrets
+import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing
@@ -63,6 +66,7 @@ from petcd.wire.rpcs import READ, RPCS
 
 KEY_HEADER: Final = b"x-console-key"
 KEY_BYTES: Final = 18
+HOST_BYTES: Final = 8
 MESSAGE_BYTES_MAX: Final = 16 << 20
 """The largest message that the `petcd console` server accepts. The members that it forwards
 requests to also enforce their own limits."""
@@ -73,6 +77,9 @@ NO_KEY: Final = "the access key is missing or wrong; open the URL that petcd con
 OTHER_USER: Final = "another user of this machine started this console; run petcd console yourself"
 IDENTITY_PATH: Final = PREFIX + "/api/identity"
 _WITHOUT_CERTIFICATE: Final = (PROXIED[0], b"authorization", b"token")
+_PROXIED_HEADER: Final = (b"grpc-metadata-" + PROXIED[0], PROXIED[1])
+_LOOPBACK: Final = ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1"))
+_NO_SUCH_ADDRESS: Final = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.EPROTONOSUPPORT)
 AUTH_CACHE_S: Final = 10.0
 """etcd appends a Raft entry for each AuthStatus request, so the response is cached."""
 
@@ -98,6 +105,8 @@ class Standalone:
         self.common_name = common_name
         self.user = ""
         """After `start`, the user of the requests without a login."""
+        self._browser_host = ""
+        self._ips: set[str] = set()
         self._is_personal = self._knows_owners = False
         self._dial_timeout_s = dial_timeout_s
         self._is_read_only = is_read_only
@@ -114,9 +123,15 @@ class Standalone:
 
     @property
     def address(self) -> str:
-        """The URL to open in a browser, including the access key."""
+        """The console's URL, including the access key."""
         host = f"[{self._host}]" if ":" in self._host else self._host
         return f"http://{host}:{self._port}{PREFIX}/#key={self._key}"
+
+    @property
+    def browser_address(self) -> str:
+        """The URL that gives a browser the permissions of `user`, or "" if there is none."""
+        host = self._browser_host
+        return host and f"http://{host}:{self._port}{PREFIX}/#key={self._key}"
 
     async def start(self) -> None:
         """Start listening. Raises OSError."""
@@ -136,12 +151,33 @@ class Standalone:
         )
         limits = TransportLimits(max_http_body_bytes=json_bytes_max(MESSAGE_BYTES_MAX))
         self._listener = Listener(Router(), self.handle, limits)
-        self._ip, self._port = await self._listener.start(self._host, self._port)
-        self._is_personal = self.common_name is not None and ip_address(self._ip).is_loopback
-        if self._is_personal:
-            # Browsers resolve a name themselves, perhaps to an address where another user listens.
-            self._host, self.user = self._ip, self.common_name or ""
-            self._knows_owners = socket_owner((self._ip, self._port), (self._ip, 0)) is not None
+        await self._listen(self._listener)
+
+    async def _listen(self, listener: Listener) -> None:
+        ip, self._port = await listener.start(self._host, self._port)
+        self._is_personal = self.common_name is not None and ip_address(ip).is_loopback
+        if not self._is_personal:
+            return
+        # Clients resolve a name themselves, perhaps to an address where another user listens.
+        self._host, self.user = ip, self.common_name or ""
+        self._ips = {each for each, port in listener.addresses() if port == self._port}
+        self._knows_owners = socket_owner((ip, self._port), (ip, 0)) is not None
+        if self.user and await self._listen_on_localhost(listener):
+            self._browser_host = f"{secrets.token_hex(HOST_BYTES)}.localhost"
+
+    async def _listen_on_localhost(self, listener: Listener) -> bool:
+        """Return whether this server now holds its port on every address of `localhost`."""
+        if self._ips.isdisjoint(ip for _, ip in _LOOPBACK):
+            return False
+        for family, ip in _LOOPBACK:
+            try:
+                if ip not in self._ips:
+                    await listener.start_on(socket.create_server((ip, self._port), family=family))
+                    self._ips.add(ip)
+            except OSError as error:
+                if error.errno not in _NO_SUCH_ADDRESS:
+                    return False
+        return True
 
     def _metadata_of(self, fields: Iterable[Field]) -> list[Field]:
         """Return a call's metadata, without the marks that make members ignore the certificate.
@@ -182,8 +218,16 @@ class Standalone:
             respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, NO_KEY))
         elif self._is_from_other_user(request):
             respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, OTHER_USER))
-        elif path == IDENTITY_PATH:
-            respond.send(200, [*PROTECTION, JSON], json.dumps({"user": self.user}).encode())
+        else:
+            self._handle_call(request, respond)
+
+    def _handle_call(self, request: HttpRequest, respond: HttpResponder) -> None:
+        path, user = request.path(), self.user
+        if user and self._is_from_reused_origin(request):
+            request.headers, user = [*request.headers, _PROXIED_HEADER], ""
+        if path == IDENTITY_PATH:
+            identity = {"user": user, "host": self._browser_host}
+            respond.send(200, [*PROTECTION, JSON], json.dumps(identity).encode())
         elif path.startswith(PREFIX):
             self._routes.handle(request, respond)
         else:
@@ -192,28 +236,42 @@ class Standalone:
     def _has_key(self, request: HttpRequest) -> bool:
         return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
 
+    def _is_from_reused_origin(self, request: HttpRequest) -> bool:
+        """Return whether a browser sent the request to another host than the random name."""
+        is_browser = bool(request.header(b"origin") or request.header(b"sec-fetch-site"))
+        return is_browser and _host_of(request) != self._browser_host
+
     def _is_from_other_user(self, request: HttpRequest) -> bool:
         if not self._is_personal:
             return False
         host, port = split_host_port(request.peer)
         if not self._knows_owners:
             return not ip_address(host).is_loopback
-        # `localhost` binds one address of each family, and each is also its clients' address.
-        own = self._ip if (":" in host) == (":" in self._ip) else host
-        return socket_owner((host, int(port)), (own, self._port)) not in own_users()
+        ips = [ip for ip in self._ips if (":" in ip) == (":" in host)]
+        owners = {socket_owner((host, int(port)), (ip, self._port)) for ip in ips} - {None}
+        return not (owners and owners <= own_users())
 
     def _has_trusted_host(self, request: HttpRequest) -> bool:
-        """Return whether the Host header is an IP address, localhost or the host that this server
-        listens on.
+        """Return whether the Host header is an IP address, localhost or a name of this server.
 
         Rejecting all other names prevents DNS rebinding.
         """
-        text = (request.header(b"host") or b"").decode("latin-1")
+        host = _host_of(request)
+        if host and host in ("localhost", self._host.lower(), self._browser_host):
+            return True
         try:
-            host = urlsplit(f"//{text}").hostname or ""
-            return host in ("localhost", self._host.lower()) or bool(ip_address(host))
+            return bool(ip_address(host))
         except ValueError:
             return False
+
+
+def _host_of(request: HttpRequest) -> str:
+    """Return the Host header without its port, or "" if the header is invalid."""
+    text = (request.header(b"host") or b"").decode("latin-1")
+    try:
+        return urlsplit(f"//{text}").hostname or ""
+    except ValueError:
+        return ""
 
 
 def _raise(error: BaseException) -> NoReturn:

@@ -28,6 +28,10 @@ class Console:
         self._out = out
         self._err = err
 
+    def is_terminal(self) -> bool:
+        """Return whether stdout is a terminal."""
+        return self._out.isatty()
+
     def write(self, data: bytes) -> None:
         """Write raw bytes to stdout."""
         self._out.write(data)

@@ -249,7 +249,14 @@ export async function permissionsOf(role) {
 
 /** Act as the user of `petcd console`'s certificate, unless somebody is logged in. */
 export async function useCertificate() {
-  if (session.isStandalone && !session.user) session.certificate = (await call("console/api/identity").catch(() => ({}))).user ?? "";
+  if (!session.isStandalone || session.user) return;
+  const { user = "", host } = await call("console/api/identity").catch(() => ({}));
+  session.certificate = user;
+  // Only pages of `host` get the permissions. A browser that cannot resolve it can stay on `localhost`.
+  if (host && ["127.0.0.1", "[::1]"].includes(location.hostname)) {
+    location.replace(Object.assign(new URL(location), { hostname: host, hash: `key=${sessionStorage.getItem("key")}` }));
+    await new Promise(() => {});
+  }
 }
 
 /** A certificate without a user or without roles only opens the connection, so a login is needed. */
