@@ -22,6 +22,7 @@ from typing import Final
 import google_crc32c
 
 from petcd.base.buckets import Row
+from petcd.base.crc import extend_crc
 from petcd.storage.errors import BackendCorrupt
 
 CHECKSUM_BYTES: Final = 4
@@ -74,7 +75,10 @@ class Verifier:
     def check(self, bucket: bytes, data: bytes) -> None:
         """Verify the concatenated keys and values of sealed rows."""
         if not is_intact(data):
-            raise self.corrupt(f"a row of bucket {bucket.decode()} has a wrong checksum")
+            raise self._wrong_checksum(bucket)
+
+    def _wrong_checksum(self, bucket: bytes) -> BackendCorrupt:
+        return self.corrupt(f"a row of bucket {bucket.decode()} has a wrong checksum")
 
     def lookup(
         self, bucket: bytes, key: bytes, sealed: bytes | None, checksum: bytes | None
@@ -98,5 +102,6 @@ class Verifier:
                 raise self.mismatch(bucket)
             parts[2 * n] = key
             parts[2 * n + 1] = value
-        self.check(bucket, b"".join(parts))
+        if extend_crc(_RESIDUE, parts) != _RESIDUE:
+            raise self._wrong_checksum(bucket)
         return [(key, value[:-CHECKSUM_BYTES]) for key, value in sealed]

@@ -25,9 +25,8 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
-import google_crc32c
-
 from petcd.base.buckets import Rows
+from petcd.base.crc import extend_crc
 from petcd.base.steps import STEP_KEYS
 from petcd.core.mvcc.revision import KEY_BUCKET, ROW_BYTES, main_bound
 from petcd.wire.fast.hot import decode_kv_key_meta
@@ -71,7 +70,7 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
     Yields after every ``STEP_KEYS`` rows.
     """
     compacted, revision = job.compact_revision, job.revision
-    crc: int = google_crc32c.extend(0, KEY_BUCKET)
+    crc = extend_crc(0, [KEY_BUCKET])
     middle, high = main_bound(compacted + 1), main_bound(revision + 1)
     rewritten: list[set[bytes]] = [set() for _ in range(_SETS)]
     any_rewritten = False
@@ -92,11 +91,11 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
                 if key in rewritten[hash(key) % _SETS]:
                     continue
             parts += (row, kv)
-        crc = google_crc32c.extend(crc, b"".join(parts))
+        crc = extend_crc(crc, parts)
         yield
     for rows in view.scan_chunks(KEY_BUCKET, middle, high, STEP_KEYS):
         del rewritten[-1:]  # free the keys a little at a time
-        crc = google_crc32c.extend(crc, b"".join([part for row in rows for part in row]))
+        crc = extend_crc(crc, [part for row in rows for part in row])
         yield
     return crc
 

@@ -12,19 +12,17 @@ bbolt file, for which the sender verifies its rows, and so detects its corruptio
 """
 
 import mmap
-import os
 import sys
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
-from typing import BinaryIO, Final
+from typing import Final
 
 import lmdb
 
 from petcd.storage.anchors import confirm
 from petcd.storage.backend import BUCKETS, KEY
-from petcd.storage.errors import BackendCorrupt, CopyFailed
-from petcd.storage.lmdb.backend import LmdbBackend, LmdbView
+from petcd.storage.errors import BackendCorrupt
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import LOCK, remove, replace_database, rest
 from petcd.storage.lmdb.file_space import FileSpace
 from petcd.storage.lmdb.pages import check_pages
@@ -40,7 +38,6 @@ format read these bytes as an excessive message length, and reject the request."
 DATA_BYTES_MIN: Final = 16 << 20
 # A copy omits free pages but keeps sparse ones, which take network time and the receiver's space.
 SIZE_RATIO_MAX: Final = 1.5
-_CHECK_INTERVAL_S: Final = 0.01
 # Only the C extension of py-lmdb 3 is tested to let other threads use the database during a copy.
 _CAN_COPY: Final = lmdb.__version__.startswith("3.") and "cffi" not in lmdb.Environment.__module__
 
@@ -49,29 +46,6 @@ def should_copy_pages(space: FileSpace) -> bool:
     """Return whether copying the pages of a database is better than converting its rows."""
     is_dense = space.live_bytes <= SIZE_RATIO_MAX * space.data_bytes
     return _CAN_COPY and is_dense and space.data_bytes >= DATA_BYTES_MIN
-
-
-def write_pages(view: LmdbView, file: BinaryIO, expect: Callable[[int], None]) -> int:
-    """Write the pages of `view` to an empty file, and return its size. Raises CopyFailed, OSError.
-
-    `expect` regularly receives an estimate of the next bytes to be written, and may raise to abort.
-    """
-    fd, size_bytes = file.fileno(), 0
-    with open(os.devnull, "rb") as unwritable, ThreadPoolExecutor(1, "page-copy") as thread:
-        copied = thread.submit(view.copy_pages, fd)
-        try:
-            while not wait([copied], _CHECK_INTERVAL_S).done:
-                before_bytes, size_bytes = size_bytes, os.fstat(fd).st_size
-                expect(size_bytes - before_bytes)
-        except BaseException:
-            # LMDB cannot cancel a copy, but stops at the first write that fails.
-            os.dup2(unwritable.fileno(), fd, inheritable=False)
-            raise
-    try:
-        copied.result()
-    except (lmdb.Error, TypeError) as error:  # A system's unpatched LMDB causes the TypeError.
-        raise CopyFailed("snapshot", str(error)) from error
-    return os.fstat(fd).st_size
 
 
 def stage_pages(received: str, path: str, check: Callable[[], None]) -> LmdbBackend:

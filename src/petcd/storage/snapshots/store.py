@@ -19,8 +19,8 @@ does not wait for the disk.
 A body is the snapshot's data: the path of a bbolt file for the LMDB backend, or the rows
 themselves for the memory backend. A member without enough disk space for the file generates the
 snapshot while sending it (`SnapshotStream`). This needs no file, but keeps the backend's read view
-open until the transfer ends. Between petcd members, the file can also be a copy of the LMDB pages
-(`page_copy`).
+open until the transfer ends. Between petcd members, the body can also be a copy of the LMDB pages
+(`page_copy`), which is always generated while it is sent (`PageStream`).
 
 Callers decide whether to accept a snapshot, write the WAL, and reload the state machines.
 """
@@ -32,11 +32,10 @@ import os
 import weakref
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from functools import partial
 from io import BytesIO
 from pathlib import Path
-from tempfile import mkstemp
-from typing import Any, BinaryIO, Final, Protocol
+from tempfile import NamedTemporaryFile, mkstemp
+from typing import IO, Any, Final, Protocol
 
 from petcd.storage.anchors import confirm
 from petcd.storage.backend import BUCKETS, Backend, View
@@ -47,7 +46,8 @@ from petcd.storage.lmdb.database_file import replace_database
 from petcd.storage.lmdb.pages import is_lmdb
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.file import LOCAL_KEYS, write_snapshot
-from petcd.storage.snapshots.page_copy import should_copy_pages, stage_pages, write_pages
+from petcd.storage.snapshots.page_copy import should_copy_pages, stage_pages
+from petcd.storage.snapshots.page_stream import PageStream
 from petcd.storage.snapshots.staging import stage_snapshot
 from petcd.storage.snapshots.stream import SnapshotStream
 
@@ -57,8 +57,6 @@ STAGED_LOCK: Final = STAGED + "-lock"  # LMDB's lock file.
 _OUTGOING_PREFIX: Final = "outgoing-"
 _OUTGOING_SUFFIX: Final = ".tmp"
 ARRIVED_SUFFIX: Final = ".snap.db"
-# Fills a file and returns its size, with the `expect` callback of `write_snapshot`.
-_Write = Callable[[BinaryIO, Callable[[int], None]], int]
 
 
 class Saved:
@@ -209,7 +207,7 @@ class SnapshotFiles:
         """Save the view as a bbolt file, or as a stream if disk space is low."""
         try:
             disk_space = DiskSpace(self._directory)
-            saved = self._write(partial(write_snapshot, view), disk_space)
+            saved = self._write(view, disk_space)
         except OSError as error:
             raise CopyFailed(self._directory, error.strerror or str(error)) from error
         if saved is None:
@@ -219,17 +217,23 @@ class SnapshotFiles:
         return saved
 
     def save_pages(self, view: View) -> Saved | None:
-        """Copy the view's pages to a file, if that is faster than `save` and the disk has room."""
+        """Start copying the view's pages, if that is faster than `save`."""
         assert isinstance(view, LmdbView), view
-        saved = None
         if should_copy_pages(self._backend.space):
             with suppress(CopyFailed, OSError):  # `save` reports an error that affects it too.
-                saved = self._write(partial(write_pages, view), DiskSpace(self._directory))
-        if saved is not None:
-            view.close()
-        return saved
+                self._check_running()
+                disk_space = DiskSpace(self._directory)
+                stream = PageStream(
+                    view, self._backend.space, disk_space, self._new_spool, lambda: self._is_stopped
+                )
+                return Saved(stream, stream.size_bytes, disk_space)
+        return None
 
-    def _write(self, write: _Write, disk_space: DiskSpace) -> Saved | None:
+    def _new_spool(self) -> IO[bytes]:
+        directory = confirm(self._directory)
+        return NamedTemporaryFile(suffix=_OUTGOING_SUFFIX, prefix=_OUTGOING_PREFIX, dir=directory)
+
+    def _write(self, view: View, disk_space: DiskSpace) -> Saved | None:
         """Write the snapshot file. Return None if too little free space would remain for the WAL.
 
         The file is not synced, because it is useless after a crash.
@@ -245,7 +249,7 @@ class SnapshotFiles:
             fd, path = mkstemp(_OUTGOING_SUFFIX, _OUTGOING_PREFIX, confirm(self._directory))
             try:
                 with open(fd, "wb") as file:
-                    return Saved(Path(path), write(file, expect), disk_space)
+                    return Saved(Path(path), write_snapshot(view, file, expect), disk_space)
             except BaseException:
                 _remove(path)
                 raise
@@ -293,6 +297,9 @@ class SnapshotFiles:
         """Remove the file or close the stream."""
         if isinstance(body, SnapshotStream):
             body.close()
+            return
+        if isinstance(body, PageStream):
+            body.discard()
             return
         if os.path.basename(body).startswith(_OUTGOING_PREFIX):
             with suppress(FileNotFoundError):

@@ -13,7 +13,7 @@ A module with a class that derives from a compiled class must be compiled too.
 from importlib.util import find_spec
 
 HOT: dict[str, tuple[str, ...]] = {
-    "base": ("memory_budget", "scheduler", "steps", "task_start"),
+    "base": ("crc", "memory_budget", "scheduler", "steps", "task_start"),
     "base/go_text": ("json_strings",),
     "wire": ("varint", "walking", "stepwise", "stamp"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
@@ -81,7 +81,7 @@ HOT: dict[str, tuple[str, ...]] = {
 # modules. The other modules in `HOT` are built with minimal optimization, which halves their
 # compile time and makes them run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
-    "base": ("memory_budget", "scheduler", "steps"),
+    "base": ("crc", "memory_budget", "scheduler", "steps"),
     "wire": ("varint", "walking"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_client"),
     "core/member": ("apply", "member"),

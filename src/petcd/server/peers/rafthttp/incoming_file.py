@@ -24,8 +24,10 @@ from petcd.storage.anchors import confirm
 from petcd.storage.disk_space import DiskSpace, catch_up_copies
 from petcd.storage.files import sync_directory
 from petcd.storage.holes import can_punch_holes
+from petcd.storage.writeback import start_writeback
 
 PREFIX, SUFFIX = "tmp", ".snap.db"
+WRITEBACK_BYTES = 8 << 20
 
 
 class IncomingFile:
@@ -38,7 +40,7 @@ class IncomingFile:
         self._file: BinaryIO | None = None
         self._path = ""
         self._ended = False
-        self._size = self._copies = 0
+        self._size = self._written_back = self._copies = 0
         self.sync_s = 0.0
         """The duration of the file's fsync, in seconds."""
 
@@ -54,8 +56,12 @@ class IncomingFile:
         will be built from the file.
         """
         with self._lock:
-            self._open().write(data)
+            file = self._open()
+            file.write(data)
             self._size += len(data)
+            if self._size - self._written_back >= WRITEBACK_BYTES:
+                start_writeback(file.fileno())
+                self._written_back = self._size
         self._check_free_space(self._size)
 
     def _check_free_space(self, size_bytes: int) -> None:

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import AsyncGenerator
 from concurrent.futures import Executor
 from contextlib import closing
-from pathlib import Path
 from typing import Literal, Protocol
 
 from petcd.core.cluster import format_id
@@ -20,8 +19,8 @@ from petcd.server.peers.rafthttp.errors import MemberRemoved, PeerError, PeerRej
 from petcd.server.peers.rafthttp.responses import MESSAGE_OF_REMOVED, response_error
 from petcd.server.peers.rafthttp.streams import frame
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
-from petcd.storage.lmdb.pages import is_lmdb
 from petcd.storage.snapshots.page_copy import PREAMBLE
+from petcd.storage.snapshots.page_stream import PageStream
 from petcd.transport.http import Header
 
 CHUNK_BYTES = 1 << 20
@@ -107,8 +106,7 @@ class SnapshotUploader:
             counters.in_flight -= 1
 
     async def _post(self, url: str, head: bytes, body: Body, size_bytes: int) -> None:
-        run = asyncio.get_running_loop().run_in_executor
-        if isinstance(body, Path) and await run(self._executor, is_lmdb, str(body)):
+        if isinstance(body, PageStream):
             head = PREAMBLE + head
         response = await self._context.client.post(
             url,

@@ -1,0 +1,185 @@
+"""Copies a database's pages while they are sent, so that the sender normally writes nothing.
+
+    view --LMDB's copy--> socket pair --read--> the network
+                               `--> spool file --read--> the network
+
+As in etcd, the view stays open meanwhile. Commits therefore cannot reuse the pages that they free,
+and a slow receiver would make the database file grow without limit. Once that growth reaches a part
+of the copy's size, the remaining pages go to a spool file at the disk's speed, and the view closes.
+Without room for that file, the stream continues until its owner finds the disk nearly full.
+
+Invariant: the unread bytes of the spool file precede the bytes in the socket pair.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from typing import IO, Final
+
+import lmdb
+
+from petcd.storage.disk_space import DiskSpace
+from petcd.storage.errors import CopyFailed
+from petcd.storage.lmdb.backend import LmdbView
+from petcd.storage.lmdb.file_space import FileSpace
+from petcd.storage.lmdb.pages import ENDS, ENDS_AT, FREE_PAGES_AT, PAGE_BYTES, TREE
+
+GROWTH_PART: Final = 16
+_CHUNK_BYTES: Final = 1 << 20
+_CHECK_INTERVAL_S: Final = 0.05
+
+
+class PageStream:
+    """An LMDB file of `size_bytes` that can be read once. Thread-safe.
+
+    The stream owns the view, unless the constructor raises CopyFailed or OSError. `new_spool`
+    creates a file that is deleted when it is closed. The stream closes once `is_stopped` is true.
+    """
+
+    def __init__(
+        self,
+        view: LmdbView,
+        space: FileSpace,
+        disk: DiskSpace,
+        new_spool: Callable[[], IO[bytes]],
+        is_stopped: Callable[[], bool],
+    ) -> None:
+        self._view = view
+        self._space = space
+        self._disk = disk
+        self._new_spool = new_spool
+        self._is_stopped = is_stopped
+        self._closed = threading.Event()
+        self._free_bytes_at_start = space.file_bytes - space.live_bytes
+        self._lock = threading.Lock()  # for receiving, and for the spool file
+        self._cancel_lock = threading.Lock()  # No socket is shut down while it is being closed.
+        self._spool: IO[bytes] | None = None
+        self._spool_offset = 0
+        self._failure = ""
+        self._output, self._input = socket.socketpair()
+        self._copier = threading.Thread(target=self._copy, name="page-copy", daemon=True)
+        self._spooler = threading.Thread(target=self._supervise, name="page-spool", daemon=True)
+        with ExitStack() as on_failure:
+            on_failure.callback(self._release)
+            self._output.setblocking(True)  # The program may have set a default timeout.
+            self._input.setblocking(True)
+            self._input.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _CHUNK_BYTES)
+            self._copier.start()
+            self._front = self._receive_exactly(PAGE_BYTES[-1] + ENDS_AT + ENDS.size)
+            self.size_bytes = _size_of(self._front)
+            self._left_bytes = self.size_bytes - len(self._front)
+            self._spooler.start()
+            on_failure.pop_all()
+
+    def open(self, mode: str = "rb") -> PageStream:
+        """Return the reader, as `Path.open` does for a real file."""
+        assert mode == "rb", mode
+        return self
+
+    def read(self, size: int) -> bytes:
+        """Read up to `size` bytes, and b"" at the end. Raises CopyFailed, OSError."""
+        with self._lock:
+            self._check()
+            data, self._front = self._front[:size], self._front[size:]
+            if not data and self._spool is not None:
+                data = os.pread(self._spool.fileno(), size, self._spool_offset)
+                self._spool_offset += len(data)
+            return data or self._receive(size)
+
+    def close(self) -> None:
+        """Make the copy and later reads fail, without blocking. Idempotent."""
+        with self._cancel_lock:
+            self._failure = self._failure or "the transfer was aborted"
+            with suppress(OSError):  # LMDB cannot cancel a copy, but stops when a write fails.
+                self._input.shutdown(socket.SHUT_RDWR)
+        self._closed.set()
+
+    def discard(self) -> None:
+        """Close the stream, and wait until the view is closed and the spool file is deleted."""
+        self.close()
+        self._spooler.join()
+
+    def _release(self) -> None:
+        self.close()
+        if self._copier.is_alive():
+            self._copier.join()
+        with self._lock:
+            with self._cancel_lock:
+                self._input.close()
+                self._output.close()
+            if self._spool is not None:
+                with suppress(OSError):
+                    self._spool.close()
+
+    def _copy(self) -> None:
+        try:
+            self._view.copy_pages(self._input.fileno(), self.close)
+        except (lmdb.Error, TypeError) as error:  # A system's unpatched LMDB causes the TypeError.
+            self._failure = self._failure or str(error)
+        finally:
+            with suppress(OSError):
+                self._input.shutdown(socket.SHUT_WR)
+
+    def _supervise(self) -> None:
+        try:
+            while not (self._closed.is_set() or self._is_stopped()):
+                if not self._copier.is_alive():
+                    self._view.close()
+                elif self._should_spool() and self._spool_chunk():
+                    continue
+                self._closed.wait(_CHECK_INTERVAL_S)
+        finally:
+            self._release()
+            self._view.close()
+
+    def _should_spool(self) -> bool:
+        growth_bytes = self._space.file_bytes - self._space.live_bytes - self._free_bytes_at_start
+        is_needed = self._spool is not None or growth_bytes > self.size_bytes // GROWTH_PART
+        return is_needed and self._disk.has_room(self._left_bytes)
+
+    def _spool_chunk(self) -> bool:
+        """Move the next pages to the spool file, and return whether there were any."""
+        with self._lock:
+            try:
+                data = self._receive(_CHUNK_BYTES)
+                self._spool = self._spool or self._new_spool()
+                self._spool.write(data)
+                self._spool.flush()
+            except Exception as error:  # `read` reports it, and so never skips the lost chunk.
+                self._failure = self._failure or repr(error)
+                self.close()
+                return False
+        return bool(data)
+
+    def _receive(self, size: int) -> bytes:
+        """Return the next pages. The last ones are withheld unless the whole copy has succeeded."""
+        data = self._receive_exactly(min(size, self._left_bytes))
+        self._left_bytes -= len(data)
+        if not self._left_bytes and self._output.recv(1):
+            raise CopyFailed("snapshot", "the copy is longer than its meta page records")
+        self._check()
+        return data
+
+    def _receive_exactly(self, size: int) -> bytes:
+        data = b""
+        while len(data) < size:
+            part = self._output.recv(size - len(data), socket.MSG_WAITALL)
+            if not part:
+                raise CopyFailed("snapshot", self._failure or "the copy has ended early")
+            data += part
+        return data
+
+    def _check(self) -> None:
+        if self._failure:
+            raise CopyFailed("snapshot", self._failure)
+
+
+def _size_of(front: bytes) -> int:
+    """Return the size of a compact copy, whose second meta page records its last page."""
+    page_bytes: int = TREE.unpack_from(front, FREE_PAGES_AT)[0]
+    last_page: int = ENDS.unpack_from(front, page_bytes + ENDS_AT)[0]
+    return (last_page + 1) * page_bytes
