@@ -72,7 +72,7 @@ def test_a_short_lived_certificate_is_reported_only_if_its_renewal_is_overdue(da
         clients.connect(days, issuer="other")
         assert not clients.hosts()
     clients.time_s = 0.8 * days * DAY_S
-    assert not clients.hosts()
+    assert bool(clients.hosts()) == (days > 1)
     clients.connect(days, issuer="other")
     assert clients.hosts() == ["a"]
 
@@ -85,7 +85,9 @@ def test_a_new_certificate_of_petcd_init_is_reported_whatever_its_lifetime(days:
     assert clients.hosts() == ["a"]
 
 
-@pytest.mark.parametrize(("days", "due_day"), [(12, 9), (30, 22.5), (48, 36), (365, 335)])
+@pytest.mark.parametrize(
+    ("days", "due_day"), [(3, 2.25), (7, 5.25), (30, 22.5), (48, 36), (365, 335)]
+)
 def test_another_ca_gets_time_to_renew_its_certificate(days: int, due_day: float) -> None:
     clients = Clients()
     clients.connect(days, issuer="other")
@@ -106,7 +108,6 @@ def test_regular_renewals_are_reported_only_when_they_stop(from_init: bool) -> N
         clients.time_s += 2 * DAY_S
         assert not clients.hosts()
     clients.time_s += DAY_S / 2
-    clients.connect(3, issuer=issuer, first_day=4)
     assert clients.hosts() == ["a"]
 
 

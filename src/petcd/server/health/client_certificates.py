@@ -25,8 +25,7 @@ if TYPE_CHECKING:
 
 IDLE_S_MAX = 3600.0
 TRACKED_MAX = 256
-SHORT_LIFETIME_S = 8 * 86_400
-"""A week, and a day by which a CA may backdate a certificate."""
+SHORT_LIFETIME_S = 25 * 3600
 _INIT_ISSUER = b"petcd client CA "
 _NAME_CHARACTERS_MAX = 64
 
