@@ -13,7 +13,7 @@ A response that is too long has as many records as fit, and the TC flag, so that
 retry over TCP. A UDP response may be as long as the client's EDNS payload size.
 
 Answers are cached until a key changes. `Ordering` chooses the first record of each response: a few
-cached orders would send all clients of a large service to the same few instances. A small, complete
+cached orders would send all clients of a large service to the same few instances. A complete
 response is encoded once for each first record, and kept as a `Template`.
 """
 
@@ -57,9 +57,8 @@ CACHE_ENTRY_RECORDS: Final = 5
 """An empty cached answer uses about as much memory as this many records."""
 QUERIES_MAX: Final = 8192
 """How many parsed queries are cached. HAProxy may send two queries for each instance."""
-TEMPLATES_MAX: Final = 2048
-"""Limits the templates to about 11 MB. Clearing them keeps the answers and their rounds."""
-TEMPLATE_BYTES_MAX: Final = 1232
+TEMPLATES_BYTES_MAX: Final = 32 << 20
+"""Limits the memory of the templates. Clearing them keeps the answers and their rounds."""
 CLIENTS_MAX: Final = 10_000
 """How many of the latest recipients of incomplete responses are remembered."""
 FAILURE: Final = Answer(SERVFAIL, is_authoritative=False)
@@ -97,7 +96,7 @@ class Replies:
         self._is_stale = is_stale
         self._report = report
         self._cache: dict[Key, tuple[Answer, Ordering]] = {}
-        self._cached_at = self._cached_records = 0
+        self._cached_at = self._cached_records = self._templates_bytes = 0
         self._templates: dict[Hashable, Template] = {}
         self._positions: OrderedDict[tuple[Key, Hashable], Positions] = OrderedDict()
 
@@ -142,16 +141,27 @@ class Replies:
         is_truncated = sent < total or (is_udp and sections.compresses_srv)
         response = _response(query, answer, sections, is_truncated=is_truncated)
         if sent == total and (template := _template(response, answer, ordering, sections)):
-            if len(self._templates) >= TEMPLATES_MAX:
-                self._templates.clear()
-            self._templates[variant] = template
+            self._keep(variant, template, answer.count)
         return response
+
+    def _keep(self, variant: Hashable, template: Template, records: int) -> None:
+        """Cache a template, unless the cache would be cleared before the next round uses it."""
+        if records * template.memory_bytes > TEMPLATES_BYTES_MAX:
+            return
+        if self._templates_bytes + template.memory_bytes > TEMPLATES_BYTES_MAX:
+            self._clear_templates()
+        self._templates[variant] = template
+        self._templates_bytes += template.memory_bytes
+
+    def _clear_templates(self) -> None:
+        self._templates.clear()
+        self._templates_bytes = 0
 
     def _resolve(self, key: Key, query: Query) -> tuple[Answer, Ordering]:
         is_full = self._cached_records > CACHE_RECORDS_MAX and key not in self._cache
         if is_full or self._cached_at != self._answers.changes:
             self._cache.clear()
-            self._templates.clear()
+            self._clear_templates()
             self._cached_at, self._cached_records = self._answers.changes, 0
         if key not in self._cache:
             answer = self._answers.answer(query.name, query.kind)
@@ -210,8 +220,6 @@ def _template(
     response: bytes, answer: Answer, ordering: Ordering, sections: Sections
 ) -> Template | None:
     """Return a template of a complete response, or None if the response cannot be reused."""
-    if len(response) > TEMPLATE_BYTES_MAX:
-        return None
     if ordering.has_priorities or answer.count <= 2:  # The positions determine the whole order.
         return Template(response)
     if answer.records[0].target:

@@ -68,11 +68,29 @@ def test_a_repeated_query_gets_every_order_without_new_encoding(
 
     replies = Replies(answers, lambda: False, pytest.fail)
     with monkeypatch.context() as patch:
-        patch.setattr("petcd.tools.dns_server.replies.TEMPLATE_BYTES_MAX", 0)
+        patch.setattr("petcd.tools.dns_server.replies.TEMPLATES_BYTES_MAX", 0)
         encoded = responses(800)
     responses(4)
     monkeypatch.delattr("petcd.tools.dns_server.replies.encode")
     assert responses(800) == encoded and len(encoded) == orders
+
+
+def test_large_responses_are_reused_within_a_memory_limit(monkeypatch) -> None:
+    answers = answers_of(skydns(**{f"web_{n}": {"host": f"10.0.0.{n}"} for n in range(100)}))
+    replies = Replies(answers, lambda: False, pytest.fail)
+
+    def one_round(name: str) -> set[bytes]:
+        query = dns.message.make_query(f"{name}.skydns.local", "SRV", id=1).to_wire()
+        return {replies.reply(query, is_udp=False) for _ in range(100)}
+
+    monkeypatch.setattr("petcd.tools.dns_server.replies.TEMPLATES_BYTES_MAX", 1 << 20)
+    encoded = one_round("web")
+    with monkeypatch.context() as patch:
+        patch.delattr("petcd.tools.dns_server.replies.encode")
+        assert one_round("web") == encoded and len(encoded) == 100
+    for name in "Web", "wEb", "weB":
+        one_round(name)
+        assert sum(len(each.response()) for each in replies._templates.values()) < 1 << 20
 
 
 def test_a_load_balancer_replaces_one_server_per_truncated_response() -> None:
