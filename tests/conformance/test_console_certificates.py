@@ -88,9 +88,16 @@ def test_the_root_certificate_opens_every_page(member: SecuredMember, page: Brow
         page.see("m1", "header select")
         page.see("/private", ".audit")
         assert page.run("return [document.cookie, location.hash]") == ["", "#/audit"]
+        page.run("document.querySelector('[aria-label*=themes]').click()")
+        theme = page.wait("document.documentElement.dataset.theme")
+        page.go(url.replace("127.0.0.1", "localhost"))
+        log_in(page)
     with console(member, "app", urlsplit(url).netloc) as restarted:
+        page.go(restarted.replace("127.0.0.1", "localhost"))
+        page.wait("sessionStorage.getItem('key') == arguments[0]", restarted.split("=")[1])
         page.go(restarted)
         page.see("app", ".who")
+        assert page.run("return document.documentElement.dataset.theme") == theme
 
 
 def test_another_certificate_has_only_its_own_permissions(member, page: Browser) -> None:
@@ -117,6 +124,7 @@ def test_the_permissions_need_the_key_the_origin_and_no_other_login(member: Secu
     with console(member, "root", "localhost:0") as url:
         assert json.loads(post(url, USERS)[1])["users"] == ["app", "root"]
         assert post(url, USERS, authorization="expired.1")[0] == 401
+        assert "user name is empty" in post(url, USERS, host="[::ffff:7f00:1]")[1]
         for path in USERS, "/console/api/identity", "/console/api/audit-log":
             assert post(url[:-1], path)[0] == 403
             assert post(url, path, origin="http://127.0.0.1:1")[0] == 403

@@ -50,12 +50,19 @@ def _announce(session: Session, console: Standalone) -> None:
     )
     if not for_browser:
         session.warn(
-            "users of a browser need their passwords, because the console does not have its port "
-            "on both 127.0.0.1 and ::1; try --listen-addr 127.0.0.1:0"
+            "only programs get those permissions. Browser users need their passwords, because the "
+            "console could not listen on this port of both 127.0.0.1 and ::1; check --listen-addr"
         )
-    elif not out.is_terminal():
-        host = urlsplit(for_browser).hostname
-        out.error_line(f"For a browser, replace the URL's IP address with {host}.")
+    elif out.is_terminal():
+        out.error_line(
+            "Use Chrome or Firefox. In a browser that cannot resolve the hostname, open a private "
+            "window, replace the hostname with localhost, and log in with a password."
+        )
+    else:
+        out.error_line(
+            "For a browser, open a private window, or replace the URL's IP address with "
+            f"{urlsplit(for_browser).hostname}."
+        )
 
 
 def console_of(session: Session) -> Standalone:

@@ -9,10 +9,10 @@ someone logs in on the page. These checks keep those permissions with the user w
 * Other web pages lack the key, and their origin is rejected. So is a rebound DNS name.
 * The command starts no browser, because other users can read a process's arguments. A click on the
   URL can expose the key in that way, so on Linux other users are rejected even with the key.
-* A browser gets the permissions only under a random name below `localhost`, which is new at each
-  start. An earlier server on this port may have left a service worker or a cached script, but only
-  for an origin that it knew. Browsers resolve the name to 127.0.0.1 and ::1, so this server holds
-  the port on both. Other programs use the IP address, because many cannot resolve such names.
+* A browser gets the user only at a random subdomain of `localhost`, which is new at each start. An
+  earlier server on this port may have left a service worker or a cached script, but only for an
+  origin that it knew. Chrome and Firefox resolve such names to 127.0.0.1 and ::1, so this server
+  listens on both. Other programs use the IP address, because many cannot resolve such names.
 
 On any other address, the key crosses the network unencrypted. Requests are then marked as
 forwarded, so that the members take the user only from a login.
@@ -43,7 +43,7 @@ from petcd.api.json_gateway.calls import BY_GATEWAY, json_bytes_max
 from petcd.api.json_gateway.endpoints import JsonGateway
 from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.api.json_gateway.plain_mode import PlainMode
-from petcd.api.json_gateway.responses import JSON, error_body, send_status
+from petcd.api.json_gateway.responses import JSON, error_body
 from petcd.api.tasks import Tasks
 from petcd.client.endpoint import Endpoint, split_host_port
 from petcd.client.tls import ClientTls
@@ -67,6 +67,7 @@ from petcd.wire.rpcs import READ, RPCS
 KEY_HEADER: Final = b"x-console-key"
 KEY_BYTES: Final = 18
 HOST_BYTES: Final = 8
+HOST_SUFFIX: Final = ".petcd.localhost"
 MESSAGE_BYTES_MAX: Final = 16 << 20
 """The largest message that the `petcd console` server accepts. The members that it forwards
 requests to also enforce their own limits."""
@@ -74,6 +75,7 @@ DIAL_TIMEOUT_S: Final = 3.0
 FAILURE_WAIT_S: Final = 1.0
 STOP_GRACE_S: Final = 0.2
 NO_KEY: Final = "the access key is missing or wrong; open the URL that petcd console printed"
+OTHER_HOST: Final = "the hostname is unknown or outdated; open the URL that petcd console printed"
 OTHER_USER: Final = "another user of this machine started this console; run petcd console yourself"
 IDENTITY_PATH: Final = PREFIX + "/api/identity"
 _WITHOUT_CERTIFICATE: Final = (PROXIED[0], b"authorization", b"token")
@@ -163,10 +165,10 @@ class Standalone:
         self._ips = {each for each, port in listener.addresses() if port == self._port}
         self._knows_owners = socket_owner((ip, self._port), (ip, 0)) is not None
         if self.user and await self._listen_on_localhost(listener):
-            self._browser_host = f"{secrets.token_hex(HOST_BYTES)}.localhost"
+            self._browser_host = f"{secrets.token_hex(HOST_BYTES)}{HOST_SUFFIX}"
 
     async def _listen_on_localhost(self, listener: Listener) -> bool:
-        """Return whether this server now holds its port on every address of `localhost`."""
+        """Return whether this server now listens on every address of `localhost`."""
         if self._ips.isdisjoint(ip for _, ip in _LOOPBACK):
             return False
         for family, ip in _LOOPBACK:
@@ -209,7 +211,7 @@ class Standalone:
         """Handle one request. Static files are public; other requests need the access key."""
         path = request.path()
         if not self._has_trusted_host(request):
-            send_status(respond, 421, PROTECTION)
+            respond.send(421, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, OTHER_HOST))
         elif request.method == "GET" and path == "/":
             respond.send(307, [*PROTECTION, (b"location", PREFIX.encode() + b"/")], b"")
         elif request.method == "GET" and path.startswith(PREFIX):
@@ -237,9 +239,14 @@ class Standalone:
         return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
 
     def _is_from_reused_origin(self, request: HttpRequest) -> bool:
-        """Return whether a browser sent the request to another host than the random name."""
-        is_browser = bool(request.header(b"origin") or request.header(b"sec-fetch-site"))
-        return is_browser and _host_of(request) != self._browser_host
+        """Return whether a browser may have sent the request to another host than the random one.
+
+        Browsers omit both headers from a GET unless they recognize the host as a loopback host.
+        """
+        host = _host_of(request)
+        if host in (*self._ips, "localhost"):
+            return bool(request.header(b"origin") or request.header(b"sec-fetch-site"))
+        return host != self._browser_host
 
     def _is_from_other_user(self, request: HttpRequest) -> bool:
         if not self._is_personal:

@@ -3,6 +3,7 @@
 import { FINDINGS, REASONS } from "./chinese_findings.js";
 import { button, commandBox, h } from "./dom.js";
 import { status } from "./members.js";
+import { preferences } from "./preferences.js";
 import { language, t } from "./words.js";
 
 const CHECKS = {
@@ -60,9 +61,9 @@ export const incidentCard = (incident) =>
 export function setupAdvice({ header, findings = [] }, redraw) {
   const keyOf = ({ code, params = [] }) => `dismissed ${header?.cluster_id} ${code} ${params.filter(({ name }) => name !== "age").map(({ value }) => value)}`;
   const all = findings.filter(({ kind }) => kind === "setup");
-  const { shown = [], dismissed } = Object.groupBy(all, (each) => (localStorage.getItem(keyOf(each)) ? "dismissed" : "shown"));
+  const { shown = [], dismissed } = Object.groupBy(all, (each) => (preferences.getItem(keyOf(each)) ? "dismissed" : "shown"));
   const mark = (some, value) => () => {
-    some.forEach((each) => localStorage.setItem(keyOf(each), value));
+    some.forEach((each) => preferences.setItem(keyOf(each), value));
     redraw();
   };
   const item = (finding) => h("li", { "data-key": keyOf(finding) },

@@ -10,6 +10,7 @@ import { LeasesPage } from "./leases.js";
 import { live } from "./live.js";
 import { mode } from "./mode.js";
 import { OverviewPage } from "./overview.js";
+import { preferences } from "./preferences.js";
 import { RecipesPage } from "./recipes.js";
 import { update } from "./refresh.js";
 import { TransferPage } from "./transfer.js";
@@ -69,7 +70,7 @@ function changeTheme() {
   const isDark = matchMedia("(prefers-color-scheme: dark)").matches;
   const now = document.documentElement.dataset.theme ?? (isDark ? "dark" : "light");
   document.documentElement.dataset.theme = now === "dark" ? "light" : "dark";
-  localStorage.setItem("theme", document.documentElement.dataset.theme);
+  preferences.setItem("theme", document.documentElement.dataset.theme);
 }
 
 /** The pages of an expired session stay open, because they can have unsaved input. */
@@ -176,7 +177,7 @@ hooks.needLogin = needLogin;
 live.onstate = showState;
 health.listen(showHealth);
 live.ondenied = () => attempt(() => made.keys.start());
-if (localStorage.getItem("theme")) document.documentElement.dataset.theme = localStorage.getItem("theme");
+if (preferences.getItem("theme")) document.documentElement.dataset.theme = preferences.getItem("theme");
 const key = /^#key=([\w-]*)/.exec(location.hash);
 if (key) {
   sessionStorage.setItem("key", key[1]);

@@ -1,9 +1,10 @@
 // Translations. The English text is the lookup key, and `{name}` is a placeholder.
 
 import { CHINESE } from "./chinese.js";
+import { preferences } from "./preferences.js";
 
-const saved = localStorage.getItem("language");
-export const language = saved ?? (navigator.language.startsWith("zh") ? "zh" : "en");
+const saved = preferences.getItem("language");
+export const language = (saved ?? navigator.language).startsWith("zh") ? "zh" : "en";
 const words = language === "zh" ? CHINESE : {};
 document.documentElement.lang = language;
 
@@ -26,6 +27,6 @@ export function duration(seconds) {
 }
 
 export function choose(other) {
-  localStorage.setItem("language", other);
+  preferences.setItem("language", other);
   location.reload();
 }
