@@ -191,7 +191,7 @@ class DiskSpace:
     """Free-space checks for one copy of the database on the disk of `directory`::
 
         free space                           behavior
-        at least the copy plus the reserve   a snapshot file is written
+        at least the copy plus the reserve   a snapshot file may be written
         less than that                       the snapshot is streamed instead (`snapshots.stream`)
         less than half of the reserve        the caller must abort its transfer
 

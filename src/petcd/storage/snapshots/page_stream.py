@@ -6,7 +6,11 @@
 As in etcd, the view stays open meanwhile. Commits therefore cannot reuse the pages that they free,
 and a slow receiver would make the database file grow without limit. Once that growth reaches a part
 of the copy's size, the remaining pages go to a spool file at the disk's speed, and the view closes.
-Without room for that file, the stream continues until its owner finds the disk nearly full.
+The same happens after a defragmentation, because the view would keep the old file on the disk.
+
+Without room for a spool file, the stream continues until its owner finds the disk nearly full. A
+failed write, as at a disk quota, ends the stream, because the WAL then needs the file's space. The
+member's next start deletes a spool file that an exit has left.
 
 Invariant: the unread bytes of the spool file precede the bytes in the socket pair.
 """
@@ -27,6 +31,7 @@ from petcd.storage.errors import CopyFailed
 from petcd.storage.lmdb.backend import LmdbView
 from petcd.storage.lmdb.file_space import FileSpace
 from petcd.storage.lmdb.pages import ENDS, ENDS_AT, FREE_PAGES_AT, PAGE_BYTES, TREE
+from petcd.storage.writeback import start_writeback
 
 GROWTH_PART: Final = 16
 _CHUNK_BYTES: Final = 1 << 20
@@ -36,8 +41,9 @@ _CHECK_INTERVAL_S: Final = 0.05
 class PageStream:
     """An LMDB file of `size_bytes` that can be read once. Thread-safe.
 
-    The stream owns the view, unless the constructor raises CopyFailed or OSError. `new_spool`
-    creates a file that is deleted when it is closed. The stream closes once `is_stopped` is true.
+    The stream owns the view, unless the constructor fails. `new_spool` creates a file that is
+    deleted when it is closed. The streams of a disk share `spooling`, so that two of them do not
+    count on the same free space. The stream closes once `is_stopped` is true.
     """
 
     def __init__(
@@ -46,6 +52,7 @@ class PageStream:
         space: FileSpace,
         disk: DiskSpace,
         new_spool: Callable[[], IO[bytes]],
+        spooling: threading.Lock,
         is_stopped: Callable[[], bool],
     ) -> None:
         self._view = view
@@ -54,7 +61,8 @@ class PageStream:
         self._new_spool = new_spool
         self._is_stopped = is_stopped
         self._closed = threading.Event()
-        self._free_bytes_at_start = space.file_bytes - space.live_bytes
+        self._spooling = spooling
+        self._file_bytes_at_start, self._live_bytes_at_start = space.file_bytes, space.live_bytes
         self._lock = threading.Lock()  # for receiving, and for the spool file
         self._cancel_lock = threading.Lock()  # No socket is shut down while it is being closed.
         self._spool: IO[bytes] | None = None
@@ -72,6 +80,8 @@ class PageStream:
             self._front = self._receive_exactly(PAGE_BYTES[-1] + ENDS_AT + ENDS.size)
             self.size_bytes = _size_of(self._front)
             self._left_bytes = self.size_bytes - len(self._front)
+            if self._left_bytes <= 0:
+                raise CopyFailed("snapshot", "the meta page records too few pages")
             self._spooler.start()
             on_failure.pop_all()
 
@@ -126,23 +136,35 @@ class PageStream:
 
     def _supervise(self) -> None:
         try:
-            while not (self._closed.is_set() or self._is_stopped()):
+            while self._is_open():
                 if not self._copier.is_alive():
                     self._view.close()
-                elif self._should_spool() and self._spool_chunk():
-                    continue
+                elif self._view_wastes_space():
+                    self._spool_rest()
                 self._closed.wait(_CHECK_INTERVAL_S)
         finally:
+            self.close()
+            self._view.close()  # first, because deleting a large spool file is slow
             self._release()
-            self._view.close()
 
-    def _should_spool(self) -> bool:
-        growth_bytes = self._space.file_bytes - self._space.live_bytes - self._free_bytes_at_start
-        is_needed = self._spool is not None or growth_bytes > self.size_bytes // GROWTH_PART
-        return is_needed and self._disk.has_room(self._left_bytes)
+    def _is_open(self) -> bool:
+        return not (self._closed.is_set() or self._is_stopped())
 
-    def _spool_chunk(self) -> bool:
-        """Move the next pages to the spool file, and return whether there were any."""
+    def _view_wastes_space(self) -> bool:
+        new_data_bytes = max(0, self._space.live_bytes - self._live_bytes_at_start)
+        growth_bytes = self._space.file_bytes - self._file_bytes_at_start - new_data_bytes
+        return self._view.is_replaced or growth_bytes > self.size_bytes // GROWTH_PART
+
+    def _spool_rest(self) -> None:
+        if not self._spooling.acquire(blocking=False):
+            return
+        try:
+            while self._is_open() and self._left_bytes and self._disk.has_room(self._left_bytes):
+                self._spool_chunk()
+        finally:
+            self._spooling.release()
+
+    def _spool_chunk(self) -> None:
         with self._lock:
             try:
                 data = self._receive(_CHUNK_BYTES)
@@ -152,8 +174,8 @@ class PageStream:
             except Exception as error:  # `read` reports it, and so never skips the lost chunk.
                 self._failure = self._failure or repr(error)
                 self.close()
-                return False
-        return bool(data)
+                return
+        start_writeback(self._spool.fileno())
 
     def _receive(self, size: int) -> bytes:
         """Return the next pages. The last ones are withheld unless the whole copy has succeeded."""

@@ -29,6 +29,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import threading
 import weakref
 from collections.abc import Callable, Collection
 from contextlib import suppress
@@ -63,7 +64,7 @@ class Saved:
     """The data of a snapshot that is ready to be sent to another member, and its size.
 
     The caller must abort the transfer if `disk_space.is_short` becomes true. `disk_space` is None
-    if the data (`body`) uses no disk space.
+    for the memory backend. Even a stream takes disk space, because the database grows meanwhile.
     """
 
     __slots__ = ("body", "disk_space", "size_bytes")
@@ -177,12 +178,13 @@ class SnapshotStore(Protocol):
 class SnapshotFiles:
     """A `SnapshotStore` for the LMDB backend, using files in the database's directory."""
 
-    __slots__ = ("_backend", "_directory", "_is_stopped")
+    __slots__ = ("_backend", "_directory", "_is_stopped", "_spooling")
 
     def __init__(self, directory: str, backend: LmdbBackend) -> None:
         self._directory = directory
         self._backend = backend
         self._is_stopped = False
+        self._spooling = threading.Lock()
 
     def export(self, view: View) -> Export:
         """Export the view as a temporary file, or as a stream if disk space is low.
@@ -224,7 +226,12 @@ class SnapshotFiles:
                 self._check_running()
                 disk_space = DiskSpace(self._directory)
                 stream = PageStream(
-                    view, self._backend.space, disk_space, self._new_spool, lambda: self._is_stopped
+                    view,
+                    self._backend.space,
+                    disk_space,
+                    self._new_spool,
+                    self._spooling,
+                    lambda: self._is_stopped,
                 )
                 return Saved(stream, stream.size_bytes, disk_space)
         return None
@@ -307,7 +314,7 @@ class SnapshotFiles:
         _remove(body)
 
     def stop(self) -> None:
-        """Make `save` and `stage` raise CopyFailed at their next chunk."""
+        """Make `save`, `stage` and page streams raise CopyFailed at their next chunk."""
         self._is_stopped = True
 
     def _check_running(self) -> None:

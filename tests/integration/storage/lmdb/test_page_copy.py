@@ -149,6 +149,23 @@ def test_a_full_disk_does_not_end_the_stream(sender, monkeypatch):
     assert not check_pages(str(transfer(sender, saved))).fault
 
 
+def test_two_streams_do_not_count_on_the_same_free_space(sender, monkeypatch):
+    store = snapshots_of(sender)
+    both = [store.save_pages(sender.snapshot_view()) for _ in range(2)]
+
+    def has_room(disk, size_bytes):
+        used_bytes = sum(path.stat().st_size for path in spools(sender))
+        return used_bytes + size_bytes < 1.4 * both[0].size_bytes
+
+    monkeypatch.setattr(DiskSpace, "has_room", has_room)
+    grow(sender)
+    wait_until(lambda: len(sender._views.open) == 1, "one view is closed")
+    assert len(spools(sender)) == 1
+    assert read_all(both[0].body) == read_all(both[1].body)
+    monkeypatch.undo()
+    store.stop()
+
+
 def test_a_failed_spool_file_fails_the_stream(sender, monkeypatch):
     def fail(store):
         raise OSError(errno.EIO, "the disk is broken")
@@ -164,6 +181,7 @@ def test_a_failed_spool_file_fails_the_stream(sender, monkeypatch):
 def test_a_stream_outlasts_a_defragmentation(sender):
     expected, saved = transfer(sender).read_bytes(), save(sender)
     sender.defragment()
+    wait_until(lambda: not sender._retired[0].replaced, "the old file is closed")
     assert transfer(sender, saved).read_bytes() == expected
 
 
