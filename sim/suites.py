@@ -84,7 +84,8 @@ SUITES = {
     "operations": Suite(
         "sim.startup.operations",
         "whole servers reject an operator's mistakes and unsafe repairs",
-        ci=(*seeds(30), *seeds(1, 1798838184)),  # The last run truncates a removed member's log.
+        # The last two runs truncate the logs after a few entries.
+        ci=(*seeds(30), *seeds(1, 1798838184), *seeds(1, 1798891794)),
         options=("history",),
     ),
     "recovery": Suite(

@@ -64,6 +64,8 @@ class ForcedRecoveries(OtherClusters):
         """Recover beside an empty cluster that has the same IDs."""
         with self._on_copies():
             self._rebuild(rebuilt := self._others(survivor))
+            for host in rebuilt:  # After a truncation, the hosts could not rule out a write.
+                host.config = replace(host.config, snapshot_count=1000)
             self._serve(rebuilt)
             self._force(survivor)
             self._stay_removed(survivor, rebuilt)
