@@ -11,7 +11,7 @@ response has the TC flag even if every record now fits, so those resolvers still
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import Final
 
 from dns.rdataclass import IN
@@ -24,20 +24,34 @@ FIELDS: Final = struct.Struct("!HHIH")
 """The type, class, TTL and data length of a record."""
 POINTER: Final = 0xC000
 POINTER_OFFSET_MAX: Final = 0x3FFF
+NO_OFFSET: Final = POINTER_OFFSET_MAX + 1
 ANSWER, AUTHORITY, ADDITIONAL = range(3)
 
 
 class Sections:
-    """Everything after the header of a response that has at most `size` bytes."""
+    """Everything after the header of a response that has at most `size` bytes.
 
-    def __init__(self, question: bytes, size: int, *, compresses_srv: bool = False) -> None:
+    No compression pointer refers to the records in `movable`, so they can change places.
+    """
+
+    def __init__(
+        self,
+        question: bytes,
+        size: int,
+        movable: Container[ResourceRecord],
+        *,
+        compresses_srv: bool = False,
+    ) -> None:
         self.wire = bytearray(question)
         self.counts = [0, 0, 0]
-        self.answer_ends: list[int] = []
-        """The offset in `wire` at which each record of the answer section ends."""
+        self.answer_offsets = [len(question)]
+        """The offsets in `wire` at which the answer section starts and each of its records ends."""
+        self.resolved_targets = 0
+        """How many targets have all of their addresses in the additional section."""
         self.compresses_srv = compresses_srv
         self._size = size - HEADER_BYTES
         self._saved_bytes = 0
+        self._movable = movable
         self._is_full = False
         self._pointers: dict[bytes, bytes] = {}
         self._compress(question[:-4], HEADER_BYTES)
@@ -57,6 +71,7 @@ class Sections:
         """Append all of the records to the additional section, or none if they do not fit."""
         length, count = len(self.wire), self.counts[ADDITIONAL]
         if self.add(ADDITIONAL, records):
+            self.resolved_targets += 1
             return True
         del self.wire[length:]
         self.counts[ADDITIONAL] = count
@@ -67,7 +82,7 @@ class Sections:
         if self._is_full:
             return False
         name, kind, ttl_s, data, target = record
-        offset = HEADER_BYTES + len(self.wire)
+        offset = NO_OFFSET if record in self._movable else HEADER_BYTES + len(self.wire)
         name = self._compress(name, offset)
         if target:
             short = self._compress(target, offset + len(name) + FIELDS.size + len(data))
@@ -79,7 +94,7 @@ class Sections:
             self.wire += encoded
             self.counts[section] += 1
             if section == ANSWER:
-                self.answer_ends.append(len(self.wire))
+                self.answer_offsets.append(len(self.wire))
         return not self._is_full
 
     def _compress(self, name: bytes, offset: int) -> bytes:
@@ -95,16 +110,20 @@ class Sections:
 
 
 def encode(
-    question: bytes, answer: Answer, records: Sequence[ResourceRecord], size: int
+    question: bytes,
+    answer: Answer,
+    records: Sequence[ResourceRecord],
+    size: int,
+    movable: Container[ResourceRecord],
 ) -> Sections:
     """Encode `answer`, with `records` as its answer section, for a response of `size` bytes."""
-    sections = Sections(question, size)
+    sections = Sections(question, size, movable)
     if not sections.add(ANSWER, records) and records[0].kind == SRV:
-        sections = Sections(question, size, compresses_srv=True)
+        sections = Sections(question, size, movable, compresses_srv=True)
         if not sections.add(ANSWER, records):
             # This part of the instances may have none in common with the client's previous
             # response. Without addresses, HAProxy would have no server until it has resolved one.
-            sections = Sections(question, size, compresses_srv=True)
+            sections = Sections(question, size, movable, compresses_srv=True)
             sections.add_leaving_space(records)
     sections.add(AUTHORITY, answer.zone)
     for target in dict.fromkeys(each.target for each in records[: sections.counts[ANSWER]]):

@@ -4,20 +4,20 @@ Most clients use the first record. Of N records, each comes first once in a roun
 Every round has a new random order: with a fixed order, a client that uses only every second
 response could miss half of the instances.
 
-The other addresses are shuffled, because a client may skip an address or prefer those of its own
-network. SRV and MX records are sorted by priority, so that truncation omits the backups first, and
-are rotated within each priority. SRV records with weight 0 count as a later priority: HAProxy sends
+SRV and MX records are sorted by priority, so that truncation omits the backups first, and are
+rotated within each priority. SRV records with weight 0 count as a later priority: HAProxy sends
 them no requests, so a truncated response with only those records would leave it without a server.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from random import sample, shuffle
+from collections.abc import Mapping
+from math import prod
+from random import shuffle
 
 from dns.rdatatype import MX, SRV
 
-from petcd.tools.dns_server.answers import ResourceRecord
+from petcd.tools.dns_server.answers import Answer, ResourceRecord
 
 Positions = Mapping[int, int]
 """For each priority, the index of the record that comes first."""
@@ -32,13 +32,17 @@ def _priority(record: ResourceRecord) -> int:
 class Ordering:
     """Chooses the order of one RRset in successive responses."""
 
-    def __init__(self, records: Sequence[ResourceRecord]) -> None:
-        self.has_priorities = bool(records) and records[0].kind in (SRV, MX)
+    def __init__(self, answer: Answer) -> None:
+        self.answer, self.count, records = answer, answer.count, answer.records
+        self._has_priorities = bool(records) and records[0].kind in (SRV, MX)
         groups: dict[int, list[ResourceRecord]] = {}
         for each in records:
-            priority = _priority(each) if self.has_priorities else 0
+            priority = _priority(each) if self._has_priorities else 0
             groups.setdefault(priority, []).append(each)
-        self._groups = dict(sorted(groups.items()))
+        self.groups = dict(sorted(groups.items()))
+        """The records of each priority."""
+        self.orders = prod(map(len, groups.values()))
+        """The number of different positions."""
         self._rounds: dict[int, list[int]] = {priority: [] for priority in groups}
 
     def next(self, previous: Positions) -> Positions:
@@ -48,8 +52,8 @@ class Ordering:
         They advance by one, so that a load balancer replaces one server at a time.
         """
         positions = {}
-        for priority, group in self._groups.items():
-            if self.has_priorities and priority in previous:
+        for priority, group in self.groups.items():
+            if self._has_priorities and priority in previous:
                 positions[priority] = (previous[priority] + 1) % len(group)
                 continue
             if not self._rounds[priority]:
@@ -58,13 +62,9 @@ class Ordering:
             positions[priority] = self._rounds[priority].pop()
         return positions
 
-    def records(self, positions: Positions, records_max: int) -> list[ResourceRecord]:
-        """Return at most `records_max` records in the order for `positions`."""
+    def records(self, positions: Positions) -> list[ResourceRecord]:
+        """Return the records of a complete response, in the order for `positions`."""
         found: list[ResourceRecord] = []
-        for priority, group in self._groups.items():
-            first = positions[priority]
-            others = group[first + 1 :] + group[:first]
-            if not self.has_priorities and len(others) > 1:
-                others = sample(others, min(len(others), records_max))
-            found += [group[first], *others]
-        return found[:records_max]
+        for priority, group in self.groups.items():
+            found += group[positions[priority] :] + group[: positions[priority]]
+        return found[: self.count]

@@ -13,8 +13,7 @@ A response that is too long has as many records as fit, and the TC flag, so that
 retry over TCP. A UDP response may be as long as the client's EDNS payload size.
 
 Answers are cached until a key changes. `Ordering` chooses the first record of each response: a few
-cached orders would send all clients of a large service to the same few instances. A complete
-response is encoded once for each first record, and kept as a `Template`.
+cached orders would send all clients of a large service to the same few instances.
 """
 
 from __future__ import annotations
@@ -36,10 +35,10 @@ from dns.rdataclass import ANY, IN
 from dns.rdatatype import OPT, RdataType
 
 from petcd.tools.dns_server.answers import Answer, Answers
-from petcd.tools.dns_server.encoding import FIELDS, HEADER_BYTES, Sections, encode
+from petcd.tools.dns_server.encoding import ANSWER, AUTHORITY, FIELDS, HEADER_BYTES
 from petcd.tools.dns_server.ordering import Ordering, Positions
 from petcd.tools.dns_server.records import wire_of
-from petcd.tools.dns_server.templates import Template
+from petcd.tools.dns_server.templates import Body, Templates
 
 QUERY_BYTES_MAX: Final = 1232
 """No real query is longer, and a longer query would be slow to parse."""
@@ -48,8 +47,6 @@ UDP_BYTES: Final = 512
 UDP_BYTES_MAX: Final = 65507
 """The largest UDP payload of an IPv4 packet."""
 TCP_BYTES_MAX: Final = 65535
-ID_BYTES: Final = 2
-RECORD_BYTES_MIN: Final = 13
 OPT_RECORD: Final = b"\0" + FIELDS.pack(OPT, QUERY_BYTES_MAX, 0, 0)
 CACHE_RECORDS_MAX: Final = 100_000
 """Limits the memory of the cached answers. Exceeding the limit clears the cache."""
@@ -57,11 +54,10 @@ CACHE_ENTRY_RECORDS: Final = 5
 """An empty cached answer uses about as much memory as this many records."""
 QUERIES_MAX: Final = 8192
 """How many parsed queries are cached. HAProxy may send two queries for each instance."""
-TEMPLATES_BYTES_MAX: Final = 32 << 20
-"""Limits the memory of the templates. Clearing them keeps the answers and their rounds."""
 CLIENTS_MAX: Final = 10_000
 """How many of the latest recipients of incomplete responses are remembered."""
 FAILURE: Final = Answer(SERVFAIL, is_authoritative=False)
+EMPTY: Final = b"", (0, 0, 0), False
 
 Key = tuple[bytes, RdataType, bool]
 """A name in lower case, a type, and whether the transport is UDP. A client that retries over TCP
@@ -73,6 +69,8 @@ class Query(NamedTuple):
 
     name: Name
     kind: RdataType
+    text: str
+    """The name and the type, for messages."""
     question: bytes
     """The encoded question section, which ends with four bytes for the type and the class."""
     flags: int
@@ -95,9 +93,9 @@ class Replies:
         self._answers = answers
         self._is_stale = is_stale
         self._report = report
-        self._cache: dict[Key, tuple[Answer, Ordering]] = {}
-        self._cached_at = self._cached_records = self._templates_bytes = 0
-        self._templates: dict[Hashable, Template] = {}
+        self._cache: dict[Key, Ordering] = {}
+        self._cached_at = self._cached_records = 0
+        self._templates = Templates()
         self._positions: OrderedDict[tuple[Key, Hashable], Positions] = OrderedDict()
 
     def reply(self, question: bytes, *, is_udp: bool, client: Hashable = None) -> bytes | None:
@@ -114,58 +112,40 @@ class Replies:
             try:
                 return question[:2] + self._respond(query, client, is_udp=is_udp)
             except Exception as error:  # one failed query must not stop the server
-                self._report(f"failed to answer {_shown(query)}: {type(error).__name__}: {error}")
-        empty = Sections(query.question, UDP_BYTES)
-        return question[:2] + _response(query, FAILURE, empty, is_truncated=False)
+                self._report(f"failed to answer {query.text}: {type(error).__name__}: {error}")
+        return question[:2] + _response(query, FAILURE, EMPTY, is_truncated=False)
 
     def _respond(self, query: Query, client: Hashable, *, is_udp: bool) -> bytes:
         key = query.question[:-4].lower(), query.kind, is_udp
-        answer, ordering = self._resolve(key, query)
+        ordering = self._resolve(key, query)
         positions = ordering.next(self._positions.pop((key, client), {}))
         size = query.udp_bytes if is_udp else TCP_BYTES_MAX
-        variant = query.question, query.flags, query.opt, size, *positions.values()
-        if template := self._templates.get(variant):
-            return template.response()
-        records = ordering.records(positions, min(answer.count, size // RECORD_BYTES_MIN))
-        sections = encode(query.question, answer, [*answer.chain, *records], size - len(query.opt))
-        sent = sum(sections.counts[:2])
-        total = len(answer.chain) + answer.count + len(answer.zone)
+        space = size - len(query.opt)
+        body = self._templates.body(query.question, ordering, positions, space, is_udp=is_udp)
+        answer = ordering.answer
+        _, counts, compresses_srv = body
+        sent = counts[ANSWER] + counts[AUTHORITY]
+        total = len(answer.chain) + ordering.count + len(answer.zone)
         if sent < total:
             self._positions[key, client] = positions
             if len(self._positions) > CLIENTS_MAX:
                 self._positions.popitem(last=False)
             advice = "; the client needs TCP or a larger EDNS size" if is_udp else ""
             self._report(
-                f"truncated {_shown(query)} to {size} bytes: sent {sent} of {total} records{advice}"
+                f"truncated {query.text} to {size} bytes: sent {sent} of {total} records{advice}"
             )
-        is_truncated = sent < total or (is_udp and sections.compresses_srv)
-        response = _response(query, answer, sections, is_truncated=is_truncated)
-        if sent == total and (template := _template(response, answer, ordering, sections)):
-            self._keep(variant, template, answer.count)
-        return response
+        is_truncated = sent < total or (is_udp and compresses_srv)
+        return _response(query, answer, body, is_truncated=is_truncated)
 
-    def _keep(self, variant: Hashable, template: Template, records: int) -> None:
-        """Cache a template, unless the cache would be cleared before the next round uses it."""
-        if records * template.memory_bytes > TEMPLATES_BYTES_MAX:
-            return
-        if self._templates_bytes + template.memory_bytes > TEMPLATES_BYTES_MAX:
-            self._clear_templates()
-        self._templates[variant] = template
-        self._templates_bytes += template.memory_bytes
-
-    def _clear_templates(self) -> None:
-        self._templates.clear()
-        self._templates_bytes = 0
-
-    def _resolve(self, key: Key, query: Query) -> tuple[Answer, Ordering]:
+    def _resolve(self, key: Key, query: Query) -> Ordering:
         is_full = self._cached_records > CACHE_RECORDS_MAX and key not in self._cache
         if is_full or self._cached_at != self._answers.changes:
             self._cache.clear()
-            self._clear_templates()
+            self._templates.clear()
             self._cached_at, self._cached_records = self._answers.changes, 0
         if key not in self._cache:
             answer = self._answers.answer(query.name, query.kind)
-            self._cache[key] = answer, Ordering(answer.records)
+            self._cache[key] = Ordering(answer)
             # A long TXT record counts as several records.
             sizes = [1 + len(each.data) // 256 for each in (*answer.chain, *answer.records)]
             self._cached_records += CACHE_ENTRY_RECORDS + sum(sizes)
@@ -187,6 +167,7 @@ def _parse(wire: bytes) -> Query | bytes:
     return Query(
         name=asked.name,
         kind=asked.rdtype,
+        text=f"{asked.name.canonicalize()} {dns.rdatatype.to_text(asked.rdtype)}",
         question=wire_of(asked.name) + struct.pack("!HH", asked.rdtype, asked.rdclass),
         flags=int(QR | query.flags & RD),
         udp_bytes=min(max(query.payload, UDP_BYTES), UDP_BYTES_MAX),
@@ -204,28 +185,12 @@ def _rejection(query: Message) -> Rcode | None:
     return None if query.question[0].rdclass in (IN, ANY) else REFUSED
 
 
-def _shown(query: Query) -> str:
-    return f"{query.name.canonicalize()} {dns.rdatatype.to_text(query.kind)}"
-
-
-def _response(query: Query, answer: Answer, sections: Sections, *, is_truncated: bool) -> bytes:
+def _response(query: Query, answer: Answer, body: Body, *, is_truncated: bool) -> bytes:
     """Build a response, without its ID."""
     flags = query.flags | answer.rcode | AA * answer.is_authoritative | TC * is_truncated
-    answers, authority, additional = sections.counts
+    sections, (answers, authority, additional), _ = body
     header = struct.pack("!5H", flags, 1, answers, authority, additional + bool(query.opt))
-    return header + sections.wire + query.opt
-
-
-def _template(
-    response: bytes, answer: Answer, ordering: Ordering, sections: Sections
-) -> Template | None:
-    """Return a template of a complete response, or None if the response cannot be reused."""
-    if ordering.has_priorities or answer.count <= 2:  # The positions determine the whole order.
-        return Template(response)
-    if answer.records[0].target:
-        return None
-    ends = sections.answer_ends[len(answer.chain) :]
-    return Template(response, [HEADER_BYTES - ID_BYTES + end for end in ends])
+    return header + query.question + sections + query.opt
 
 
 def _failed(question: bytes, rcode: Rcode) -> bytes:

@@ -1,32 +1,180 @@
-"""Reuses an encoded response, and shuffles its records each time."""
+"""Caches encoded answers, and reorders their records for each response.
+
+An even spread needs as many orders as there are records. For a large service, it is too slow to
+encode each order, and too much to cache each one. An encoded record can move unless a compression
+pointer refers to it, so a template is encoded without pointers to its movable records.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from itertools import pairwise
+from bisect import bisect_right
+from collections.abc import Hashable, Sequence
+from itertools import accumulate, pairwise
 from random import shuffle
+from typing import Final, TypeVar
 
-# The memory of the Python objects for a cached template with its key, and for one record.
-_ENTRY_BYTES, _RECORD_BYTES = 800, 56
+from petcd.tools.dns_server.answers import Answer
+from petcd.tools.dns_server.encoding import ANSWER, HEADER_BYTES, Sections, encode
+from petcd.tools.dns_server.ordering import Ordering, Positions
+
+BYTES_MAX: Final = 32 << 20
+"""Limits the memory of the templates. Exceeding the limit clears them."""
+SHUFFLE_USES_MIN, SHUFFLED_PER_USE = 8, 8
+"""The fewest responses between two shuffles, and the most records to shuffle per response."""
+FEW_ORDERS, BLOCK_RECORDS = 128, 32
+"""They determine the block lengths; see `Templates`."""
+# The memory of the Python objects for a cached template with its key, and for one movable record.
+_ENTRY_BYTES, _RECORD_BYTES = 1000, 200
+_UNLIMITED: Final = 1 << 62
 
 
-class Template:
-    """A response in which the records between consecutive `offsets` can change places.
+Body = tuple[bytes, Sequence[int], bool]
+"""The sections between a response's question and its OPT record, their record counts, and whether
+their SRV targets are compressed."""
 
-    No compression pointer may refer to those records. That holds for the records of an RRset that
-    have no target, except for the first one, which may introduce the name that they share.
+
+class Shuffled:
+    """The template of records that have no target, such as addresses.
+
+    The records after the first one are shuffled, because a client may skip an address or prefer
+    those of its own network. Between two shuffles, the responses are rotations of one order.
     """
 
-    __slots__ = ("_head", "_records", "_tail", "memory_bytes")
+    def __init__(self, question: bytes, answer: Answer) -> None:
+        sections = Sections(question, _UNLIMITED, movable=set(answer.records))
+        sections.add(ANSWER, [*answer.chain, *answer.records])
+        wire, offsets = bytes(sections.wire), sections.answer_offsets
+        self._chain_offsets = offsets[: len(answer.chain) + 1]
+        self._head = wire[: self._chain_offsets[-1]]
+        self._records = [wire[start:end] for start, end in pairwise(offsets[len(answer.chain) :])]
+        self._uses_left = 0
+        self.memory_bytes = _ENTRY_BYTES + 3 * len(wire) + _RECORD_BYTES * len(self._records)
 
-    def __init__(self, response: bytes, offsets: Sequence[int] = (0,)) -> None:
-        self._head = response[: offsets[0]]
-        self._records = [response[start:end] for start, end in pairwise(offsets)]
-        self._tail = response[offsets[-1] :]
-        self.memory_bytes = len(response) + _ENTRY_BYTES + _RECORD_BYTES * len(self._records)
+    def body(self, positions: Positions, size: int) -> Body:
+        """Return the records that fit into a response of `size` bytes, starting at `positions`."""
+        chain, space = self._chain_offsets, size - HEADER_BYTES - len(self._head)
+        if space < 0:
+            aliases = bisect_right(chain, size - HEADER_BYTES) - 1
+            return self._head[chain[0] : chain[aliases]], (aliases, 0, 0), False
+        if not self._uses_left:
+            self._shuffle()
+        self._uses_left -= 1
+        offsets, first = self._offsets, self._places[self._records[positions[0]]]
+        after = first + len(self._records) + 1
+        end = bisect_right(offsets, offsets[first] + space, first, after) - 1
+        wire = self._head[chain[0] :] + self._twice[offsets[first] : offsets[end]]
+        return wire, (len(chain) - 1 + end - first, 0, 0), False
 
-    def response(self) -> bytes:
-        """Return the response, with a new random order of the records."""
-        if self._records:
-            shuffle(self._records)
-        return self._head + b"".join(self._records) + self._tail
+    def _shuffle(self) -> None:
+        records = self._records.copy()
+        shuffle(records)
+        self._places = {record: place for place, record in enumerate(records)}
+        self._twice = b"".join(records) * 2  # Every rotation is one slice of it.
+        self._offsets = [0, *accumulate(map(len, records * 2))]
+        self._uses_left = max(SHUFFLE_USES_MIN, len(records) // SHUFFLED_PER_USE)
+
+
+class Rotated:
+    """A template of records with targets, in which the first `block` of each priority rotate.
+
+    It serves the positions that `starts` has, and the `block - 1` positions after each of them.
+    """
+
+    def __init__(
+        self, question: bytes, ordering: Ordering, size: int, starts: Positions, block: int
+    ) -> None:
+        answer = ordering.answer
+        records = [*answer.chain, *ordering.records(starts)]
+        spans, first = {}, len(answer.chain)
+        for priority, group in ordering.groups.items():
+            if (length := min(block, len(group) - starts[priority])) > 1:
+                spans[priority] = first, first + length
+            first += len(group)
+        movable = {each for first, end in spans.values() for each in records[first:end]}
+        sections = encode(question, answer, records, size, movable)
+        self.has_all_answers = sections.counts[ANSWER] == len(records)
+        first_targets = {each.target for each in records[:block]}
+        self.has_first_addresses = sections.resolved_targets >= len(first_targets)
+        wire = bytes(sections.wire[len(question) :])
+        offsets = [each - len(question) for each in sections.answer_offsets]
+        self._body = wire, sections.counts, sections.compresses_srv
+        self._starts = starts
+        self._offsets = {each: offsets[first : end + 1] for each, (first, end) in spans.items()}
+        self.memory_bytes = _ENTRY_BYTES + len(wire) + _RECORD_BYTES * (len(movable) + len(starts))
+
+    def body(self, positions: Positions) -> Body:
+        """Return the sections, with each priority starting at its position."""
+        if not self._offsets:
+            return self._body
+        wire, counts, compresses_srv = self._body
+        parts, copied = [], 0
+        for priority, offsets in self._offsets.items():
+            start, end = offsets[0], offsets[-1]
+            first = offsets[positions[priority] - self._starts[priority]]
+            parts += [wire[copied:start], wire[first:end], wire[start:first]]
+            copied = end
+        return b"".join([*parts, wire[copied:]]), counts, compresses_srv
+
+
+Template = TypeVar("Template", Shuffled, Rotated)
+
+
+class Templates:
+    """Caches templates. They do not depend on the case of the question's name.
+
+    Movable targets compress less, so each order has its own `Rotated` template over UDP, or if
+    there are at most `FEW_ORDERS`. Otherwise, one template moves all records. If it lacks an answer
+    or the address of a record that can come first, the block shrinks to `BLOCK_RECORDS` or less.
+    """
+
+    def __init__(self) -> None:
+        self._shuffled: dict[Hashable, Shuffled] = {}
+        self._rotated: dict[Hashable, Rotated] = {}
+        self._blocks: dict[tuple[Ordering, int], int] = {}
+        self._bytes = 0
+
+    def clear(self) -> None:
+        """Forget every answer."""
+        self._shuffled.clear()
+        self._rotated.clear()
+        self._blocks.clear()
+        self._bytes = 0
+
+    def body(
+        self, question: bytes, ordering: Ordering, positions: Positions, size: int, *, is_udp: bool
+    ) -> Body:
+        """Return the sections for `positions`, for a response of at most `size` bytes."""
+        answer = ordering.answer
+        if ordering.count > 1 and not answer.records[0].target:
+            if not (shuffled := self._shuffled.get(ordering)):
+                shuffled = Shuffled(question, answer)
+                self._keep(self._shuffled, ordering, shuffled, 1)
+            return shuffled.body(positions, size)
+        moves_records = not is_udp and ordering.orders > FEW_ORDERS
+        block = self._blocks.get((ordering, size), ordering.count) if moves_records else 1
+        while True:
+            starts = positions if block == 1 else _block_starts(positions, block)
+            key = ordering, size, block, *starts.values()
+            if known := self._rotated.get(key):
+                return known.body(positions)
+            new = Rotated(question, ordering, size, starts, block)
+            if block == 1 or (new.has_all_answers and new.has_first_addresses):
+                self._keep(self._rotated, key, new, len(answer.records) // block)
+                return new.body(positions)
+            shorter = block // 2 if new.has_all_answers else 1
+            block = BLOCK_RECORDS if block > BLOCK_RECORDS else shorter
+            self._blocks[ordering, size] = block
+
+    def _keep(
+        self, cache: dict[Hashable, Template], key: Hashable, template: Template, per_round: int
+    ) -> None:
+        """Cache a template, unless the cache would be cleared before the next round uses it."""
+        if max(per_round, 1) * template.memory_bytes <= BYTES_MAX:
+            if self._bytes + template.memory_bytes > BYTES_MAX:
+                self.clear()
+            cache[key] = template
+            self._bytes += template.memory_bytes
+
+
+def _block_starts(positions: Positions, block: int) -> Positions:
+    return {priority: first - first % block for priority, first in positions.items()}

@@ -35,7 +35,7 @@ def resolve(answers: Answers, name: str, kind: str) -> Response:
     query = dns.message.make_query(name, kind)
     answer = answers.answer(query.question[0].name, query.question[0].rdtype)
     records = [*answer.chain, *answer.records[: answer.count]]
-    sections = encode(query.to_wire()[12:], answer, records, 65535)
+    sections = encode(query.to_wire()[12:], answer, records, 65535, ())
     header = struct.pack("!6H", 0, 0x8000, 1, *sections.counts)
     decoded = dns.message.from_wire(header + sections.wire)
     return Response(answer.rcode, *decoded.sections[1:], answer.is_authoritative)

@@ -1,12 +1,15 @@
 """Which records the responses of a large service contain, and in which order."""
 
 from collections import Counter
+from random import Random
+from unittest.mock import patch
 
 import dns.message
 import pytest
 from dns.flags import TC
 from dns_keys import answers_of, registered, skydns
 
+from petcd.tools.dns_server.encoding import Sections
 from petcd.tools.dns_server.replies import Replies
 from petcd.tools.dns_server.service import REPEAT_S, SUBJECTS_MAX, LimitedReport
 
@@ -44,10 +47,10 @@ def test_every_instance_comes_first_once_per_round(size, is_one_client, kind, ho
 
 def test_a_client_that_skips_responses_and_addresses_spreads_its_load() -> None:
     replies, usable = serving(8), {"10.0.0.0", "10.0.0.1"}
-    responses = [values(ask(replies, "A")) for _ in range(600)][::2]
+    responses = [values(ask(replies, "A")) for _ in range(1200)][::2]
     assert len({each[0] for each in responses}) == 8
     used = Counter(next(filter(usable.__contains__, each)) for each in responses)
-    assert max(used.values()) < 205  # 150, plus six standard deviations
+    assert max(used.values()) < 400  # 300, plus six standard deviations
 
 
 @pytest.mark.parametrize("payload", [None, 1232])
@@ -67,30 +70,107 @@ def test_a_repeated_query_gets_every_order_without_new_encoding(
         return {replies.reply(query, is_udp=True) for _ in range(count)}
 
     replies = Replies(answers, lambda: False, pytest.fail)
-    with monkeypatch.context() as patch:
-        patch.setattr("petcd.tools.dns_server.replies.TEMPLATES_BYTES_MAX", 0)
+    with monkeypatch.context() as uncached:
+        uncached.setattr("petcd.tools.dns_server.templates.BYTES_MAX", 0)
         encoded = responses(800)
     responses(4)
-    monkeypatch.delattr("petcd.tools.dns_server.replies.encode")
+    monkeypatch.delattr(Sections, "add")
     assert responses(800) == encoded and len(encoded) == orders
 
 
-def test_large_responses_are_reused_within_a_memory_limit(monkeypatch) -> None:
-    answers = answers_of(skydns(**{f"web_{n}": {"host": f"10.0.0.{n}"} for n in range(100)}))
-    replies = Replies(answers, lambda: False, pytest.fail)
+@pytest.mark.parametrize(
+    ("kind", "size", "is_udp", "encodings_max"),
+    [
+        *(("A", 2000, True, 1), ("A", 2000, False, 1), ("SRV", 100, True, 300)),
+        *(("SRV", 500, False, 1), ("SRV", 1000, False, 40), ("SRV", 1500, False, 100)),
+    ],
+)
+def test_a_large_service_is_spread_without_encoding_each_response(
+    kind, size, is_udp, encodings_max
+) -> None:
+    hosts = {1 + n: f"10.0.{n // 250}.{n % 250}" for n in range(size)}
+    answers = answers_of([registered("web", f"{host}:{port}") for port, host in hosts.items()])
+    replies = Replies(answers, lambda: False, lambda message: None)
+    query = dns.message.make_query(WEB, kind).to_wire()
+    first = Counter()
+    with patch.object(Sections, "__init__", autospec=True, side_effect=Sections.__init__) as made:
+        for client in range(2 * size):
+            wire = replies.reply(query, is_udp=is_udp, client=client)
+            first[wire[len(query) : len(query) + 18]] += 1  # It includes the address or the port.
+    assert list(first.values()) == [2] * size and made.call_count <= encodings_max
+    response = ask(replies, kind, is_udp=is_udp)
+    assert is_udp or len(set(values(response))) == size
+    if kind == "SRV":
+        expected = {each[0].target: hosts[each[0].port] for each in response.answer}
+        addresses = {each.name: each[0].address for each in response.additional}
+        assert addresses.items() <= expected.items() and response.answer[0][0].target in addresses
 
-    def one_round(name: str) -> set[bytes]:
-        query = dns.message.make_query(f"{name}.skydns.local", "SRV", id=1).to_wire()
-        return {replies.reply(query, is_udp=False) for _ in range(100)}
 
-    monkeypatch.setattr("petcd.tools.dns_server.replies.TEMPLATES_BYTES_MAX", 1 << 20)
-    encoded = one_round("web")
-    with monkeypatch.context() as patch:
-        patch.delattr("petcd.tools.dns_server.replies.encode")
-        assert one_round("web") == encoded and len(encoded) == 100
-    for name in "Web", "wEb", "weB":
-        one_round(name)
-        assert sum(len(each.response()) for each in replies._templates.values()) < 1 << 20
+@pytest.mark.parametrize("seed", range(24))
+def test_reordered_responses_decode_to_the_answer(seed: int, monkeypatch) -> None:
+    """Generate names that share suffixes, and sizes that need each kind of template."""
+    random, kind = Random(seed), ("SRV", "MX", "SRV", "A", "TXT", "SRV")[seed % 6]
+    monkeypatch.setattr("petcd.tools.dns_server.templates.BLOCK_RECORDS", 4)
+    monkeypatch.setattr("petcd.tools.dns_server.templates.FEW_ORDERS", 4)
+    hosts = "10.0.0.{}", "10.0.1.{}", "fd00::{}", "h{}.example.org", "db.skydns.local"
+    keys = {
+        f"web_z{random.randrange(3)}_{n}": {
+            "host": random.choice(hosts).format(n),
+            "port": n,
+            "mail": True,
+            "priority": random.choice((1, 1, 2, 3)),
+            "text": "x" * (1 + n),
+        }
+        for n in range(random.randrange(8, 30))
+    }
+    answers = answers_of(skydns(db={"host": "10.9.9.9"}, al={"host": "web.skydns.local"}, **keys))
+    name = "al.skydns.local" if kind == "A" else "web.skydns.local"
+
+    def lines(section: list) -> set[str]:
+        return {each.to_text().lower() for each in section}
+
+    # No SRV or MX record of a UDP response is movable.
+    whole = ask(Replies(answers, lambda: False, pytest.fail), kind, name, payload=60_000)
+    for size in 40, 200, *random.sample(range(300, 2000), 5), 60_000:
+        monkeypatch.setattr("petcd.tools.dns_server.replies.TCP_BYTES_MAX", size)
+        replies = Replies(answers, lambda: False, lambda message: None)
+        for asked in (name, name.upper()) * 2:
+            query = dns.message.make_query(asked, kind).to_wire()
+            wire = replies.reply(query, is_udp=False)
+            response = dns.message.from_wire(wire, one_rr_per_rrset=True)
+            assert len(wire) <= size and wire[12 : len(query)] == query[12:]
+            assert len(lines(response.answer) & lines(whole.answer)) == len(response.answer)
+            assert (len(response.answer) < len(whole.answer)) == bool(response.flags & TC)
+            assert lines(response.additional) <= lines(whole.additional)
+            if kind in ("SRV", "MX"):
+                priorities = [each.split()[0] for each in values(response)]
+                assert priorities == sorted(priorities)
+            if kind == "SRV" and response.additional:
+                target = response.answer[0][0].target
+                own = [each for each in whole.additional if each.name == target]
+                assert lines(own) <= lines(response.additional)
+    assert lines(response.additional) == lines(whole.additional) and not response.flags & TC
+
+
+def test_a_tcp_response_for_115_instances_fits_haproxys_usual_payload_size() -> None:
+    query = dns.message.make_query(WEB, "SRV", payload=8192).to_wire()
+    assert len(serving(115).reply(query, is_udp=False)) <= 8192
+
+
+def test_all_payload_sizes_share_the_encoded_addresses(monkeypatch) -> None:
+    replies = serving(100)
+    ask(replies, "A")
+    monkeypatch.delattr(Sections, "add")
+    assert [len(ask(replies, "A", payload=size).answer) for size in (1232, 8192)] == [73, 100]
+
+
+def test_the_templates_have_a_memory_limit(monkeypatch) -> None:
+    monkeypatch.setattr("petcd.tools.dns_server.templates.BYTES_MAX", 100_000)
+    replies, kept = serving(10), []
+    for payload in range(1000, 1200):
+        ask(replies, "SRV", payload=payload)
+        kept.append(sum(each.memory_bytes for each in replies._templates._rotated.values()))
+    assert 90_000 < max(kept) <= 100_000
 
 
 def test_a_load_balancer_replaces_one_server_per_truncated_response() -> None:
