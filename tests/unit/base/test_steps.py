@@ -67,6 +67,7 @@ from petcd.wire.kv import (
 )
 from petcd.wire.v2request import Request
 from petcd.wire.watch import FilterType, WatchCreateRequest
+from sim.small_sizes import WHOLE_SAMPLE, small_sizes
 from tests.support.large_entries import ENTRIES, entry_steps
 
 SOURCE = Path(petcd.__file__).parent
@@ -561,8 +562,9 @@ def measured(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str, int], M
         meter = Meter()
         world = World(path, meter)
         if work != "start":
-            for _ in world.load():
-                pass
+            with small_sizes(0, WHOLE_SAMPLE):  # Otherwise, the steps depend on the hash seed.
+                for _ in world.load():
+                    pass
         meter.run(WORK[work](world))
         world.backend.close()
         rmtree(path.parent)
