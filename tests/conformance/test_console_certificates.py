@@ -12,6 +12,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from http.client import HTTPConnection
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from itertools import islice
 from urllib.parse import urlsplit
 
 import browser as browser_module
@@ -43,15 +44,23 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
 
 @contextmanager
 def console(
-    member: SecuredMember, client: str, address: str = "127.0.0.1:0", *, on_terminal: bool = False
+    member: SecuredMember,
+    client: str,
+    address: str = "127.0.0.1:0",
+    *,
+    on_terminal: bool = False,
+    index: int = 0,
 ) -> Iterator[str]:
+    """Yield the printed URL that has this `index`."""
     command = [sys.executable, "-m", "petcd.cli.petcd", "console", "--listen-addr", address]
     env = os.environ | member.variables(client)
     reader, writer = pty.openpty() if on_terminal else os.pipe()
-    with open(reader) as output, subprocess.Popen(command, env=env, stdout=writer) as process:
+    streams = {"stdout": writer, "stderr": writer if on_terminal else None}
+    with open(reader) as output, subprocess.Popen(command, env=env, **streams) as process:
         os.close(writer)
         try:
-            yield output.readline().split()[1]
+            urls = (line.split()[-1] for line in output if "#key=" in line)
+            yield next(islice(urls, index, None))
         finally:
             process.terminate()
 
@@ -129,6 +138,23 @@ def test_the_permissions_need_the_key_the_origin_and_no_other_login(member: Secu
             assert post(url[:-1], path)[0] == 403
             assert post(url, path, origin="http://127.0.0.1:1")[0] == 403
             assert post(url, path, host="rebound.example")[0] == 421
+
+
+def test_a_browser_that_cannot_resolve_the_subdomain_gets_the_login(member, tmp_path) -> None:
+    with closing(Browser(tmp_path, "--host-resolver-rules=MAP *.localhost ~NOTFOUND")) as page:
+        for options in {}, {"on_terminal": True, "index": 1}:
+            with console(member, "root", **options) as url:
+                page.go(url)
+                log_in(page)
+                page.see("live", ".state")
+                assert page.run("return location.hostname") == "127.0.0.1"
+
+
+def test_the_second_url_never_selects_the_certificates_user(member: SecuredMember) -> None:
+    with console(member, "root", on_terminal=True, index=1) as url:
+        assert "user name is empty" in post(url, USERS)[1]
+        assert post(url, "/console/api/audit-log")[0] != 200
+        assert json.loads(post(url, "/console/api/identity")[1]) == {"user": "", "host": ""}
 
 
 def leave_service_worker(page: Browser, folder) -> str:

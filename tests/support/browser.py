@@ -47,7 +47,7 @@ class StaleElement(BrowserError):
 class Browser:
     """One session in an empty profile."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *flags: str) -> None:
         if not (DRIVER and CHROMIUM):
             missing_tool("needs Debian's packages chromium and chromium-driver")
         with open(folder / "driver.log", "wb") as log:
@@ -62,7 +62,7 @@ class Browser:
         )
         self._connection = HTTPConnection("127.0.0.1", port, timeout=60)
         self._session = ""
-        arguments = [*QUIET]
+        arguments = [*QUIET, *flags]
         if os.getuid() == 0:
             arguments.append("--no-sandbox")
         wanted = {

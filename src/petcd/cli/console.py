@@ -53,15 +53,15 @@ def _announce(session: Session, console: Standalone) -> None:
             "only programs get those permissions. Browser users need their passwords, because the "
             "console could not listen on this port of both 127.0.0.1 and ::1; check --listen-addr"
         )
-    elif out.is_terminal():
-        out.error_line(
-            "Use Chrome or Firefox. In a browser that cannot resolve the hostname, open a private "
-            "window, replace the hostname with localhost, and log in with a password."
-        )
-    else:
+    elif not out.is_terminal():
         out.error_line(
             "For a browser, open a private window, or replace the URL's IP address with "
             f"{urlsplit(for_browser).hostname}."
+        )
+    else:  # A program's stderr often goes to a log, which must not get a secret.
+        out.error_line(
+            "If your browser cannot resolve that hostname, open this secret URL in a private "
+            f"window, and log in with a password:\n{console.login_address}"
         )
 
 

@@ -1,6 +1,6 @@
 """The console's static files and their security headers.
 
-The headers allow only the console's own scripts, restrict connections to the same origin, and
+The headers allow only the console's own scripts, restrict connections to the console, and
 forbid framing. Browsers revalidate each file on every load, so an upgrade takes effect immediately.
 """
 
@@ -23,24 +23,31 @@ TYPES: Final = {
     ".css": b"text/css; charset=utf-8",
     ".svg": b"image/svg+xml",
 }
-POLICY: Final = (
-    b"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
-    b"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
-    b"require-trusted-types-for 'script'; trusted-types 'none'"
-)
-PROTECTION: Final[list[Header]] = [
-    (b"content-security-policy", POLICY),
-    (b"x-frame-options", b"DENY"),
-    (b"x-content-type-options", b"nosniff"),
-    (b"referrer-policy", b"no-referrer"),
-    (b"cross-origin-opener-policy", b"same-origin"),
-    (b"cross-origin-resource-policy", b"same-origin"),
-]
+
+
+def protection(connect_sources: bytes) -> list[Header]:
+    """Return the security headers of a page that may connect to `connect_sources`."""
+    policy = (
+        b"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+        b"connect-src %b; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+        b"require-trusted-types-for 'script'; trusted-types 'none'"
+    )
+    return [
+        (b"content-security-policy", policy % connect_sources),
+        (b"x-frame-options", b"DENY"),
+        (b"x-content-type-options", b"nosniff"),
+        (b"referrer-policy", b"no-referrer"),
+        (b"cross-origin-opener-policy", b"same-origin"),
+        (b"cross-origin-resource-policy", b"same-origin"),
+    ]
+
+
+PROTECTION: Final = protection(b"'self'")
 
 
 class File(NamedTuple):
     """A static file of the console, with its ETag (`tag`) and its response headers. `headers` does
-    not include the security headers in `PROTECTION`, which are the same for all files."""
+    not include the security headers, which are the same for all files."""
 
     headers: list[Header]
     tag: bytes

@@ -56,7 +56,7 @@ class PublicRoutes:
         if not _admit(self._pages, request, respond):
             return
         if request.path() != "/console/health":
-            _send_file(request, respond, request.path(), INDEX)
+            _send_file(request, respond, request.path(), INDEX, PROTECTION)
         elif self._can_log_in():
             respond.send(204, PROTECTION, b"")
         else:
@@ -75,6 +75,7 @@ class ConsoleRoutes:
 
     `router` provides the console's methods, and `pages` is the policy that checks the Host and
     Origin headers. If `is_read_only` is true, the web page hides all controls that write.
+    `file_headers` are the security headers of the static files.
     """
 
     def __init__(
@@ -85,7 +86,9 @@ class ConsoleRoutes:
         pages: OriginPolicy,
         *,
         is_read_only: bool = False,
+        file_headers: Sequence[Header] = PROTECTION,
     ) -> None:
+        self._file_headers = file_headers
         self._index = READ_ONLY_INDEX if is_read_only else INDEX
         self._loop = loop
         self._pages = pages
@@ -101,7 +104,7 @@ class ConsoleRoutes:
         if not _admit(self._pages, request, respond):
             return
         if route is None:
-            _send_file(request, respond, path, self._index)
+            _send_file(request, respond, path, self._index, self._file_headers)
         elif request.method != "POST":
             send_status(respond, 405, [*PROTECTION, (b"allow", b"POST")])
         else:
@@ -124,7 +127,9 @@ def _admit(pages: OriginPolicy, request: HttpRequest, respond: HttpResponder) ->
     return True
 
 
-def _send_file(request: HttpRequest, respond: HttpResponder, path: str, index: str) -> None:
+def _send_file(
+    request: HttpRequest, respond: HttpResponder, path: str, index: str, headers: Sequence[Header]
+) -> None:
     file = files().get(path.removeprefix(_PAGE) or index)
     if path == PREFIX:
         respond.send(308, [*PROTECTION, (b"location", _PAGE.encode())], b"")
@@ -133,6 +138,6 @@ def _send_file(request: HttpRequest, respond: HttpResponder, path: str, index: s
     elif request.method not in ("GET", "HEAD"):
         send_status(respond, 405, [*PROTECTION, (b"allow", b"GET, HEAD")])
     elif request.header(b"if-none-match") == file.tag:
-        respond.send(304, [*PROTECTION, *file.headers], b"")
+        respond.send(304, [*headers, *file.headers], b"")
     else:
-        respond.send(200, [*PROTECTION, *file.headers], file.body)
+        respond.send(200, [*headers, *file.headers], file.body)

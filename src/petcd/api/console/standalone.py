@@ -13,6 +13,7 @@ someone logs in on the page. These checks keep those permissions with the user w
   earlier server on this port may have left a service worker or a cached script, but only for an
   origin that it knew. Chrome and Firefox resolve such names to 127.0.0.1 and ::1, so this server
   listens on both. Other programs use the IP address, because many cannot resolve such names.
+* A second URL, for browsers that cannot resolve such names, has a key without those permissions.
 
 On any other address, the key crosses the network unencrypted. Requests are then marked as
 forwarded, so that the members take the user only from a login.
@@ -34,7 +35,7 @@ from typing import Any, Final, NoReturn
 from urllib.parse import urlsplit
 
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S, Examinations
-from petcd.api.console.files import PROTECTION
+from petcd.api.console.files import PROTECTION, protection
 from petcd.api.console.forwarding import forwarded
 from petcd.api.console.local_users import own_users, socket_owner
 from petcd.api.console.routes import PREFIX, ConsoleRoutes
@@ -78,6 +79,9 @@ NO_KEY: Final = "the access key is missing or wrong; open the URL that petcd con
 OTHER_HOST: Final = "the hostname is unknown or outdated; open the URL that petcd console printed"
 OTHER_USER: Final = "another user of this machine started this console; run petcd console yourself"
 IDENTITY_PATH: Final = PREFIX + "/api/identity"
+PROBE_PATH: Final = PREFIX + "/probe"
+"""A page requests this empty response from the random subdomain before it redirects there."""
+_PAGE_PROTECTION: Final = protection(f"'self' http://*{HOST_SUFFIX}:*{PROBE_PATH}".encode())
 _WITHOUT_CERTIFICATE: Final = (PROXIED[0], b"authorization", b"token")
 _PROXIED_HEADER: Final = (b"grpc-metadata-" + PROXIED[0], PROXIED[1])
 _LOOPBACK: Final = ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1"))
@@ -121,19 +125,27 @@ class Standalone:
         self._host, self._port = host, port
         self._log = log
         self._key = secrets.token_urlsafe(KEY_BYTES)
+        self._login_key = secrets.token_urlsafe(KEY_BYTES)
         self._listener: Listener | None = None
 
     @property
     def address(self) -> str:
         """The console's URL, including the access key."""
-        host = f"[{self._host}]" if ":" in self._host else self._host
-        return f"http://{host}:{self._port}{PREFIX}/#key={self._key}"
+        return self._url(self._host, self._key)
 
     @property
     def browser_address(self) -> str:
         """The URL that gives a browser the permissions of `user`, or "" if there is none."""
-        host = self._browser_host
-        return host and f"http://{host}:{self._port}{PREFIX}/#key={self._key}"
+        return self._browser_host and self._url(self._browser_host, self._key)
+
+    @property
+    def login_address(self) -> str:
+        """A URL that every browser can open, and that lacks the permissions of `user`."""
+        return self._url(self._host, self._login_key)
+
+    def _url(self, host: str, key: str) -> str:
+        host = f"[{host}]" if ":" in host else host
+        return f"http://{host}:{self._port}{PREFIX}/#key={key}"
 
     async def start(self) -> None:
         """Start listening. Raises OSError."""
@@ -149,7 +161,12 @@ class Standalone:
         pages = self._pages = OriginPolicy(hosts=(self._host,))
         self._plain = PlainMode(self._gateway, router, pages, tasks)
         self._routes = ConsoleRoutes(
-            router, loop, MESSAGE_BYTES_MAX, pages, is_read_only=self._is_read_only
+            router,
+            loop,
+            MESSAGE_BYTES_MAX,
+            pages,
+            is_read_only=self._is_read_only,
+            file_headers=_PAGE_PROTECTION if self.common_name else PROTECTION,
         )
         limits = TransportLimits(max_http_body_bytes=json_bytes_max(MESSAGE_BYTES_MAX))
         self._listener = Listener(Router(), self.handle, limits)
@@ -210,13 +227,16 @@ class Standalone:
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Handle one request. Static files are public; other requests need the access key."""
         path = request.path()
+        has_key = _has_key(request, self._key) or _has_key(request, self._login_key)
         if not self._has_trusted_host(request):
             respond.send(421, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, OTHER_HOST))
         elif request.method == "GET" and path == "/":
             respond.send(307, [*PROTECTION, (b"location", PREFIX.encode() + b"/")], b"")
+        elif path == PROBE_PATH and _host_of(request) == self._browser_host:
+            respond.send(204, [*PROTECTION, (b"access-control-allow-origin", b"*")], b"")
         elif request.method == "GET" and path.startswith(PREFIX):
             self._routes.handle(request, respond)
-        elif self._pages.is_cross_origin(request) or not self._has_key(request):
+        elif self._pages.is_cross_origin(request) or not has_key:
             respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, NO_KEY))
         elif self._is_from_other_user(request):
             respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, OTHER_USER))
@@ -225,18 +245,16 @@ class Standalone:
 
     def _handle_call(self, request: HttpRequest, respond: HttpResponder) -> None:
         path, user = request.path(), self.user
-        if user and self._is_from_reused_origin(request):
+        needs_login = not _has_key(request, self._key)
+        if user and (needs_login or self._is_from_reused_origin(request)):
             request.headers, user = [*request.headers, _PROXIED_HEADER], ""
         if path == IDENTITY_PATH:
-            identity = {"user": user, "host": self._browser_host}
+            identity = {"user": user, "host": "" if needs_login else self._browser_host}
             respond.send(200, [*PROTECTION, JSON], json.dumps(identity).encode())
         elif path.startswith(PREFIX):
             self._routes.handle(request, respond)
         else:
             self._plain.handle(request, respond, PROTECTION)
-
-    def _has_key(self, request: HttpRequest) -> bool:
-        return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
 
     def _is_from_reused_origin(self, request: HttpRequest) -> bool:
         """Return whether a browser may have sent the request to another host than the random one.
@@ -270,6 +288,10 @@ class Standalone:
             return bool(ip_address(host))
         except ValueError:
             return False
+
+
+def _has_key(request: HttpRequest, key: str) -> bool:
+    return hmac.compare_digest(request.header(KEY_HEADER) or b"", key.encode())
 
 
 def _host_of(request: HttpRequest) -> str:

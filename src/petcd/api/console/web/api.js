@@ -12,6 +12,7 @@ import { t } from "./words.js";
 const ROOT = new URL("../", import.meta.url);
 const UNAUTHENTICATED = /invalid auth token|user name is empty|revision of auth store is old|token is not valid/;
 const TIMEOUT_MS = 12000;
+const PROBE_MS = 5000;
 
 export class ApiError extends Error {
   constructor(message, code = 0, status = 0) {
@@ -252,11 +253,13 @@ export async function useCertificate() {
   if (!session.isStandalone || session.user) return;
   const { user = "", host } = await call("console/api/identity").catch(() => ({}));
   session.certificate = user;
-  // Only pages of `host` get the permissions. A browser that cannot resolve it can stay on `localhost`.
-  if (host && ["127.0.0.1", "[::1]"].includes(location.hostname)) {
-    location.replace(Object.assign(new URL(location), { hostname: host, hash: `key=${sessionStorage.getItem("key")}` }));
-    await new Promise(() => {});
-  }
+  if (!host || !["127.0.0.1", "[::1]"].includes(location.hostname)) return;
+  // Only pages of `host` get the permissions. A browser that cannot reach it stays here, and needs a login.
+  const there = Object.assign(new URL(location), { hostname: host, hash: `key=${sessionStorage.getItem("key")}` });
+  const probe = await fetch(new URL("probe", there), { signal: AbortSignal.timeout(PROBE_MS) }).catch(() => null);
+  if (probe?.status !== 204) return;
+  location.replace(there);
+  await new Promise(() => {});
 }
 
 /** A certificate without a user or without roles only opens the connection, so a login is needed. */
