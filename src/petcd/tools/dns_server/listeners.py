@@ -108,9 +108,10 @@ class Datagrams(asyncio.DatagramProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.DatagramTransport, transport)
+        self._unsent_bytes = cast(asyncio.WriteTransport, transport).get_write_buffer_size
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        if cast(asyncio.WriteTransport, self._transport).get_write_buffer_size() > UDP_BUFFER_BYTES:
+        if self._unsent_bytes() > UDP_BUFFER_BYTES:
             self._report("dropping UDP queries: the network cannot send the responses fast enough")
         elif (reply := self._reply(data, is_udp=True, client=addr)) is not None:
             self._transport.sendto(reply, addr)
@@ -140,7 +141,10 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._others.add(self)
-        self._wait()
+        self._client = transport.get_extra_info("peername")
+        self._loop = asyncio.get_running_loop()
+        self._asked_at = self._loop.time()
+        self._idle = self._loop.call_later(IDLE_S, self._end_if_idle, self._asked_at)
         if len(self._others) > self._open_max:
             self._report(f"rejecting TCP connections: {self._open_max} are already open")
             self.end()
@@ -153,14 +157,15 @@ class Connection(asyncio.Protocol):
         """Close the connection immediately."""
         self._transport.abort()
 
-    def _wait(self) -> None:
-        self._idle = asyncio.get_running_loop().call_later(IDLE_S, self.end)
+    def _end_if_idle(self, since: float) -> None:
+        if (asked_at := self._asked_at) == since:
+            self.end()
+        else:
+            self._idle = self._loop.call_at(asked_at + IDLE_S, self._end_if_idle, asked_at)
 
     def data_received(self, data: bytes) -> None:
         self._received += data
-        if self._question_end():
-            self._transport.pause_reading()
-            self._answer()
+        self._answer()
 
     def pause_writing(self) -> None:
         self._is_full = True
@@ -183,13 +188,16 @@ class Connection(asyncio.Protocol):
             return
         question = bytes(self._received[LENGTH_BYTES:end])
         del self._received[:end]
-        self._idle.cancel()
-        self._wait()
-        client = self._transport.get_extra_info("peername")
-        reply = self._reply(question, is_udp=False, client=client)
+        self._asked_at = self._loop.time()
+        reply = self._reply(question, is_udp=False, client=self._client)
         if reply is None:
             self.end()
             return
         self._transport.write(len(reply).to_bytes(LENGTH_BYTES, "big") + reply)
-        if not self._is_full:
-            asyncio.get_running_loop().call_soon(self._answer)
+        if self._is_full:
+            self._transport.pause_reading()
+        elif self._received:
+            self._transport.pause_reading()
+            self._loop.call_soon(self._answer)
+        else:
+            self._transport.resume_reading()

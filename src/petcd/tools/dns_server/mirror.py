@@ -114,6 +114,8 @@ class OutageTracker:
 
     def is_stale(self) -> bool:
         """Return whether an outage has lasted for `stale_s` seconds or longer."""
+        if not self._lost:
+            return False
         since = min(self._lost.copy().values(), default=None)
         return bool(self._stale_s) and since is not None and self._clock() - since >= self._stale_s
 

@@ -11,16 +11,17 @@ them no requests, so a truncated response with only those records would leave it
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Sequence
+from itertools import repeat
 from math import prod
-from random import shuffle
+from random import random
 
 from dns.rdatatype import MX, SRV
 
 from petcd.tools.dns_server.answers import Answer, ResourceRecord
 
-Positions = Mapping[int, int]
-"""For each priority, the index of the record that comes first."""
+Positions = tuple[int, ...]
+"""For each priority in ascending order, the index of the record that comes first."""
 
 
 def _priority(record: ResourceRecord) -> int:
@@ -29,42 +30,58 @@ def _priority(record: ResourceRecord) -> int:
     return 2 * int.from_bytes(record.data[:2]) + has_weight_0
 
 
+def _rounds(length: int) -> Iterator[int]:
+    """Yield the numbers below `length` forever, in a new random order each time.
+
+    This is the Fisher-Yates shuffle, one step at a time. `random.shuffle` is slower.
+    """
+    numbers = list(range(length))
+    while True:
+        for last in range(length - 1, -1, -1):
+            chosen = int(random() * (last + 1))
+            numbers[chosen], numbers[last] = numbers[last], numbers[chosen]
+            yield numbers[last]
+
+
 class Ordering:
     """Chooses the order of one RRset in successive responses."""
 
     def __init__(self, answer: Answer) -> None:
         self.answer, self.count, records = answer, answer.count, answer.records
-        self._has_priorities = bool(records) and records[0].kind in (SRV, MX)
+        self.has_priorities = bool(records) and records[0].kind in (SRV, MX)
         groups: dict[int, list[ResourceRecord]] = {}
         for each in records:
-            priority = _priority(each) if self._has_priorities else 0
+            priority = _priority(each) if self.has_priorities else 0
             groups.setdefault(priority, []).append(each)
         self.groups = dict(sorted(groups.items()))
         """The records of each priority."""
+        self.priorities = tuple(self.groups)
         self.orders = prod(map(len, groups.values()))
         """The number of different positions."""
-        self._rounds: dict[int, list[int]] = {priority: [] for priority in groups}
+        sizes = {priority: len(group) for priority, group in self.groups.items()}
+        self._rounds = {x: _rounds(size) if size > 1 else repeat(0) for x, size in sizes.items()}
+        self.positions: Iterator[Positions] = (
+            zip(*self._rounds.values(), strict=True) if groups else repeat(())
+        )
+        """Yields the positions for each next response."""
 
-    def next(self, previous: Positions) -> Positions:
-        """Return the positions for the next response.
+    def after(self, priorities: Sequence[int], positions: Positions) -> Positions:
+        """Return the positions for a client whose last SRV or MX response was incomplete.
 
-        `previous` has the positions of the client's last response, if that response was incomplete.
-        They advance by one, so that a load balancer replaces one server at a time.
+        The arguments describe that response, whose answer may have changed since. The positions
+        advance by one, so that a load balancer replaces one server at a time.
         """
-        positions = {}
-        for priority, group in self.groups.items():
-            if self._has_priorities and priority in previous:
-                positions[priority] = (previous[priority] + 1) % len(group)
-                continue
-            if not self._rounds[priority]:
-                self._rounds[priority] += range(len(group))
-                shuffle(self._rounds[priority])
-            positions[priority] = self._rounds[priority].pop()
-        return positions
+        previous = dict(zip(priorities, positions, strict=True))
+        return tuple(
+            (previous[priority] + 1) % len(group)
+            if priority in previous
+            else next(self._rounds[priority])
+            for priority, group in self.groups.items()
+        )
 
     def records(self, positions: Positions) -> list[ResourceRecord]:
         """Return the records of a complete response, in the order for `positions`."""
         found: list[ResourceRecord] = []
-        for priority, group in self.groups.items():
-            found += group[positions[priority] :] + group[: positions[priority]]
+        for first, group in zip(positions, self.groups.values(), strict=True):
+            found += group[first:] + group[:first]
         return found[: self.count]

@@ -13,14 +13,15 @@ A response that is too long has as many records as fit, and the TC flag, so that
 retry over TCP. A UDP response may be as long as the client's EDNS payload size.
 
 Answers are cached until a key changes. `Ordering` chooses the first record of each response: a few
-cached orders would send all clients of a large service to the same few instances.
+cached orders would send all clients of a large service to the same few instances. A
+response is cached too, for its query and its first record.
 """
 
 from __future__ import annotations
 
 import struct
 from collections import OrderedDict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -56,6 +57,12 @@ QUERIES_MAX: Final = 8192
 """How many parsed queries are cached. HAProxy may send two queries for each instance."""
 CLIENTS_MAX: Final = 10_000
 """How many of the latest recipients of incomplete responses are remembered."""
+RESPONSES_BYTES_MAX, ROUND_BYTES_MAX = 16 << 20, 4 << 20
+"""Limit the memory of all cached responses, and of the responses to one query."""
+RESPONSE_ENTRY_BYTES: Final = 300
+QUERY_ENTRY_BYTES: Final = 1500
+RESPONSE_USES: Final = 32
+"""Responses are rebuilt after this many uses each, to reorder the records after the first."""
 FAILURE: Final = Answer(SERVFAIL, is_authoritative=False)
 EMPTY: Final = b"", (0, 0, 0), False
 
@@ -80,6 +87,18 @@ class Query(NamedTuple):
     """The OPT record of the response. It is empty unless the query uses EDNS."""
 
 
+class Responses:
+    """The cached responses to one query, without their IDs."""
+
+    __slots__ = ("key", "memory_bytes", "ordering", "query", "uses_left", "wires")
+
+    def __init__(self, query: Query, key: Key, ordering: Ordering) -> None:
+        self.query, self.key, self.ordering = query, key, ordering
+        self.wires: dict[Positions, tuple[bytes, str]] = {}
+        """Each response, and the warning about the records that it omits, if any."""
+        self.uses_left = self.memory_bytes = 0
+
+
 class Replies:
     """Turns encoded queries into encoded responses.
 
@@ -96,11 +115,43 @@ class Replies:
         self._cache: dict[Key, Ordering] = {}
         self._cached_at = self._cached_records = 0
         self._templates = Templates()
-        self._positions: OrderedDict[tuple[Key, Hashable], Positions] = OrderedDict()
+        self._positions: OrderedDict[tuple[Key, Hashable], tuple[Sequence[int], Positions]] = (
+            OrderedDict()
+        )
+        self._responses: dict[tuple[bytes, bool], Responses] = {}
+        self._responses_bytes = 0
 
     def reply(self, question: bytes, *, is_udp: bool, client: Hashable = None) -> bytes | None:
         """Return the response to a query from the socket address `client`, or None if no response
         should be sent."""
+        cached = self._responses.get((question[2:], is_udp))
+        if cached is None or self._cached_at != self._answers.changes or self._is_stale():
+            found = self._look_up(question, is_udp=is_udp)
+            if not isinstance(found, Responses):
+                return found
+            cached = found
+        if self._positions and (previous := self._positions.pop((cached.key, client), None)):
+            positions = cached.ordering.after(*previous)
+        else:
+            positions = next(cached.ordering.positions)
+        cached.uses_left -= 1
+        if cached.uses_left <= 0 or (response := cached.wires.get(positions)) is None:
+            try:
+                response = self._build(cached.query, cached.ordering, positions, is_udp=is_udp)
+            except Exception as error:  # one failed query must not stop the server
+                return question[:2] + self._failure(cached.query, error)
+            self._keep(cached, positions, response)
+        wire, warning = response
+        if warning:
+            self._report(warning)
+            if cached.ordering.has_priorities:
+                self._positions[cached.key, client] = cached.ordering.priorities, positions
+                if len(self._positions) > CLIENTS_MAX:
+                    self._positions.popitem(last=False)
+        return question[:2] + wire
+
+    def _look_up(self, question: bytes, *, is_udp: bool) -> Responses | bytes | None:
+        """Add a query to the cache, or return the response that rejects it, if any."""
         if len(question) < HEADER_BYTES or question[2] & (QR >> 8):
             return None
         if len(question) > QUERY_BYTES_MAX:
@@ -108,17 +159,24 @@ class Replies:
         query = _parse(bytes(2) + question[2:])
         if isinstance(query, bytes):
             return question[:2] + query[2:]
-        if not self._is_stale():
-            try:
-                return question[:2] + self._respond(query, client, is_udp=is_udp)
-            except Exception as error:  # one failed query must not stop the server
-                self._report(f"failed to answer {query.text}: {type(error).__name__}: {error}")
-        return question[:2] + _response(query, FAILURE, EMPTY, is_truncated=False)
-
-    def _respond(self, query: Query, client: Hashable, *, is_udp: bool) -> bytes:
+        if self._is_stale():
+            return question[:2] + _response(query, FAILURE, EMPTY, is_truncated=False)
         key = query.question[:-4].lower(), query.kind, is_udp
-        ordering = self._resolve(key, query)
-        positions = ordering.next(self._positions.pop((key, client), {}))
+        try:
+            cached = Responses(query, key, self._resolve(key, query))
+        except Exception as error:  # one failed query must not stop the server
+            return question[:2] + self._failure(query, error)
+        self._responses[question[2:], is_udp] = cached
+        self._account(QUERY_ENTRY_BYTES + len(question))
+        return cached
+
+    def _failure(self, query: Query, error: Exception) -> bytes:
+        self._report(f"failed to answer {query.text}: {type(error).__name__}: {error}")
+        return _response(query, FAILURE, EMPTY, is_truncated=False)
+
+    def _build(
+        self, query: Query, ordering: Ordering, positions: Positions, *, is_udp: bool
+    ) -> tuple[bytes, str]:
         size = query.udp_bytes if is_udp else TCP_BYTES_MAX
         space = size - len(query.opt)
         body = self._templates.body(query.question, ordering, positions, space, is_udp=is_udp)
@@ -126,22 +184,36 @@ class Replies:
         _, counts, compresses_srv = body
         sent = counts[ANSWER] + counts[AUTHORITY]
         total = len(answer.chain) + ordering.count + len(answer.zone)
+        warning = ""
         if sent < total:
-            self._positions[key, client] = positions
-            if len(self._positions) > CLIENTS_MAX:
-                self._positions.popitem(last=False)
-            advice = "; the client needs TCP or a larger EDNS size" if is_udp else ""
-            self._report(
-                f"truncated {query.text} to {size} bytes: sent {sent} of {total} records{advice}"
-            )
+            warning = f"truncated {query.text} to {size} bytes: sent {sent} of {total} records"
+            warning += "; the client needs TCP or a larger EDNS size" if is_udp else ""
         is_truncated = sent < total or (is_udp and compresses_srv)
-        return _response(query, answer, body, is_truncated=is_truncated)
+        return _response(query, answer, body, is_truncated=is_truncated), warning
+
+    def _keep(self, cached: Responses, positions: Positions, response: tuple[bytes, str]) -> None:
+        size = sum(map(len, response)) + RESPONSE_ENTRY_BYTES
+        if cached.ordering.orders * size > ROUND_BYTES_MAX:
+            return
+        before = cached.memory_bytes
+        if cached.uses_left <= 0:
+            cached.wires, cached.memory_bytes = {}, 0
+            cached.uses_left = RESPONSE_USES * cached.ordering.orders
+        cached.wires[positions] = response
+        cached.memory_bytes += size
+        self._account(cached.memory_bytes - before)
+
+    def _account(self, added_bytes: int) -> None:
+        self._responses_bytes += added_bytes
+        if self._responses_bytes > RESPONSES_BYTES_MAX:
+            self._responses, self._responses_bytes = {}, 0
 
     def _resolve(self, key: Key, query: Query) -> Ordering:
         is_full = self._cached_records > CACHE_RECORDS_MAX and key not in self._cache
         if is_full or self._cached_at != self._answers.changes:
             self._cache.clear()
             self._templates.clear()
+            self._responses, self._responses_bytes = {}, 0
             self._cached_at, self._cached_records = self._answers.changes, 0
         if key not in self._cache:
             answer = self._answers.answer(query.name, query.kind)
@@ -190,7 +262,7 @@ def _response(query: Query, answer: Answer, body: Body, *, is_truncated: bool) -
     flags = query.flags | answer.rcode | AA * answer.is_authoritative | TC * is_truncated
     sections, (answers, authority, additional), _ = body
     header = struct.pack("!5H", flags, 1, answers, authority, additional + bool(query.opt))
-    return header + query.question + sections + query.opt
+    return b"".join((header, query.question, sections, query.opt))
 
 
 def _failed(question: bytes, rcode: Rcode) -> bytes:

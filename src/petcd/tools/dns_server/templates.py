@@ -19,8 +19,6 @@ from petcd.tools.dns_server.ordering import Ordering, Positions
 
 BYTES_MAX: Final = 32 << 20
 """Limits the memory of the templates. Exceeding the limit clears them."""
-SHUFFLE_USES_MIN, SHUFFLED_PER_USE = 8, 8
-"""The fewest responses between two shuffles, and the most records to shuffle per response."""
 FEW_ORDERS, BLOCK_RECORDS = 128, 32
 """They determine the block lengths; see `Templates`."""
 # The memory of the Python objects for a cached template with its key, and for one movable record.
@@ -37,7 +35,7 @@ class Shuffled:
     """The template of records that have no target, such as addresses.
 
     The records after the first one are shuffled, because a client may skip an address or prefer
-    those of its own network. Between two shuffles, the responses are rotations of one order.
+    those of its own network. One shuffle of N records serves N responses, as rotations.
     """
 
     def __init__(self, question: bytes, answer: Answer) -> None:
@@ -71,7 +69,7 @@ class Shuffled:
         self._places = {record: place for place, record in enumerate(records)}
         self._twice = b"".join(records) * 2  # Every rotation is one slice of it.
         self._offsets = [0, *accumulate(map(len, records * 2))]
-        self._uses_left = max(SHUFFLE_USES_MIN, len(records) // SHUFFLED_PER_USE)
+        self._uses_left = len(records)
 
 
 class Rotated:
@@ -86,7 +84,7 @@ class Rotated:
         answer = ordering.answer
         records = [*answer.chain, *ordering.records(starts)]
         spans, first = {}, len(answer.chain)
-        for priority, group in ordering.groups.items():
+        for priority, group in enumerate(ordering.groups.values()):
             if (length := min(block, len(group) - starts[priority])) > 1:
                 spans[priority] = first, first + length
             first += len(group)
@@ -154,7 +152,7 @@ class Templates:
         block = self._blocks.get((ordering, size), ordering.count) if moves_records else 1
         while True:
             starts = positions if block == 1 else _block_starts(positions, block)
-            key = ordering, size, block, *starts.values()
+            key = ordering, size, block, starts
             if known := self._rotated.get(key):
                 return known.body(positions)
             new = Rotated(question, ordering, size, starts, block)
@@ -177,4 +175,4 @@ class Templates:
 
 
 def _block_starts(positions: Positions, block: int) -> Positions:
-    return {priority: first - first % block for priority, first in positions.items()}
+    return tuple(first - first % block for first in positions)

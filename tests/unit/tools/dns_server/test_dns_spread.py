@@ -10,7 +10,7 @@ from dns.flags import TC
 from dns_keys import answers_of, registered, skydns
 
 from petcd.tools.dns_server.encoding import Sections
-from petcd.tools.dns_server.replies import Replies
+from petcd.tools.dns_server.replies import RESPONSE_USES, Replies
 from petcd.tools.dns_server.service import REPEAT_S, SUBJECTS_MAX, LimitedReport
 
 WEB = "web.services.petcd.local"
@@ -47,10 +47,15 @@ def test_every_instance_comes_first_once_per_round(size, is_one_client, kind, ho
 
 def test_a_client_that_skips_responses_and_addresses_spreads_its_load() -> None:
     replies, usable = serving(8), {"10.0.0.0", "10.0.0.1"}
-    responses = [values(ask(replies, "A")) for _ in range(1200)][::2]
-    assert len({each[0] for each in responses}) == 8
-    used = Counter(next(filter(usable.__contains__, each)) for each in responses)
-    assert max(used.values()) < 400  # 300, plus six standard deviations
+    query = dns.message.make_query(WEB, "A").to_wire()
+    wires = Counter([replies.reply(query, is_udp=True) for _ in range(1200 * RESPONSE_USES)][::2])
+    first, used = set(), Counter()
+    for wire, count in wires.items():
+        addresses = values(dns.message.from_wire(wire, one_rr_per_rrset=True))
+        first.add(addresses[0])
+        used[next(filter(usable.__contains__, addresses))] += count
+    assert len(first) == 8
+    assert max(used.values()) < 400 * RESPONSE_USES  # 300, plus six standard deviations
 
 
 @pytest.mark.parametrize("payload", [None, 1232])
@@ -72,10 +77,11 @@ def test_a_repeated_query_gets_every_order_without_new_encoding(
     replies = Replies(answers, lambda: False, pytest.fail)
     with monkeypatch.context() as uncached:
         uncached.setattr("petcd.tools.dns_server.templates.BYTES_MAX", 0)
+        uncached.setattr("petcd.tools.dns_server.replies.ROUND_BYTES_MAX", 0)
         encoded = responses(800)
     responses(4)
     monkeypatch.delattr(Sections, "add")
-    assert responses(800) == encoded and len(encoded) == orders
+    assert responses(800 * RESPONSE_USES) == encoded and len(encoded) == orders
 
 
 @pytest.mark.parametrize(
@@ -171,6 +177,23 @@ def test_the_templates_have_a_memory_limit(monkeypatch) -> None:
         ask(replies, "SRV", payload=payload)
         kept.append(sum(each.memory_bytes for each in replies._templates._rotated.values()))
     assert 90_000 < max(kept) <= 100_000
+
+
+@pytest.mark.parametrize(("kind", "size"), [("A", 1), ("A", 3), ("SRV", 3), ("A", 100)])
+def test_a_repeated_query_is_served_from_cached_responses(kind, size, monkeypatch) -> None:
+    replies = serving(size)
+    first = {tuple(values(ask(replies, kind))) for _ in range(size)}
+    monkeypatch.delattr(Replies, "_build")
+    assert {tuple(values(ask(replies, kind))) for _ in range(size)} == first
+
+
+def test_the_cached_responses_have_a_memory_limit(monkeypatch) -> None:
+    monkeypatch.setattr("petcd.tools.dns_server.replies.RESPONSES_BYTES_MAX", 20_000)
+    replies, kept = serving(10), []
+    for payload in range(1000, 1100):
+        assert len(ask(replies, "A", payload=payload).answer) == 10
+        kept.append(len(replies._responses))
+    assert 5 < max(kept) < 15
 
 
 def test_a_load_balancer_replaces_one_server_per_truncated_response() -> None:
