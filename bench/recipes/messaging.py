@@ -70,12 +70,31 @@ async def retries(trial: Trial, size: int) -> None:
             await _work(queue, 1, fails=True)
 
 
-async def workers(trial: Trial, size: int) -> None:
+async def workers(trial: Trial, size: int, *, fails: bool = False) -> None:
     """Workers with their own clients compete for a backlog."""
     queues = [trial.new_client().queue("q", ttl=TTL_S) for _ in range(size)]
     await fill(queues[0].push, 100 * size + 1000)
     async with trial.measuring(100 * size):
-        await asyncio.gather(*[_work(queue, 100) for queue in queues])
+        await asyncio.gather(*[_work(queue, 100, fails=fails) for queue in queues])
+
+
+async def long_jobs(trial: Trial, size: int) -> None:
+    """Each worker has a job, and the jobs end in random order."""
+    queues = [trial.new_client().queue("q", ttl=TTL_S) for _ in range(size)]
+    await fill(queues[0].push, 12 * size + OPERATIONS)
+    jobs = [await _pull(queue) for queue in queues]
+    async with trial.measuring(10 * size):
+        for worker in Random(0).choices(range(size), k=10 * size):
+            assert await jobs[worker].done()
+            jobs[worker] = await _pull(queues[worker])
+
+
+async def consumers(trial: Trial, size: int) -> None:
+    """Consumers with their own clients compete for the messages of a lagging group."""
+    topics = [trial.new_client().topic("t", ttl=TTL_S) for _ in range(size)]
+    await fill(topics[0].publish, 100 * size)
+    async with trial.measuring(100 * size):
+        await asyncio.gather(*[_work(topic.group("g", after=0), 100) for topic in topics])
 
 
 async def publishers(trial: Trial, size: int) -> None:
@@ -119,9 +138,12 @@ CASES = {
     "queue-new-workers": Case(new_workers, "delayed jobs", 500, 15),
     "queue-retries": Case(retries, "delayed jobs", 500, 150),
     "queue-workers": Case(workers, "workers", 5, 5, is_race=True),
+    "queue-outage": Case(partial(workers, fails=True), "workers", 5, 5, is_race=True),
+    "queue-long-jobs": Case(long_jobs, "workers", 5, 4),
     "topic-publishers": Case(publishers, "tasks", 40, 5),
     "topic-full": Case(full_topic, "messages", 1000, 20),
     "subscriber-lagging": Case(lagging_subscriber, "messages", 500, 20),
     "group-lagging": Case(lagging_group, "messages", 500, 25),
     "group-failing": Case(partial(lagging_group, fails=True), "messages", 500, 25),
+    "group-consumers": Case(consumers, "consumers", 5, 5, is_race=True),
 }

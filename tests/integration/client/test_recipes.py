@@ -73,7 +73,7 @@ def test_a_rejected_pull_keeps_renewing_other_claimed_jobs(petcd_server: petcd.S
             await queue.push("2")
             assert await queue.pull() is not None
             renewed = set(ann._leases._leases)
-            found = await queue._candidates.choose(queue._front, inf)
+            found = await queue._candidates.choose(queue, 0, inf)
             ann.calls.hook = refuse
             with pytest.raises(errors.ResourceExhausted):
                 await queue._claim(found, sent := [], inf)

@@ -1,4 +1,4 @@
-"""A queue's search and its choice of jobs, on a sorted dictionary with one round trip per step."""
+"""A queue's search, on a sorted dictionary with one round trip per step."""
 
 import types
 from collections import Counter
@@ -10,24 +10,18 @@ import pytest
 from sortedcontainers import SortedDict
 
 from petcd.client.aio.recipes.backlog import Backlog
-from petcd.client.aio.recipes.candidates import Candidate, Candidates
 from petcd.client.aio.recipes.job_keys import QueueKeys
 from petcd.client.codecs import BYTES
 from petcd.client.results import KeyValue, Page
-from petcd.client.transactions import Key
 
 KEYS = QueueKeys("q")
 
 
 class Store:
-    """Maps keys to leases. It is also the workers' context, clock and source of chance."""
+    """Maps keys to leases. It is also the workers' context."""
 
-    def __init__(self, seed: int = 0) -> None:
-        self.keys, self.cost, self.io = SortedDict(), Counter(), self
-        self.revision, self.time, self.random = 1, 0, Random(seed).random
-
-    def now(self) -> float:
-        return self.time
+    def __init__(self) -> None:
+        self.keys, self.cost, self.revision = SortedDict(), Counter(), 1
 
     def push(self, count: int, *, batch=1, priority=5, claim=None, gap=1) -> list[str]:
         places = []
@@ -93,6 +87,8 @@ def test_a_search_finds_the_first_free_job(seed: int, monkeypatch) -> None:
             places += store.push(count, batch=batch, priority=priority, claim=claim)
         if chance.random() < 0.3:
             store.keys.pop(KEYS.claims + chance.choice(places), None)
+        ahead = chance.choice(searches)
+        ahead.looked_ahead([store.page(each) for each in ahead.lookahead()])
         key = chance.choice([*searches, Search(store)]).first()
         assert key == store.first_free()
         if key and chance.random() < 0.5:
@@ -135,89 +131,12 @@ def test_a_search_beside_claimed_jobs_takes_one_request(priorities: list[int]) -
     assert store.cost["requests"] == searches and store.cost["keys"] < 30 * searches
 
 
-def drain(workers: int, jobs: int, batch: int, gap: int = 1) -> dict[str, float]:
-    """Return the costs per job, and how many places too early and too late a job was claimed."""
-    store, order = Store(), []
-    ranks = {KEYS.jobs + place: n for n, place in enumerate(store.push(jobs, batch=batch, gap=gap))}
-
-    async def work() -> None:
-        search = Search(store)
-        candidates = Candidates(store, KEYS, search)
-        while not isinstance(chosen := await candidates.choose(search.front, inf), int):
-            await store.request()
-            key = chosen.pair.key
-            must_be_first = chosen.when == (Key(start=KEYS.jobs, end=key).version == 0,)
-            if not store.is_free(key) or (
-                must_be_first and key != next(store.keys.irange(KEYS.jobs))
-            ):
-                candidates.lost(chosen)
-                continue
-            store.keys[KEYS.claim(key)] = store.keys[f"q/writers/{id(search):x}"] = 1
-            candidates.won()
-            order.append(ranks[key] - len(order))
-            await store.request()
-            del store.keys[key], store.keys[KEYS.claim(key)]
-            store.revision += 2
-
-    running = [work() for _ in range(workers)]
-    while running:
-        store.time += 1
-        for worker in running.copy():
-            try:
-                worker.send(None)
-            except StopIteration:
-                running.remove(worker)
-    assert len(order) == jobs
-    return {x: cost / jobs for x, cost in store.cost.items()} | {
-        "early": max(order),
-        "late": -min(order),
-    }
-
-
-def test_one_worker_keeps_the_order_with_two_requests_per_job() -> None:
-    cost = drain(1, 500, 1)
-    assert cost["requests"] < 2.1 and cost["early"] == cost["late"] == 0
-
-
-@pytest.mark.parametrize("batch", [1, 50])
-@pytest.mark.parametrize("workers", [2, 5, 50])
-def test_the_order_is_bounded_by_the_number_of_workers(workers: int, batch: int) -> None:
-    cost = drain(workers, 100 * workers, batch)
-    assert cost["early"] <= 24 * workers and cost["requests"] < 4
-    assert cost["late"] <= (24 + 4 * 12) * workers  # Each worker may pass over it for four runs.
-
-
-def test_one_candidate_per_client_makes_the_cost_grow_with_the_workers(monkeypatch) -> None:
-    def growth(jobs: int) -> float:
-        return drain(50, jobs, 50)["requests"] / drain(5, 500, 50)["requests"]
-
-    assert growth(3000) < 1.5
-    monkeypatch.setattr("petcd.client.aio.recipes.candidates.SPREAD_PER_CLIENT", 1)
-    monkeypatch.setattr("petcd.client.aio.recipes.candidates.SPREAD_RUN_JOBS", 1)
-    assert growth(3000) > 1.5
-
-
-def test_a_worker_that_keeps_losing_still_chooses_the_oldest_job() -> None:
+def test_a_lookahead_saves_the_requests_that_the_claims_of_others_would_cost() -> None:
     store = Store()
-    store.push(3, claim=1, gap=1000)
-    oldest = KEYS.jobs + store.push(1500, gap=1000)[0]
-    search, chosen = Search(store), []
-    candidates = Candidates(store, KEYS, search)
-    for _ in range(400):
-        chosen.append(complete(candidates.choose(search.front, inf)))
-        candidates.lost(chosen[-1])
-    assert [each.pair.key for each in chosen[10:]].count(oldest) == 390
-
-
-def test_a_competing_worker_notices_the_end_of_an_urgent_delay() -> None:
-    store = Store()
-    (urgent,) = store.push(1, priority=0, claim=1)
-    store.push(500)
-    search = Search(store)
-    candidates = Candidates(store, KEYS, search)
-    for _ in range(3):
-        candidates.lost(Candidate(None))
-    complete(candidates.choose(search.front, inf))
-    candidates.won()
-    del store.keys[KEYS.claims + urgent]
-    assert complete(candidates.choose(search.front, inf)).pair.key == KEYS.jobs + urgent
+    search, places = Search(store), store.push(1000)
+    for start in range(0, 500, 50):
+        store.keys.update({KEYS.claims + place: 1 for place in places[start : start + 50]})
+        search.looked_ahead([store.page(each) for each in search.lookahead()])
+        store.cost.clear()
+        assert search.first() == store.first_free()
+        assert store.cost["requests"] == 1 or not start

@@ -22,6 +22,7 @@ from petcd.client.aio.io import Event as Signal
 from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes import job_keys
+from petcd.client.aio.recipes.candidates import Lookahead
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver
 from petcd.client.aio.recipes.writer import Writer
@@ -191,11 +192,13 @@ class Claims:
         context: RecipeContext[Any],
         name: str,
         *,
+        writer: Writer,
+        lookahead: Callable[[], Lookahead],
         ttl: float,
         attempts: int,
         retry_delay: float,
     ) -> None:
-        self.writer = Writer(context, name, ttl)
+        self.writer = writer
         self.ttl = ttl
         self.is_closing = False
         """Whether the last running job has to revoke the lease."""
@@ -203,6 +206,7 @@ class Claims:
         """The first tally from which a job was removed, and which may no longer be needed."""
         self._context = context
         self.keys = job_keys.QueueKeys(name)
+        self._lookahead = lookahead
         self._attempts_max = attempts
         self._retry_delay = retry_delay
         self._running: dict[Job[Any], tuple[Owner, object, Signal]] = {}
@@ -387,7 +391,11 @@ class Claims:
                 ending = Put(claim, b"", lease=await self._timer(pair, delay, until))
             # A job that has expired meanwhile needs neither an error nor a delay.
             if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
-            return await self.writer.write(Txn([job.guard], [if_stored]), until) is not None
+            ahead = self._lookahead()
+            requeueing = Txn([job.guard], [if_stored, *ahead.operations])
+            if written := await self.writer.write(requeueing, until):
+                ahead.record(written.responses[1:-1])
+            return written is not None
         except (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument) as error:
             if reason is None and isinstance(error, e.PermissionDenied | e.InvalidArgument):
                 raise
@@ -428,7 +436,11 @@ class Claims:
         """Try once to delete a job's claim together with the operations in `then`."""
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
         is_removed = any(isinstance(x, Delete) and x.key == job.pair.key for x in then)
-        return await self.writer.delete(ending, until, self._uncounting(job) if is_removed else ())
+        counting = self._uncounting(job) if is_removed else []
+        ahead = self._lookahead()
+        if written := await self.writer.delete(ending, until, [*counting, *ahead.operations]):
+            ahead.record(written.responses[len(ending.then) + len(counting) : -1])
+        return written is not None
 
     def _uncounting(self, job: Job[V]) -> list[Put]:
         self.first_tally = min(self.first_tally, self.keys.tally(job.pair.lease))

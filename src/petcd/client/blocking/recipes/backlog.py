@@ -5,7 +5,8 @@
 A job and its claim have the same place (see `job_keys`). A range of places with as many claims as
 jobs therefore has no unclaimed job, and two counts suffice to skip it. A range with different
 counts is split until one page covers it. The worker remembers where it found jobs, and cuts the
-next search at these places, so most searches take one request.
+next search at these places, so most searches take one request. Other workers claim jobs in the
+meantime, so an acknowledgment reads the last claim, and the last cut moves after that claim.
 
 A search only proposes jobs, and the claim's transaction decides, so no count can cause a double
 delivery. A stale claim, whose job has expired or which has no lease, can offset one unclaimed job
@@ -19,6 +20,7 @@ therefore reads only a window at the front.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
@@ -51,7 +53,6 @@ class Span:
         self.jobs, self.claims = jobs.count, claims.count
         pairs = {keys.place(each.key): each for each in jobs}
         leases = {each.key.removeprefix(keys.claims): each.lease for each in claims}
-        self.last = max(pairs, default=start)
         self.head = jobs[0].key if jobs else ""
         self.rest = min(
             max(pairs) + "\0" if jobs.more else end, max(leases) + "\0" if claims.more else end
@@ -80,7 +81,7 @@ class Front(NamedTuple):
     head: str = ""
     """The key of the queue's first job, which may be claimed."""
     available: int = 0
-    """The number of unclaimed jobs in the range that begins with `free`."""
+    """The number of unclaimed jobs in the window."""
     has_skipped: bool = False
     """Whether the search relied on counts to skip jobs."""
 
@@ -95,11 +96,16 @@ class Backlog:
         """The remembered places, least recently used first."""
         self._window_end = END
         self._revision = 0
+        self._after_claims = ""
 
     def front(self, limit: int, until: float) -> Front:
         """Find the first unclaimed jobs. `limit` is the number that the caller would like."""
         start, head, since, passed = "", "", 0, 0
         has_skipped = False
+        if self._after_claims > (last := max(self._cuts, default=END)):
+            self._cuts.remove(last)
+            self._remember(self._after_claims)
+        self._after_claims = ""
         while True:
             end = self._window_end
             cuts = sorted(cut for cut in self._cuts if start < cut < end)
@@ -113,7 +119,7 @@ class Backlog:
                 head, passed = head or span.head, passed + span.passed
                 if span.free:
                     self._found(span, passed)
-                    available = span.jobs - span.claims
+                    available = sum(each.jobs - each.claims for each in (span, *spans))
                     return Front(span.free, since, head, available, has_skipped)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
@@ -126,20 +132,17 @@ class Backlog:
                 return Front([], since, has_skipped=has_skipped)
             start, self._window_end = end, END
 
-    def sample(self, first: str, start: str, limit: int, until: float) -> tuple[Span, int]:
-        """Read up to `limit` jobs of one priority from the place `start`. Also return the number
-        of jobs between the places `first` and `start`."""
-        keys = self._keys
-        end = max(min(job_keys.priority_end(first), self._window_end), start + "\0")
-        before = Get(start=keys.jobs + first, end=keys.jobs + start + "\0", count_only=True)
-        reads = [before, *keys.pages(start, end, jobs=limit, claims=1)]
-        counted, jobs, claims = self._send(reads, until)
-        return Span(keys, start, end, jobs=jobs, claims=claims), counted.count
+    def following(self, start: str, limit: int, until: float) -> list[KeyValue[bytes]]:
+        """Return the unclaimed jobs among the `limit` jobs from the place `start`."""
+        return (self._read([start, END], 0, limit, until))[0].free
 
-    def clients(self, until: float) -> int:
-        """Count the open queue objects that have pulled or pushed a job, by their marker keys."""
-        markers = Get(start=self._keys.writers, end=self._keys.writers + "g", count_only=True)
-        return (self._send([markers], until))[0].count
+    def lookahead(self) -> list[Get]:
+        """Return the reads that prepare the next search. This may run during a search."""
+        return [self._last_claim(last)] if (last := max(self._cuts.copy(), default="")) else []
+
+    def looked_ahead(self, pages: Sequence[Page[bytes]]) -> None:
+        """Record the responses to `lookahead`. This may run during a search."""
+        self._after_claims = self._after(pages[0][0]) if pages and pages[0] else ""
 
     def _split(self, span: Span, limit: int, until: float) -> list[Span]:
         """Read the part of `span` that its pages did not show."""
@@ -147,10 +150,8 @@ class Backlog:
         if span.claims_left < PAGE_JOBS and end != self._window_end:
             return self._read([start, end], 0, span.claims_left + 1, until)
         if end == self._window_end:  # New jobs usually follow the last claim.
-            first, last = self._keys.claims + start, self._keys.claims + end
-            wanted = Get(start=first, end=last, descending=True, keys_only=True, limit=1)
-            (page,) = self._send([wanted], until)
-            cuts = [each.key.removeprefix(self._keys.claims) + "\0" for each in page]
+            (page,) = self._send([self._last_claim(start)], until)
+            cuts = [self._after(each) for each in page]
             for cut in cuts:
                 self._remember(cut)
             return self._read([start, *cuts, end], PROBE_JOBS, limit, until)
@@ -158,6 +159,15 @@ class Backlog:
         places = {job_keys.later(start, width * part // PARTS + 1) for part in range(1, PARTS)}
         cuts = sorted(cut for cut in {*places, job_keys.priority_end(start)} if start < cut < end)
         return self._read([start, *cuts, end], 1, 1 if cuts else 2 * PAGE_JOBS, until)
+
+    def _last_claim(self, start: str) -> Get:
+        first, last = self._keys.claims + start, self._keys.claims + self._window_end
+        return Get(
+            start=first, end=max(last, first + "\0"), descending=True, keys_only=True, limit=1
+        )
+
+    def _after(self, claim: KeyValue[bytes]) -> str:
+        return claim.key.removeprefix(self._keys.claims) + "\0"
 
     def _read(self, bounds: list[str], limit: int, last_limit: int, until: float) -> list[Span]:
         """Read the ranges between `bounds` in one request. The last range has its own limit."""

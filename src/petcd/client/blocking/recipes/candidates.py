@@ -2,169 +2,227 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Chooses the job that a worker tries to claim next.
 
-Normally, a worker searches the queue and claims the first free job. In two cases, it keeps a run of
-jobs from one search, and claims each of them in a later pull with a single request:
+Normally, a worker searches the queue and claims the first free job. There are three other cases:
 
-* The worker is alone. The claim requires that no job precedes it, so the order stays exact.
-* The worker loses claims to others. Workers that all want the first job get only one job per round
-  trip, so this one takes a run at a random offset among the first jobs of the same priority. The
-  claim requires that no more urgent job exists, because even a claimed one can become free at any
-  time. The offsets grow with each lost claim, and shrink with each complete run.
-
-A run reserves nothing: its jobs stay available to every worker. It lies within the first
-SPREAD_PER_CLIENT jobs per client of the queue, or the first SEARCH_JOBS. Larger offsets would save
-requests, but applications rely on the order. A worker that keeps finding the same oldest job claims
-it, so no job depends on chance.
+* The worker is alone. It keeps a run of jobs from one search, and claims each of them in a later
+  pull with a single request. The claim requires that no job precedes it, so the order stays exact.
+* The worker competes for a backlog. It claims the job of its ticket (see `plan`), so the jobs go to
+  the workers in order. It searches only for the jobs that the plan has missed.
+* The worker has lost a claim, and has no ticket. It chooses at random among the first SEARCH_JOBS
+  free jobs that have the most urgent priority.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from math import inf
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
-from petcd.client.blocking.recipes import job_keys
-from petcd.client.blocking.recipes.backlog import PROBE_JOBS, Backlog, Front
-from petcd.client.blocking.recipes.batching import BATCH_CALLS
+from petcd.client.blocking.recipes.backlog import Backlog, Front
 from petcd.client.blocking.recipes.context import RecipeContext
-from petcd.client.blocking.recipes.job_keys import QueueKeys
+from petcd.client.blocking.recipes.job_keys import QueueKeys, priority_start
+from petcd.client.blocking.recipes.plan import Draw, Ticket
+from petcd.client.blocking.recipes.tickets import MISSED_MAX, Tickets
 from petcd.client.results import KeyValue
-from petcd.client.transactions import Comparison, Key
+from petcd.client.transactions import Comparison, Key, Operation
 
 SEARCH_JOBS, RUN_JOBS = 8, 24
 """The number of jobs that an ordinary search reads, and the length of the longest run."""
-SPREAD_MIN = 4
-"""The number of jobs among which a worker chooses after its first lost claim."""
-SPREAD_PER_CLIENT = 24
-"""The length of two runs. Among N jobs, at most N claims succeed per round trip. With few jobs per
-client or short runs, the cost per job therefore grows with the number of workers."""
-SPREAD_RUN_JOBS, SAMPLE_JOBS = 12, 12
-"""The longest run of a competing worker, and the number of jobs that it reads at its offset."""
-WIDE_SPREAD = 16
-"""With larger offsets, a worker rarely wants the first jobs, and reads fewer of them."""
-PASSES_MAX = 4
-"""How often a worker passes over the same oldest job."""
-COUNT_SEARCHES = 16
-"""A competing worker counts the clients once in this many searches."""
-PAUSE_CLAIMS = 8
-"""A worker returns to the front if it has not pulled for this many times a claim's duration."""
+BACKLOG_JOBS = 16
+"""With fewer free jobs, a plan would cost more requests than it saves."""
+LOSS_CLAIMS = 3
+"""A worker needs a plan if it loses twice with fewer successful claims in between."""
+SEARCH_TICKETS = 100
+"""One in this many tickets causes a search, because stale claims can falsify the count of missed
+jobs."""
+CONTENDERS = 2
+"""About this many of the workers that see a missed job try to claim it, unless it is urgent."""
+
+
+class _Source(Protocol):
+    def _front(self, limit: int, until: float) -> Front: ...
+
+    def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]: ...
 
 
 class Candidate(NamedTuple):
-    """A job without its value, and the conditions under which it is next."""
+    """A job's key and version, and the conditions under which the job is next."""
 
-    pair: KeyValue[bytes]
+    key: str
+    version: int
     when: tuple[Comparison, ...] = ()
+    ticket: Ticket | None = None
+
+
+class Lookahead(NamedTuple):
+    """Operations that save the next pull a request, for the transaction that ends a claim."""
+
+    operations: Sequence[Operation]
+    record: Callable[[Sequence[Any]], None]
+    """Takes their responses, or no responses if those were lost."""
 
 
 class Candidates:
     """The choices of one queue object. Report each claim with `won` or `lost`."""
 
-    def __init__(self, context: RecipeContext[Any], keys: QueueKeys, backlog: Backlog) -> None:
+    def __init__(
+        self, context: RecipeContext[Any], keys: QueueKeys, backlog: Backlog, tickets: Tickets
+    ) -> None:
         self._io = context.io
         self._keys = keys
         self._backlog = backlog
+        self._tickets = tickets
         self._run: list[Candidate] = []
         self._expected = ""
         """The key that the next search finds first if this worker is alone."""
-        self._is_alone = False
-        self._spread = 0
-        self._spread_until = inf
-        self._spread_max = SEARCH_JOBS
-        self._searches = COUNT_SEARCHES
-        self._oldest, self._passes = "", 0
-        self._losses = 0
-        """The number of consecutive lost claims."""
+        self._is_alone = self._is_prompt = self._draws_ahead = False
+        self._prompt_until = -inf
+        """A pull that begins by this time is prompt: it directly follows the end of a claim."""
+        self._front = Front([], 0)
+        self._used: Ticket | None = None
+        """The last ticket that was considered. Its count of missed jobs is out of date."""
+        self._wins = LOSS_CLAIMS
+        """The number of successful claims since the last lost race."""
         self._chosen_at = 0.0
-        self._revisions_per_job = 0.0
-        """An estimate that converts an offset to a place, because etcd has no offsets."""
 
-    def choose(self, search: Callable[[int, float], Front], until: float) -> Candidate | int:
-        """Return a job. If there is none, return the revision after which a job may appear."""
-        if self._spread and self._io.now() > self._spread_until:
-            self._run, self._spread = [], 0
-        if not self._run:
-            is_wide = min(self._spread, self._spread_max) > WIDE_SPREAD
-            limit = PROBE_JOBS if is_wide else SEARCH_JOBS
-            front = search(RUN_JOBS if self._is_alone else limit, until)
+    def choose(self, source: _Source, conflicts: int, until: float) -> Candidate | int:
+        """Return a job. If there is none, return the revision after which a job may appear.
+
+        `conflicts` is the number of races that this pull has lost.
+        """
+        if not conflicts:
+            self._is_prompt = self._io.now() <= self._prompt_until
+        chosen = self._run.pop(0) if self._run else self._by_ticket(source, until)
+        if chosen is None:
+            front = self._search(source, until)
             if not front.free:
-                self._spread = 0
                 return front.revision
-            self._run = self._spread_out(front, until) if self._spread else self._first(front)
+            # On a backlog, a second lost race leads to a plan, which keeps the order.
+            is_random = conflicts > (1 if front.available >= BACKLOG_JOBS else 0)
+            chosen = self._among(front.free) if is_random else self._first(front)
         self._chosen_at = self._io.now()
-        return self._run.pop(0)
+        return chosen
 
-    def won(self) -> None:
-        """Record that the chosen job was claimed."""
-        now, self._losses = self._io.now(), 0
-        self._spread_until = now + PAUSE_CLAIMS * (now - self._chosen_at)
-        if not self._run:
-            self._spread = self._spread * 7 // 8 if self._spread > SPREAD_MIN else 0
+    def may_compete(self) -> bool:
+        """Return whether the claim should read the ticket counter, and pass it to `saw_counter`.
+        Otherwise, a worker that wins every race would keep taking the jobs of the others."""
+        return self._front.available >= BACKLOG_JOBS and not self._tickets.is_following
+
+    def saw_counter(self, counter: KeyValue[bytes] | None) -> None:
+        """Join the plan if another worker has used it since the last search."""
+        if counter and counter.revision > self._front.revision:
+            self._run, self._is_alone = [], False
+            self._tickets.join()
+
+    def won(self, candidate: Candidate) -> None:
+        """Record that the job was claimed."""
+        tickets = self._tickets
+        tickets.round_trip_s = self._io.now() - self._chosen_at
+        self._wins += 1
+        if candidate.ticket:
+            tickets.succeeded()
+        # A ticket from before the pull is valid only while no more urgent job exists.
+        self._draws_ahead = self._is_prompt and self._is_most_urgent(candidate.key)
 
     def lost(self, candidate: Candidate) -> None:
         """Record that the claim failed."""
-        if not candidate.when:  # The job was free a moment ago.
-            self._spread = max(4 * self._spread, SPREAD_MIN)
-            self._losses += 1
-        self._run, self._is_alone, self._spread_until = [], False, inf
+        tickets, ticket = self._tickets, candidate.ticket
+        tickets.round_trip_s = self._io.now() - self._chosen_at
+        self._run, self._is_alone = [], False
+        if ticket and candidate.when:  # The job may still be free, after a more urgent one.
+            passed = max(ticket.passed, priority_start(ticket.place))
+            tickets.held = self._used = ticket._replace(passed=passed)
+        elif ticket:
+            tickets.failed()
+        elif not candidate.when:
+            if self._wins < LOSS_CLAIMS and self.may_compete():
+                tickets.join()
+            self._wins = 0
 
-    def _first(self, front: Front) -> list[Candidate]:
+    def lookahead(self) -> Lookahead:
+        """Prepare the next pull. Unlike the other methods, this one may run during a pull."""
+        draw, self._draws_ahead = self._tickets.ahead() if self._draws_ahead else None, False
+        operations = draw.operations(self._keys) if draw else self._backlog.lookahead()
+        return Lookahead(operations, partial(self._looked_ahead, self._io.now(), draw))
+
+    def _looked_ahead(self, began: float, draw: Draw | None, responses: Sequence[Any]) -> None:
+        now = self._io.now()
+        self._prompt_until = now + (now - began)
+        if draw:
+            self._tickets.drew_ahead(draw, responses)
+        else:
+            self._backlog.looked_ahead(responses)
+
+    def _search(self, source: _Source, until: float) -> Front:
+        self._front = source._front(RUN_JOBS if self._is_alone else SEARCH_JOBS, until)
+        return self._front
+
+    def _is_most_urgent(self, key: str) -> bool:
+        """Return whether the last search saw no more urgent job, whether claimed or not."""
+        return self._front.head > priority_start(key)
+
+    def _first(self, front: Front) -> Candidate:
         first, *others = front.free
         self._is_alone = first.key == front.head and (self._is_alone or first.key == self._expected)
         self._expected = others[0].key if others else ""
-        run = [
-            Candidate(pair, (Key(start=self._keys.jobs, end=pair.key).version == 0,))
-            for pair in (others if self._is_alone else ())
+        self._run = [
+            Candidate(x.key, x.version, (Key(start=self._keys.jobs, end=x.key).version == 0,))
+            for x in (others if self._is_alone else ())
         ]
-        return [Candidate(first), *run]
+        return Candidate(first.key, first.version)
 
-    def _spread_out(self, front: Front, until: float) -> list[Candidate]:
-        priority = front.free[0].key.rpartition("/")[0] + "/"
-        free = [pair for pair in front.free if pair.key.startswith(priority)]
-        if self._spread > SEARCH_JOBS:
-            self._count_clients(until)
-        self._spread = min(self._spread, self._spread_max)
-        self._passes = self._passes + 1 if free[0].key == self._oldest else 0
-        self._oldest = free[0].key
-        spread = max(min(self._spread, front.available), 1) if self._passes < PASSES_MAX else 1
-        length = SPREAD_RUN_JOBS if front.head.startswith(priority) else 1
-        offset = int(self._io.random() * spread)
-        offset -= offset % length  # Otherwise, few runs would include the oldest job.
-        run = free[offset:spread] or self._sample(free, offset, until)
-        first, *others = (run or free[offset % len(free) :])[:length]
-        is_next = Key(start=self._keys.jobs, end=priority + "\0").version == 0
-        return [Candidate(first), *(Candidate(pair, (is_next,)) for pair in others)]
+    def _among(self, free: list[KeyValue[bytes]]) -> Candidate:
+        equal = [x for x in free[:SEARCH_JOBS] if x.key.startswith(priority_start(free[0].key))]
+        pair = equal[int(self._io.random() * len(equal))]
+        return Candidate(pair.key, pair.version)
 
-    def _count_clients(self, until: float) -> None:
-        self._searches += 1
-        # A client is counted only after its first claim, so workers that start together count few.
-        if self._searches >= COUNT_SEARCHES or self._losses > 1:
-            limit = max(SPREAD_PER_CLIENT * self._backlog.clients(until), SEARCH_JOBS)
-            if limit <= self._spread_max:  # Otherwise, more workers may be starting.
-                self._searches = 0
-            self._spread_max = limit
+    def _by_ticket(self, source: _Source, until: float) -> Candidate | None:
+        """Return the ticket's job or a missed job, or None if the worker follows no plan."""
+        tickets = self._tickets
+        while tickets.is_following:
+            is_new = tickets.held is None
+            if is_new:
+                tickets.draw(source._plan_jobs, self._front, until)
+            if (ticket := tickets.held) is None:
+                break
+            is_recent, self._used = ticket is not self._used and (is_new or self._is_prompt), ticket
+            helps = self._io.random() * tickets.workers < CONTENDERS * abs(ticket.missed)
+            if is_recent and not helps and (ticket.number + 1) % SEARCH_TICKETS:
+                if is_new and not ticket.missed:
+                    return self._of(ticket, is_checked=True)
+                if self._is_most_urgent(self._keys.jobs + ticket.place):
+                    return self._of(ticket, is_checked=False)
+            if not (free := (self._search(source, until)).free):
+                tickets.leave()
+            elif missed := self._missed(ticket, free, helps=helps):
+                return missed
+            elif self._keys.place(free[0].key) <= ticket.place:
+                return self._of(ticket, is_checked=True)
+            else:
+                tickets.failed()
+        return None
 
-    def _sample(
-        self, free: list[KeyValue[bytes]], wanted: int, until: float
-    ) -> list[KeyValue[bytes]]:
-        """Return consecutive free jobs about `wanted` jobs after the first, or no jobs.
+    def _missed(
+        self, ticket: Ticket, free: list[KeyValue[bytes]], *, helps: bool
+    ) -> Candidate | None:
+        """Return a job that the plan has missed, if this worker should try to claim it first."""
+        jobs, tickets = self._keys.jobs, self._tickets
+        if not (missed := [pair for pair in free if pair.key < jobs + ticket.passed]):
+            return None
+        if len(missed) > MISSED_MAX:
+            tickets.held = None  # The next ticket finds that the plan has to be replaced.
+        elif not helps and missed[0].key > jobs + priority_start(ticket.place):
+            return None
+        return self._among(missed if tickets.workers > 1 else missed[:1])
 
-        A revision leads to the start of a batch of jobs, and an index to a job within the batch.
-        """
-        first, last = self._keys.place(free[0].key), self._keys.place(free[-1].key)
-        (batch, index), offset = job_keys.batch(last), len(free) - 1
-        if not index or index + wanted - offset >= BATCH_CALLS:
-            scale = self._revisions_per_job or job_keys.distance(first, last, 0) / len(free)
-            scale, skipped = max(scale, 1 / BATCH_CALLS), job_keys.batch(first)[1]
-            revisions = max(int((skipped + wanted) * scale), 1)
-            start = job_keys.later(first, revisions)
-            span, offset = self._backlog.sample(first, start, SAMPLE_JOBS, until)
-            measured = revisions / max(skipped + offset, 1) if span.jobs else scale / 2
-            self._revisions_per_job = min(measured, 16 * scale)
-            batch, index = job_keys.batch(span.last)
-            if not index or offset + SAMPLE_JOBS > wanted:
-                return span.free[: max(self._spread_max - offset, 0)]
-            offset += SAMPLE_JOBS - 1
-        start = f"{batch}.{(index + wanted - offset) % BATCH_CALLS:02}"
-        span, offset = self._backlog.sample(first, max(start, first), SAMPLE_JOBS, until)
-        return span.free[: max(self._spread_max - offset, 0)]
+    def _of(self, ticket: Ticket, *, is_checked: bool) -> Candidate:
+        """Return a ticket's job. `is_checked` is whether this pull has looked for missed jobs."""
+        jobs, urgent_end = self._keys.jobs, priority_start(ticket.place)
+        when: tuple[Comparison, ...] = ()
+        if not is_checked:
+            when = (Key(start=jobs, end=jobs + urgent_end + "\0").version == 0,)
+        elif ticket.passed < urgent_end:  # That check has not covered all more urgent places.
+            urgent = Key(start=jobs + ticket.passed, end=jobs + urgent_end)
+            when = (urgent.create_revision <= ticket.plan.since,)
+        return Candidate(jobs + ticket.place, ticket.plan.versions[ticket.number], when, ticket)

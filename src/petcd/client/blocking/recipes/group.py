@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from logging import DEBUG
+from math import inf
 from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
 from petcd.client import errors as e
@@ -28,15 +29,17 @@ from petcd.client.blocking.recipes.inventory import PAGE_KEYS
 from petcd.client.blocking.recipes.job_keys import PRIORITY
 from petcd.client.blocking.recipes.message_log import MessageLog, Start, report_skipped
 from petcd.client.blocking.recipes.message_reader import MessageReader
+from petcd.client.blocking.recipes.plan import WAIT_MAX_S
 from petcd.client.blocking.recipes.queue import Queue
 from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.logger import LOGGER
 from petcd.client.requests import txn
-from petcd.client.results import Event, Page
+from petcd.client.results import Event, KeyValue, Page
 from petcd.client.transactions import Get, Key, Put, Txn
 from petcd.client.unused import Unused
 
 V = TypeVar("V")
+PLAN_JOBS_PER_CONSUMER, PLAN_JOBS_MAX = 10, 400
 _PROGRESS = re.compile(rb"(\d+) (-?\d+) (\d+)")
 
 
@@ -93,7 +96,18 @@ class Group(Queue[V]):
             if front.free or not self._feed(front.revision, until):
                 return front
 
-    def _feed(self, searched: int, until: float) -> bool:
+    def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]:
+        """First copy a few messages per consumer, because each consumer has to read the plan."""
+        now = self._context.io.now
+        stop_at = now() + min((until - now()) / 4, WAIT_MAX_S / 2)
+        wanted = min(PLAN_JOBS_PER_CONSUMER * self._tickets.workers, PLAN_JOBS_MAX)
+        with suppress(e.ResourceExhausted):
+            for _ in range((self._backlog.front(1, until)).available, wanted, BATCH_CALLS):
+                if now() > stop_at or not self._feed(inf, until):
+                    break
+        return super()._plan_jobs(max(limit, wanted + BATCH_CALLS), until)
+
+    def _feed(self, searched: float, until: float) -> bool:
         """Copy the topic's next messages to the queue, which had no free job at the revision
         `searched`. Return whether the queue is worth searching again.
 

@@ -37,6 +37,7 @@ class QueueKeys:
         self.name, self.writers = name, f"{name}/writers/"
         self.tallies, self.lost = f"{self.writers}tally/", f"{self.writers}lost"
         self.verified = f"{self.writers}verified"
+        self.plan, self.ticket = f"{self.writers}plan", f"{self.writers}ticket"
 
     def tally(self, lease: int) -> str:
         """Return the prefix of the keys that count the jobs of a lease."""
@@ -76,6 +77,11 @@ def priority(place: str) -> int:
     return int(digits) if digits.isdecimal() else PRIORITY
 
 
+def priority_start(place: str) -> str:
+    """Return the prefix of all places, or all keys, that have the priority of a place or key."""
+    return place[: place.rfind("/") + 1]
+
+
 def priority_end(place: str) -> str:
     """Return a place after all jobs that have the priority of `place`."""
     return place.partition("/")[0] + "0"
@@ -97,12 +103,6 @@ def later(place: str, revisions: int) -> str:
     if found is None:
         return place
     return max(f"{found[1]}{min(int(found[2], 16) + revisions, 2**63):016x}", place)
-
-
-def batch(place: str) -> tuple[str, int]:
-    """Return the place of the first job that was pushed with this job, and this job's index."""
-    first, _, index = original(place).partition(".")
-    return first, int(index) if index.isdecimal() else 0
 
 
 def deliveries(pair: KeyValue[Any]) -> int:

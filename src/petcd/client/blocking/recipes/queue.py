@@ -13,7 +13,7 @@ on a job. If that worker dies or is partitioned for `ttl` seconds, its claim exp
 redelivered. Once `Job.done` has returned True, the job is never delivered again. The module
 `job_keys` describes how deliveries are counted. A claim key without a lease, which a copy of the
 keys can leave behind, belongs to no worker and is overwritten. A delayed job has an empty claim on
-a lease that nobody renews. `candidates` describes how competing workers depart from the order.
+a lease that nobody renews. `candidates` describes how competing workers divide the jobs.
 
 Idle workers wait in a semaphore, and only its holders watch for jobs, so a job does not wake every
 worker. The semaphore only saves requests: a worker that ignores it can still claim any job.
@@ -41,7 +41,12 @@ from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.recipes import job_keys
 from petcd.client.blocking.recipes.backlog import Backlog, Front
 from petcd.client.blocking.recipes.batching import BATCH_CALLS
-from petcd.client.blocking.recipes.candidates import Candidate, Candidates
+from petcd.client.blocking.recipes.candidates import (
+    BACKLOG_JOBS,
+    SEARCH_JOBS,
+    Candidate,
+    Candidates,
+)
 from petcd.client.blocking.recipes.context import RecipeContext, check_limits, whole_number
 from petcd.client.blocking.recipes.idle_worker import IdleWorker
 from petcd.client.blocking.recipes.inventory import Inventory
@@ -51,7 +56,9 @@ from petcd.client.blocking.recipes.job_keys import PRIORITY, PRIORITY_MAX
 from petcd.client.blocking.recipes.key_count import KeyCount
 from petcd.client.blocking.recipes.stale_claims import StaleClaims
 from petcd.client.blocking.recipes.tally import Tally
+from petcd.client.blocking.recipes.tickets import Tickets
 from petcd.client.blocking.recipes.waiting import Wait, WaitOver, Waits
+from petcd.client.blocking.recipes.writer import Writer
 from petcd.client.codecs import to_text
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.job_reports import JobCounts, JobInfo
@@ -103,10 +110,19 @@ class Queue(Stateful, Generic[V]):
         self._jobs, self._claims, self._dead = keys.jobs, keys.claims, keys.dead
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
-        self._held = Claims(context, name, ttl=ttl, attempts=attempts, retry_delay=retry_delay)
-        self.writer = self._held.writer
+        self.writer = Writer(context, name, ttl)
         self._backlog = Backlog(context, keys)
-        self._candidates = Candidates(context, keys, self._backlog)
+        self._tickets = Tickets(context, keys, self.writer)
+        self._candidates = Candidates(context, keys, self._backlog, self._tickets)
+        self._held = Claims(
+            context,
+            name,
+            writer=self.writer,
+            lookahead=self._candidates.lookahead,
+            ttl=ttl,
+            attempts=attempts,
+            retry_delay=retry_delay,
+        )
         self._inventory = Inventory(context, keys)
         self._tally = Tally(context, keys, max_age)
         self._stale = StaleClaims(context, keys, self.writer)
@@ -355,16 +371,17 @@ class Queue(Stateful, Generic[V]):
             self._context.revoke_abandoned(until)
             self._tally.check_if_due(until)
             started = self._context.io.now()
-            candidate = self._candidates.choose(self._front, until)
+            candidate = self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
                 return candidate
             job = self._claim(candidate, sent, until)
             if job is None:
                 self._candidates.lost(candidate)
-                if (conflicts := conflicts + 1) > 1:
+                conflicts += not candidate.when
+                if conflicts > 1 and not self._tickets.is_following:
                     self._context.back_off(conflicts // 2, started, until)
             else:
-                self._candidates.won()
+                self._candidates.won(candidate)
                 if job.attempts <= self._attempts_max:
                     return job
                 self._held.end(job, self._held.dead_lettering(job), until)
@@ -373,21 +390,30 @@ class Queue(Stateful, Generic[V]):
     def _front(self, limit: int, until: float) -> Front:
         return self._stale.correct(self._backlog.front(limit, until), until)
 
+    def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]:
+        """Return up to `limit` of the first free jobs, or no jobs if there are only a few."""
+        front = self._front(SEARCH_JOBS, until)
+        if front.available < BACKLOG_JOBS:
+            return []
+        return self._backlog.following(self._keys.place(front.free[0].key), limit, until)
+
     def _claim(self, candidate: Candidate, sent: Sent, until: float) -> Job[V] | None:
         """Claim a job. Return None if another worker was faster, or the job is no longer next.
 
         The claim is recorded in `sent` before it is sent, so that the caller can undo it.
         """
-        found = candidate.pair
-        key, claim = found.key, self._held.claim_of(found.key)
-        reads = [Get(key), Get(self._keys.error(key))] if job_keys.deliveries(found) else [Get(key)]
+        key, claim = candidate.key, self._held.claim_of(candidate.key)
+        is_new = candidate.version == 1 and key == job_keys.original(key)
+        reads = [Get(key)] if is_new else [Get(key), Get(self._keys.error(key))]
+        if may_compete := self._candidates.may_compete():
+            reads.append(Get(self._keys.ticket))
 
         def claiming(lease: Lease) -> Txn:
             name = self.writer.new_name(lease)
             sent[:] = [(lease, key, name)]
             self._held.delivered.setdefault(lease, set())
             return Txn(
-                [Key(key).revision == found.revision, Key(claim).lease == 0, *candidate.when],
+                [Key(key).version == candidate.version, Key(claim).lease == 0, *candidate.when],
                 [Put(claim, name, lease=lease), Put(key, keep_lease=True), *reads],
             )
 
@@ -404,6 +430,8 @@ class Queue(Stateful, Generic[V]):
         if not responses:
             call = txn.transaction(self._context.raw, Txn([], reads))
             responses = (self._context.send(call, until)).responses
+        if may_compete:
+            self._candidates.saw_counter(responses.pop())
         pair, *errors = responses
         if pair is None:  # The job reached `max_age` in the meantime.
             self._held.undo(sent)  # The claim would otherwise last as long as this worker.

@@ -28,8 +28,9 @@ from petcd.client.requests import txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
-BUSY_S = 1.0
-"""A worker that finds other jobs looks for hidden jobs only this often."""
+BUSY_S, BUSY_SEARCHES = 1.0, 8
+"""A worker that finds other jobs looks for hidden jobs only after both this time and this number
+of searches, or after VERIFIED_S."""
 VERIFIED_S = 60
 PAGE_CLAIMS, DELETED_CLAIMS = 1000, 12
 """The claims per read, and the most that one comparison deletes."""
@@ -43,13 +44,17 @@ class StaleClaims:
         self._keys = keys
         self._writer = writer
         self._check_at = -inf
+        self._searches = 0
         self._new_until = context.io.now() + VERIFIED_S
 
     def correct(self, front: Front, until: float) -> Front:
         """Return `front`, or the free jobs that its search has missed."""
         now = self._context.io.now()
-        if not front.has_skipped or (front.free and now < self._check_at):
+        self._searches += 1
+        check_at = self._check_at + (VERIFIED_S if self._searches < BUSY_SEARCHES else 0)
+        if not front.has_skipped or (front.free and now < check_at):
             return front
+        self._searches = 0
         free, stale = front.free, list[KeyValue[bytes]]()
         if difference := self._new_difference(until):
             free, stale = self._compare(until)
@@ -58,7 +63,7 @@ class StaleClaims:
         if not free or (front.free and front.free[0].key <= free[0].key):
             self._check_at = now + BUSY_S
             return front
-        self._check_at = now if stale else now + BUSY_S
+        self._check_at = -inf if stale else now + BUSY_S
         return Front(free[:1], front.revision)
 
     def _new_difference(self, until: float) -> bytes | None:
