@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 
 from petcd.client import errors as e
@@ -11,6 +12,7 @@ from sim.recipes.state import TTL_S, WORKERS, RecipeSimulation
 from sim.simulation import LIVENESS_S, Failed
 
 JOBS = 60
+BURSTS, BURST_JOBS = 3, 40
 ATTEMPTS = 1000
 """High enough that no job is dead-lettered, however often its worker is paused."""
 FAILS = 0.2
@@ -21,7 +23,8 @@ DELAY_S = 2
 class Work:
     """Processes a queue's jobs, and checks that none is delivered after it was acknowledged."""
 
-    def __init__(self, sim: RecipeSimulation) -> None:
+    def __init__(self, sim: RecipeSimulation, job_s: float = 0.2) -> None:
+        self._job_s = job_s
         self.done: dict[str, int] = {}
         """For each acknowledged job, a revision that the store had reached by then."""
         self.due: dict[str, float] = {}
@@ -43,7 +46,7 @@ class Work:
                 raise Failed(f"{job.value} was delivered before its delay had passed")
             if job.last_error != self._errors.get(job.value, job.last_error):
                 raise Failed(f"{job.value} has the last error {job.last_error!r}")
-            await client.io.sleep(0.2)
+            await client.io.sleep(self._job_s)
             if job.attempts == 1 and client.io.random() < FAILS:
                 if await job.again(DELAY_S * (job.token % 2), error=f"error {job.token}"):
                     self._errors[job.value] = f"error {job.token}"
@@ -91,3 +94,40 @@ class Jobs:
     def seen(self) -> dict[str, int]:
         """Return the number of completed jobs."""
         return {"jobs": len(self._work.done)}
+
+
+class Bursts:
+    """Workers compete for bursts of short jobs, so that they follow a plan."""
+
+    def __init__(self, sim: RecipeSimulation) -> None:
+        self._sim = sim
+        self._work = Work(sim, job_s=0)
+        self._pushed: set[str] = set()
+        self._tickets = 0
+        for worker in 2 * sim.workers:
+            queue = worker.queue("bursts", ttl=TTL_S, attempts=ATTEMPTS)
+            worker.io.spawn(partial(self._work.do, worker, queue))
+        queue = sim.observer.queue("bursts", ttl=TTL_S)
+        for job in range(BURSTS * BURST_JOBS):
+            sim.observer.io.spawn(partial(self._push, queue, job))
+        sim.observer.io.spawn(self._count_tickets)
+
+    async def _push(self, queue: Queue[str], job: int) -> None:
+        await self._sim.observer.io.sleep(job // BURST_JOBS * self._sim.options.duration_s / BURSTS)
+        with suppress(e.ClientError):
+            await queue.push(f"job {job}", timeout=10)
+            self._pushed.add(f"job {job}")
+
+    async def _count_tickets(self) -> None:
+        with suppress(e.ClientError):
+            async for _ in self._sim.observer.watch("bursts/writers/ticket", revision=1):
+                self._tickets += 1
+
+    def end(self) -> None:
+        """Check that every acknowledged push is eventually processed."""
+        is_done = partial(self._work.has_finished, self._pushed)
+        self._sim.until(3 * LIVENESS_S, "jobs of a burst are left", is_done)
+
+    def seen(self) -> dict[str, int]:
+        """Return the number of tickets that the workers drew."""
+        return {"tickets": self._tickets}

@@ -9,7 +9,7 @@ from sim.faults import Nemesis
 from sim.options import Options
 from sim.recipes.counting import Counting
 from sim.recipes.elections import Elections
-from sim.recipes.jobs import Jobs
+from sim.recipes.jobs import Bursts, Jobs
 from sim.recipes.locks import Locks
 from sim.recipes.services import Services
 from sim.recipes.state import RecipeSimulation, Scenario
@@ -20,7 +20,7 @@ KINDS = "kill,pause,split,leader-isolated,links-cut"
 ScenarioSet = tuple[Callable[[RecipeSimulation], Scenario], ...]
 SCENARIO_SETS: tuple[ScenarioSet, ScenarioSet] = (
     (Elections, Topics, Services),
-    (Locks, Jobs, Counting),
+    (Locks, Jobs, Bursts, Counting),
 )
 """The scenarios for even and for odd seeds. Running all of them at once would be slow."""
 

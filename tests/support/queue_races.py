@@ -39,6 +39,8 @@ class Race:
     """The share of the deliveries that requeue their job."""
     urgent: float = 0
     """The share of the deliveries that push a more urgent job."""
+    burst: int = 0
+    """The number of urgent jobs that the 200th job pushes together."""
     priorities: int = 1
     batch: int = 50
     """The number of concurrent pushes."""
@@ -76,15 +78,19 @@ class Run:
         self.since[value] = now()
 
     async def work(self, queue) -> None:
-        race, chance = self.race, self.chance
+        race = self.race
         while True:
             began = now()
             if (job := await queue.pull(0)) is None:
                 return
             self.deliveries.append((job.value, self.since.pop(job.value, now()), began, now()))
+            # A job behaves alike in every release, whichever worker gets it.
+            chance = Random(f"{race.seed} {job.value} {job.attempts}")
             await asyncio.sleep(race.handler_s * chance.expovariate(1))
             if chance.random() < race.urgent:
                 await self.push(queue, 0)
+            if job.value.endswith("0200") and job.attempts == 1:
+                await asyncio.gather(*[self.push(queue, 0) for _ in range(race.burst)])
             if chance.random() < race.failing:
                 assert await job.again()
                 self.since[job.value] = now()

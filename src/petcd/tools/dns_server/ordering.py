@@ -63,7 +63,7 @@ class Ordering:
         self.positions: Iterator[Positions] = (
             zip(*self._rounds.values(), strict=True) if groups else repeat(())
         )
-        """Yields the positions for each next response."""
+        """Yields the positions for successive responses."""
 
     def after(self, priorities: Sequence[int], positions: Positions) -> Positions:
         """Return the positions for a client whose last SRV or MX response was incomplete.

@@ -84,9 +84,9 @@ class Rotated:
         answer = ordering.answer
         records = [*answer.chain, *ordering.records(starts)]
         spans, first = {}, len(answer.chain)
-        for priority, group in enumerate(ordering.groups.values()):
-            if (length := min(block, len(group) - starts[priority])) > 1:
-                spans[priority] = first, first + length
+        for index, group in enumerate(ordering.groups.values()):
+            if (length := min(block, len(group) - starts[index])) > 1:
+                spans[index] = first, first + length
             first += len(group)
         movable = {each for first, end in spans.values() for each in records[first:end]}
         sections = encode(question, answer, records, size, movable)
@@ -106,9 +106,9 @@ class Rotated:
             return self._body
         wire, counts, compresses_srv = self._body
         parts, copied = [], 0
-        for priority, offsets in self._offsets.items():
+        for index, offsets in self._offsets.items():
             start, end = offsets[0], offsets[-1]
-            first = offsets[positions[priority] - self._starts[priority]]
+            first = offsets[positions[index] - self._starts[index]]
             parts += [wire[copied:start], wire[first:end], wire[start:first]]
             copied = end
         return b"".join([*parts, wire[copied:]]), counts, compresses_srv

@@ -21,18 +21,20 @@ from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple
 
-from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.context import BACKOFF_MAX_S, RecipeContext
 from petcd.client.aio.recipes.job_keys import QueueKeys
 from petcd.client.aio.recipes.writer import Writer
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue, TransactionResult
 from petcd.client.transactions import Delete, Get, Key, Operation, Put, Txn
 
+Jobs = list[KeyValue[bytes]]
 DECODED_BYTES_MAX = 1 << 20
 POLL_PAUSES = (2, 2, 5, 11, 11, 11, 11)
 """The pauses of a worker that waits for another worker's plan, in round trips. A consumer group
 needs three round trips to copy 50 messages for a plan."""
-WAIT_MAX_S = 1.5
+WAIT_MAX_S = BACKOFF_MAX_S
+"""A worker that stalls while it prepares a plan delays the others no longer than a lost race."""
 ROUND_TRIP_MIN_S = 0.003
 """On a faster link, the CPU time to prepare a plan determines how long the others wait."""
 
@@ -63,7 +65,7 @@ def decode(pair: KeyValue[bytes] | None) -> Plan:
         since, base, places, versions = json.loads(text)
         places, versions = list(map(str, places)), list(map(int, versions))
         return Plan(pair.revision, int(since), int(base), places[: len(versions)], versions)
-    except (ValueError, TypeError, zlib.error):
+    except (ValueError, TypeError, OverflowError, RecursionError, zlib.error):
         return Plan(pair.revision)
 
 
@@ -73,9 +75,8 @@ class Ticket(NamedTuple):
     plan: Plan
     number: int
     """The index of the job in the plan."""
-    passed: str
-    """The jobs before this place should be claimed by now: their tickets precede one of the
-    last two tickets of this worker."""
+    claimed_before: str
+    """A place before which all jobs should be claimed, because their tickets are old enough."""
     missed: int
     """How many of those jobs were free nevertheless, such as retries and new urgent jobs."""
 
@@ -94,22 +95,22 @@ class Draw(NamedTuple):
     """A request for a ticket, which can be part of any transaction."""
 
     plan: Plan
-    passed: str
+    claimed_before: str
 
     def operations(self, keys: QueueKeys) -> list[Operation]:
         """Return the operations that increment the counter and count the missed jobs."""
         is_current = [Key(keys.plan).revision == self.plan.revision, Key(keys.ticket).version > 0]
         return [
             Txn(is_current, [Put(keys.ticket, b"", keep_lease=True, previous=True)]),
-            Get(start=keys.jobs, end=keys.jobs + self.passed, count_only=True),
-            Get(start=keys.claims, end=keys.claims + self.passed, count_only=True),
+            Get(start=keys.jobs, end=keys.jobs + self.claimed_before, count_only=True),
+            Get(start=keys.claims, end=keys.claims + self.claimed_before, count_only=True),
         ]
 
     def ticket(self, responses: Sequence[Any]) -> Ticket:
         """Return the ticket, given the responses to `operations`."""
         drawn, jobs, claims = responses
         number = drawn.responses[0].previous.version - self.plan.base if drawn.succeeded else -1
-        return Ticket(self.plan, number, self.passed, jobs.count - claims.count)
+        return Ticket(self.plan, number, self.claimed_before, jobs.count - claims.count)
 
 
 class Plans:
@@ -125,22 +126,20 @@ class Plans:
         result = await self._send(Txn([], draw.operations(self._keys)), until)
         return draw.ticket(result.responses)
 
-    async def after(
-        self, useless: int, free: Callable[[], Awaitable[list[KeyValue[bytes]]]], until: float
-    ) -> Plan:
-        """Return the stored plan, unless it is missing or has the revision `useless`. Then one
+    async def after(self, outdated: int, free: Callable[[], Awaitable[Jobs]], until: float) -> Plan:
+        """Return the stored plan, unless it is missing or has the revision `outdated`. Then one
         worker stores a plan of the jobs from `free`, and the others wait briefly for that plan."""
         keys, began = self._keys, self._context.io.now()
         lease = await self._writer.share_session(None, until)
-        # At a tenant limit, the plan must not take the room that a claim needs.
+        # At a tenant limit, the plan must not take the quota headroom that a claim needs.
         starting: list[Operation] = [
             Put(keys.plan, b"", lease=lease),
             Put(keys.ticket, b"", lease=lease),
             self._writer.headroom(),
             Get(keys.ticket),
         ]
-        if_useless = Txn([Key(keys.plan).revision <= useless], starting, [Get(keys.plan)])
-        started = await self._send(if_useless, until)
+        if_outdated = Txn([Key(keys.plan).revision <= outdated], starting, [Get(keys.plan)])
+        started = await self._send(if_outdated, until)
         if not started.succeeded:
             round_trip_s = max(self._context.io.now() - began, ROUND_TRIP_MIN_S)
             return await self._wait(decode(started.responses[0]), round_trip_s, until)
@@ -153,12 +152,18 @@ class Plans:
         ended = await self._send(Txn([Key(keys.plan).revision == started.revision], ending), until)
         return plan._replace(revision=ended.revision) if ended.succeeded else Plan(0)
 
+    async def delete(self, until: float) -> bool:
+        """Delete the plan. Return whether there was one."""
+        keys = self._keys
+        deleting = Txn([Key(keys.plan).version > 0], [Delete(keys.plan), Delete(keys.ticket)])
+        return (await self._send(deleting, until)).succeeded
+
     async def _wait(self, plan: Plan, round_trip_s: float, until: float) -> Plan:
         context = self._context
         give_up_at = min((context.io.now() + until) / 2, context.until(WAIT_MAX_S))
         for round_trips in POLL_PAUSES:
-            pause_s = round_trips * round_trip_s
-            if plan.places or not plan.revision or context.until(pause_s) > give_up_at:
+            pause_s = min(round_trips * round_trip_s, give_up_at - context.io.now())
+            if plan.places or not plan.revision or pause_s <= 0:
                 break
             await context.io.sleep(pause_s)
             plan = decode(await context.send(kv.get(context.raw, self._keys.plan), until))

@@ -369,7 +369,12 @@ class Queue(Stateful, Generic[V]):
             candidate = await self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
                 return candidate
-            job = await self._claim(candidate, sent, until)
+            try:
+                job = await self._claim(candidate, sent, until)
+            except e.ResourceExhausted:  # At a tenant limit, claims matter more than the plan.
+                if await self._tickets.discard(until):
+                    continue
+                raise
             if job is None:
                 self._candidates.lost(candidate)
                 conflicts += not candidate.when

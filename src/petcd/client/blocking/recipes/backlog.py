@@ -132,6 +132,16 @@ class Backlog:
                 return Front([], since, has_skipped=has_skipped)
             start, self._window_end = end, END
 
+    def before(self, end: str, until: float) -> Front:
+        """Find the first unclaimed jobs before the place `end`, where there probably are none."""
+        cuts = sorted(cut for cut in self._cuts if cut < end)
+        spans = self._read(["", *cuts, end], PROBE_JOBS, PROBE_JOBS, until)
+        head = next((span.head for span in spans if span.head), self._keys.jobs + end)
+        while spans and not (span := spans.pop(0)).free:
+            if span.jobs_left and not span.is_balanced:
+                spans[:0] = self._split(span, PROBE_JOBS, until)
+        return Front(span.free, self._revision, head)
+
     def following(self, start: str, limit: int, until: float) -> list[KeyValue[bytes]]:
         """Return the unclaimed jobs among the `limit` jobs from the place `start`."""
         return (self._read([start, END], 0, limit, until))[0].free

@@ -6,8 +6,9 @@ Normally, a worker searches the queue and claims the first free job. There are t
 
 * The worker is alone. It keeps a run of jobs from one search, and claims each of them in a later
   pull with a single request. The claim requires that no job precedes it, so the order stays exact.
-* The worker competes for a backlog. It claims the job of its ticket (see `plan`), so the jobs go to
-  the workers in order. It searches only for the jobs that the plan has missed.
+* The worker competes for a backlog. It claims the job of its ticket (see `plan`), and tickets are
+  issued in delivery order. The plan misses jobs that become free later, and the jobs of unused
+  tickets. A few workers search for those jobs, or all workers if the jobs are more urgent.
 * The worker has lost a claim, and has no ticket. It chooses at random among the first SEARCH_JOBS
   free jobs that have the most urgent priority.
 """
@@ -80,8 +81,9 @@ class Candidates:
         self._prompt_until = -inf
         """A pull that begins by this time is prompt: it directly follows the end of a claim."""
         self._front = Front([], 0)
-        self._used: Ticket | None = None
-        """The last ticket that was considered. Its count of missed jobs is out of date."""
+        self._head = ""
+        """The key of the first job, whether claimed or not, at the last search."""
+        self._requeued: KeyValue[Any] | None = None
         self._wins = LOSS_CLAIMS
         """The number of successful claims since the last lost race."""
         self._chosen_at = 0.0
@@ -93,13 +95,17 @@ class Candidates:
         """
         if not conflicts:
             self._is_prompt = self._io.now() <= self._prompt_until
-        chosen = self._run.pop(0) if self._run else self._by_ticket(source, until)
+        chosen = self._run.pop(0) if self._run else None
+        requeued, self._requeued = self._requeued, None
+        if self._tickets.is_following:
+            chosen = self._retry(requeued, until) or self._by_ticket(source, until)
         if chosen is None:
             front = self._search(source, until)
             if not front.free:
                 return front.revision
             # On a backlog, a second lost race leads to a plan, which keeps the order.
-            is_random = conflicts > (1 if front.available >= BACKLOG_JOBS else 0)
+            expects_plan = self.may_compete() and not self._tickets.joins_to_skip
+            is_random = conflicts > (1 if expects_plan else 0)
             chosen = self._among(front.free) if is_random else self._first(front)
         self._chosen_at = self._io.now()
         return chosen
@@ -122,8 +128,7 @@ class Candidates:
         self._wins += 1
         if candidate.ticket:
             tickets.succeeded()
-        # A ticket from before the pull is valid only while no more urgent job exists.
-        self._draws_ahead = self._is_prompt and self._is_most_urgent(candidate.key)
+        self._draws_ahead = self._is_prompt
 
     def lost(self, candidate: Candidate) -> None:
         """Record that the claim failed."""
@@ -131,8 +136,7 @@ class Candidates:
         tickets.round_trip_s = self._io.now() - self._chosen_at
         self._run, self._is_alone = [], False
         if ticket and candidate.when:  # The job may still be free, after a more urgent one.
-            passed = max(ticket.passed, priority_start(ticket.place))
-            tickets.held = self._used = ticket._replace(passed=passed)
+            tickets.held = _strict(ticket)
         elif ticket:
             tickets.failed()
         elif not candidate.when:
@@ -140,9 +144,13 @@ class Candidates:
                 tickets.join()
             self._wins = 0
 
-    def lookahead(self) -> Lookahead:
-        """Prepare the next pull. Unlike the other methods, this one may run during a pull."""
-        draw, self._draws_ahead = self._tickets.ahead() if self._draws_ahead else None, False
+    def lookahead(self, requeued: KeyValue[Any] | None) -> Lookahead:
+        """Prepare the next pull. Unlike the other methods, this one may run during a pull.
+
+        `requeued` is the job that the transaction makes available again, if any.
+        """
+        draw = self._tickets.ahead() if self._draws_ahead and not requeued else None
+        self._draws_ahead, self._requeued = False, requeued or self._requeued
         operations = draw.operations(self._keys) if draw else self._backlog.lookahead()
         return Lookahead(operations, partial(self._looked_ahead, self._io.now(), draw))
 
@@ -156,11 +164,8 @@ class Candidates:
 
     def _search(self, source: _Source, until: float) -> Front:
         self._front = source._front(RUN_JOBS if self._is_alone else SEARCH_JOBS, until)
+        self._head = self._front.head
         return self._front
-
-    def _is_most_urgent(self, key: str) -> bool:
-        """Return whether the last search saw no more urgent job, whether claimed or not."""
-        return self._front.head > priority_start(key)
 
     def _first(self, front: Front) -> Candidate:
         first, *others = front.free
@@ -177,30 +182,46 @@ class Candidates:
         pair = equal[int(self._io.random() * len(equal))]
         return Candidate(pair.key, pair.version)
 
+    def _retry(self, job: KeyValue[Any] | None, until: float) -> Candidate | None:
+        """Return the job that this worker has requeued, which has no ticket, or an earlier job."""
+        if job is None:
+            return None
+        if not (free := (self._backlog.before(self._keys.place(job.key) + "\0", until)).free):
+            return None
+        if free[0].key < priority_start(job.key) or self._helps(1):
+            job = free[0]
+        return Candidate(job.key, job.version)
+
+    def _helps(self, missed: int) -> bool:
+        return self._io.random() * self._tickets.workers < CONTENDERS * missed
+
     def _by_ticket(self, source: _Source, until: float) -> Candidate | None:
-        """Return the ticket's job or a missed job, or None if the worker follows no plan."""
+        """Return the ticket's job or a missed job, or None if the worker leaves the plan."""
         tickets = self._tickets
         while tickets.is_following:
-            is_new = tickets.held is None
-            if is_new:
+            if is_new := tickets.held is None:
                 tickets.draw(source._plan_jobs, self._front, until)
             if (ticket := tickets.held) is None:
                 break
-            is_recent, self._used = ticket is not self._used and (is_new or self._is_prompt), ticket
-            helps = self._io.random() * tickets.workers < CONTENDERS * abs(ticket.missed)
-            if is_recent and not helps and (ticket.number + 1) % SEARCH_TICKETS:
-                if is_new and not ticket.missed:
-                    return self._of(ticket, is_checked=True)
-                if self._is_most_urgent(self._keys.jobs + ticket.place):
-                    return self._of(ticket, is_checked=False)
-            if not (free := (self._search(source, until)).free):
-                tickets.leave()
-            elif missed := self._missed(ticket, free, helps=helps):
-                return missed
-            elif self._keys.place(free[0].key) <= ticket.place:
-                return self._of(ticket, is_checked=True)
+            # Otherwise, the ticket's count of missed jobs is out of date.
+            is_recent = not tickets.uses and (is_new or self._is_prompt)
+            tickets.uses += 1
+            is_due = (ticket.number + 1) % SEARCH_TICKETS == 0
+            helps = is_due or self._helps(ticket.missed if is_recent else 1)
+            if not _has_many_priorities(ticket):
+                ticket = _strict(ticket)
+            if is_recent and not is_due:
+                if not helps and self._head >= self._keys.jobs + priority_start(ticket.place):
+                    return self._of(ticket, has_searched=False)
+                front = self._backlog.before(ticket.claimed_before, until)
+                self._head = front.head
             else:
-                tickets.failed()
+                front = self._search(source, until)
+                if not front.free or front.free[0].key > self._keys.jobs + ticket.place:
+                    tickets.failed()
+                    continue
+            missed = self._missed(ticket, front.free, helps=helps)
+            return missed or self._of(ticket, has_searched=True)
         return None
 
     def _missed(
@@ -208,21 +229,33 @@ class Candidates:
     ) -> Candidate | None:
         """Return a job that the plan has missed, if this worker should try to claim it first."""
         jobs, tickets = self._keys.jobs, self._tickets
-        if not (missed := [pair for pair in free if pair.key < jobs + ticket.passed]):
+        if not (missed := [pair for pair in free if pair.key < jobs + ticket.claimed_before]):
             return None
-        if len(missed) > MISSED_MAX:
-            tickets.held = None  # The next ticket finds that the plan has to be replaced.
+        if max(len(missed), tickets.uses) > MISSED_MAX:
+            tickets.held = None  # The next ticket shows whether the plan has to be replaced.
         elif not helps and missed[0].key > jobs + priority_start(ticket.place):
             return None
         return self._among(missed if tickets.workers > 1 else missed[:1])
 
-    def _of(self, ticket: Ticket, *, is_checked: bool) -> Candidate:
-        """Return a ticket's job. `is_checked` is whether this pull has looked for missed jobs."""
+    def _of(self, ticket: Ticket, *, has_searched: bool) -> Candidate:
+        """Return a ticket's job, with a condition on the more urgent places that were not read."""
         jobs, urgent_end = self._keys.jobs, priority_start(ticket.place)
         when: tuple[Comparison, ...] = ()
-        if not is_checked:
+        if not has_searched:
             when = (Key(start=jobs, end=jobs + urgent_end + "\0").version == 0,)
-        elif ticket.passed < urgent_end:  # That check has not covered all more urgent places.
-            urgent = Key(start=jobs + ticket.passed, end=jobs + urgent_end)
+        elif ticket.claimed_before < urgent_end:
+            urgent = Key(start=jobs + ticket.claimed_before, end=jobs + urgent_end)
             when = (urgent.create_revision <= ticket.plan.since,)
         return Candidate(jobs + ticket.place, ticket.plan.versions[ticket.number], when, ticket)
+
+
+def _strict(ticket: Ticket) -> Ticket:
+    """Count every more urgent free job as missed, even if another worker has its ticket."""
+    return ticket._replace(claimed_before=max(ticket.claimed_before, priority_start(ticket.place)))
+
+
+def _has_many_priorities(ticket: Ticket) -> bool:
+    """Return whether the priority changes twice within the SEARCH_JOBS jobs before the ticket.
+    Workers that waited for each other at each change would claim one job at a time."""
+    recent = ticket.plan.places[max(ticket.number - SEARCH_JOBS, 0) : ticket.number + 1]
+    return len(set(map(priority_start, recent))) > 2

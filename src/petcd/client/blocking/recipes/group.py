@@ -8,8 +8,9 @@
     TOPIC/groups/GROUP/...                the queue, with the key layout of the `queue` module
 
 When a consumer finds no unclaimed job, it copies the next messages into the queue and advances both
-keys in one transaction. A group without consumers therefore uses almost no space. Releases before
-0.6.0 advance only `position`, so PASSED is valid only if the two positions are equal.
+keys in one transaction. So does a consumer that prepares a `plan`. A group without consumers
+therefore uses almost no space. Releases before 0.6.0 advance only `position`, so PASSED is valid
+only if the two positions are equal.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from petcd.client.transactions import Get, Key, Put, Txn
 from petcd.client.unused import Unused
 
 V = TypeVar("V")
-PLAN_JOBS_PER_CONSUMER, PLAN_JOBS_MAX = 10, 400
+COPIED_PER_CONSUMER, COPIED_MAX = 10, 400
 _PROGRESS = re.compile(rb"(\d+) (-?\d+) (\d+)")
 
 
@@ -100,7 +101,7 @@ class Group(Queue[V]):
         """First copy a few messages per consumer, because each consumer has to read the plan."""
         now = self._context.io.now
         stop_at = now() + min((until - now()) / 4, WAIT_MAX_S / 2)
-        wanted = min(PLAN_JOBS_PER_CONSUMER * self._tickets.workers, PLAN_JOBS_MAX)
+        wanted = min(COPIED_PER_CONSUMER * self._tickets.workers, COPIED_MAX)
         with suppress(e.ResourceExhausted):
             for _ in range((self._backlog.front(1, until)).available, wanted, BATCH_CALLS):
                 if now() > stop_at or not self._feed(inf, until):

@@ -44,6 +44,10 @@ Sent = list[tuple[Lease, str, str]]
 """The claims that a pull has sent and may have to undo: lease, job key and the claim's value."""
 
 
+class _Rejected(Exception):
+    """The server rejected a transaction, but may accept it without its lookahead."""
+
+
 class _Queue(Protocol):
     _held: Claims
 
@@ -193,7 +197,7 @@ class Claims:
         name: str,
         *,
         writer: Writer,
-        lookahead: Callable[[], Lookahead],
+        lookahead: Callable[[KeyValue[Any] | None], Lookahead],
         ttl: float,
         attempts: int,
         retry_delay: float,
@@ -207,6 +211,7 @@ class Claims:
         self._context = context
         self.keys = job_keys.QueueKeys(name)
         self._lookahead = lookahead
+        self._lookahead_fits = True
         self._attempts_max = attempts
         self._retry_delay = retry_delay
         self._running: dict[Job[Any], tuple[Owner, object, Signal]] = {}
@@ -389,11 +394,10 @@ class Claims:
                 ending = Put(claim, b"", lease=self._timer(pair, delay, until))
             # A job that has expired meanwhile needs neither an error nor a delay.
             if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
-            ahead = self._lookahead()
-            requeueing = Txn([job.guard], [if_stored, *ahead.operations])
-            if written := self.writer.write(requeueing, until):
-                ahead.record(written.responses[1:-1])
-            return written is not None
+            requeueing = Txn([job.guard], [if_stored])
+            with suppress(_Rejected):
+                return self._write_ahead(requeueing, None if delay > 0 else pair, until)
+            return self.writer.write(requeueing, until) is not None
         except (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument) as error:
             if reason is None and isinstance(error, e.PermissionDenied | e.InvalidArgument):
                 raise
@@ -435,9 +439,22 @@ class Claims:
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
         is_removed = any(isinstance(x, Delete) and x.key == job.pair.key for x in then)
         counting = self._uncounting(job) if is_removed else []
-        ahead = self._lookahead()
-        if written := self.writer.delete(ending, until, [*counting, *ahead.operations]):
-            ahead.record(written.responses[len(ending.then) + len(counting) : -1])
+        with suppress(_Rejected):
+            counted = Txn(ending.when, [*ending.then, *counting])
+            return self._write_ahead(counted, None if is_removed else job.pair, until)
+        return self.writer.delete(ending, until, counting)
+
+    def _write_ahead(self, wanted: Txn, requeued: KeyValue[V] | None, until: float) -> bool:
+        """Write `wanted` together with a lookahead. Return whether its conditions held."""
+        ahead = self._lookahead(requeued)
+        operations = ahead.operations if self._lookahead_fits else ()
+        try:
+            written = self.writer.write(Txn(wanted.when, [*wanted.then, *operations]), until)
+        except (e.InvalidArgument, e.ResourceExhausted, e.PermissionDenied) as error:
+            self._lookahead_fits &= not isinstance(error, e.InvalidArgument)  # --max-txn-ops
+            raise _Rejected from error
+        if written is not None:
+            ahead.record(written.responses[len(wanted.then) : -1])
         return written is not None
 
     def _uncounting(self, job: Job[V]) -> list[Put]:

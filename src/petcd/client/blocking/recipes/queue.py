@@ -374,7 +374,12 @@ class Queue(Stateful, Generic[V]):
             candidate = self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
                 return candidate
-            job = self._claim(candidate, sent, until)
+            try:
+                job = self._claim(candidate, sent, until)
+            except e.ResourceExhausted:  # At a tenant limit, claims matter more than the plan.
+                if self._tickets.discard(until):
+                    continue
+                raise
             if job is None:
                 self._candidates.lost(candidate)
                 conflicts += not candidate.when

@@ -10,7 +10,7 @@ because other workers ignore the plan or are much faster, it stays away for expo
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -18,16 +18,15 @@ from petcd.client import errors as e
 from petcd.client.blocking.recipes.backlog import Front
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import QueueKeys
-from petcd.client.blocking.recipes.plan import Draw, Plan, Plans, Ticket
+from petcd.client.blocking.recipes.plan import Draw, Jobs, Plan, Plans, Ticket
 from petcd.client.blocking.recipes.writer import Writer
-from petcd.client.results import KeyValue
 
 PLAN_JOBS_MIN, PLAN_JOBS_MAX = 128, 1024
 """Within these limits, a plan lists up to four times as many jobs as were taken from the last."""
 MISSED_MAX = 7
 """A plan that has missed more jobs, or lags by more jobs, is replaced."""
 FAILURES_MIN, FAILURES_MAX = 3, 8
-"""After N more failed than successful tickets, a worker ignores 2**N reasons to join."""
+"""After N more failed than successful tickets, a worker ignores the next 2**N calls of `join`."""
 RIVALRY_MIN, CREDIT_MAX = 0.2, 8
 """A worker expects the others to draw RIVALRY_MIN tickets per round trip, and leaves when they have
 fallen CREDIT_MAX tickets behind that rate."""
@@ -37,16 +36,17 @@ jobs do not count as missed yet."""
 DRAWS_MAX = 4
 """How many plans one attempt tries, if other workers exhaust each of them first."""
 PLAN_ROUND_TRIPS = 16
-"""A pull needs this much time left to wait for a new plan."""
+"""A pull needs time for this many round trips to wait for a new plan."""
 
-Listing = Callable[[int, float], Awaitable[list[KeyValue[bytes]]]]
+Listing = Callable[[int, float], Jobs]
 """Takes a limit and a deadline, and returns the first free jobs if they are worth a plan."""
 
 
 class Tickets:
     """The tickets of one queue object.
 
-    Only `ahead` and `drew_ahead` may run during another call. At worst, a ticket is then lost.
+    Only `ahead` and `drew_ahead` may run concurrently with other methods. At worst, that loses a
+    ticket.
     """
 
     def __init__(self, context: RecipeContext[Any], keys: QueueKeys, writer: Writer) -> None:
@@ -54,6 +54,8 @@ class Tickets:
         self._keys = keys
         self._plans = Plans(context, keys, writer)
         self.held: Ticket | None = None
+        self.uses = 0
+        """How often the worker has considered the ticket that it holds."""
         self.is_following = False
         self.workers = 1
         """The number of tickets that all workers drew between the last two of this worker."""
@@ -61,15 +63,19 @@ class Tickets:
         """The duration of the last claim."""
         self._plan: Plan | None = None
         self._number = -1
-        self._drawn_at = self._credit = 0.0
-        self._useless = 0
+        self._drawn_at = 0.0
+        self._credit = 0.0
+        """How many more tickets the others may fall behind RIVALRY_MIN."""
+        self._stale_claims = 0
+        """The largest surplus of claims in this plan. A stale claim offsets one missed job."""
+        self._outdated = 0
         """The revision of a plan that this worker would replace."""
-        self._failures = self._absence = 0
+        self._failures = self.joins_to_skip = 0
 
     def join(self) -> None:
         """Follow the plan, because other workers compete for the backlog."""
-        if self._absence:
-            self._absence -= 1
+        if self.joins_to_skip:
+            self.joins_to_skip -= 1
         elif not self.is_following:
             self.is_following, self._credit = True, CREDIT_MAX
 
@@ -87,7 +93,7 @@ class Tickets:
         """Record that another worker has the ticket's job."""
         self.held, self._failures = None, min(self._failures + 1, FAILURES_MAX)
         if self._failures >= FAILURES_MIN:
-            self._absence = 2**self._failures
+            self.joins_to_skip = 2**self._failures
             self.leave()
 
     def ahead(self) -> Draw | None:
@@ -112,18 +118,28 @@ class Tickets:
                 is_newer = front.free and front.revision >= plan.revision
                 self._accept(ticket, self._keys.place(front.free[0].key) if is_newer else "")
         except (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument):
-            self._absence = 2**FAILURES_MAX  # The queue also works without a plan.
+            self.discard(until)  # The queue also works without a plan.
         if self.held is None:
             self.leave()
 
+    def discard(self, until: float) -> bool:
+        """Leave and delete the plan after a rejected write. Return whether that freed space."""
+        self.joins_to_skip = 2**FAILURES_MAX
+        self.leave()
+        try:
+            return self._plans.delete(until)
+        except e.ClientError:
+            return False
+
     def _next_plan(self, listing: Listing, until: float) -> Plan | None:
         if self._io.now() + PLAN_ROUND_TRIPS * self.round_trip_s > until:
+            self.joins_to_skip = 2**FAILURES_MAX
             return None
         limit = min(max(4 * self._number, PLAN_JOBS_MIN), PLAN_JOBS_MAX)
-        plan = self._plans.after(self._useless, partial(listing, limit, until), until)
+        plan = self._plans.after(self._outdated, partial(listing, limit, until), until)
         # If the plan is still unfinished after the next lost claim, this worker replaces it.
-        self._plan, self._useless = (plan, 0) if plan.places else (None, plan.revision)
-        self._number = -1
+        self._plan, self._outdated = (plan, 0) if plan.places else (None, plan.revision)
+        self._number, self._stale_claims = -1, 0
         return self._plan
 
     def _request(self, plan: Plan) -> Draw:
@@ -143,6 +159,8 @@ class Tickets:
         self._number, self._drawn_at = max(ticket.number, self._number), now
         lag = bisect_left(plan.places, first_free) - ticket.number
         if ticket.has_job and max(ticket.missed, lag) <= MISSED_MAX:
-            self.held = ticket
+            self._stale_claims = max(self._stale_claims, -ticket.missed)
+            self.uses = 0
+            self.held = ticket._replace(missed=ticket.missed + self._stale_claims)
         else:
-            self._plan, self._useless = None, plan.revision
+            self._plan, self._outdated = None, plan.revision

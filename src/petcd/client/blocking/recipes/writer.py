@@ -33,7 +33,7 @@ from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.requests import leases, txn
 from petcd.client.results import TransactionResult
-from petcd.client.transactions import Get, Key, Operation, Put, Txn
+from petcd.client.transactions import Get, Key, Put, Txn
 from petcd.wire.codec import BOOL, Message, field
 from petcd.wire.header import ResponseHeader
 
@@ -151,18 +151,16 @@ class Writer:
             raise
         return written
 
-    def delete(
-        self, wanted: Txn, until: float, optional: Sequence[Operation] = ()
-    ) -> Written | None:
-        """Like `write`, for a transaction that frees space.
+    def delete(self, wanted: Txn, until: float, counting: Sequence[Put] = ()) -> bool:
+        """Like `write`, for a transaction that frees space. Return whether its conditions held.
 
-        The transaction ends with the operations in `optional`, unless the store is full.
+        The transaction includes the writes in `counting`, unless the store is full.
         """
         try:
-            return self.write(Txn(wanted.when, [*wanted.then, *optional]), until)
+            return self.write(Txn(wanted.when, [*wanted.then, *counting]), until) is not None
         except e.ResourceExhausted:  # A full store accepts deletions, but not the marker.
-            result = self._context.once(txn.transaction(self._context.raw, wanted), until)
-            return Written(result.revision, []) if result.succeeded else None
+            call = txn.transaction(self._context.raw, wanted)
+            return (self._context.once(call, until)).succeeded
 
     def _write_with_retries(
         self, wanted: Txn | Callable[[Lease], Txn], until: float

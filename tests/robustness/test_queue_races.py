@@ -1,0 +1,62 @@
+"""Generated loads of competing workers on etcd, judged by an ideal queue and by release 0.5.0."""
+
+import contextlib
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import asdict
+from random import Random
+
+import pytest
+import queue_races
+from peers import start
+from queue_races import Race, measure
+from released import extract_release
+
+
+@pytest.fixture(scope="module")
+def endpoint() -> Iterator[str]:
+    with contextlib.closing(start("etcd", "--unsafe-no-fsync")) as peer:
+        yield f"127.0.0.1:{peer.server.port}"
+
+
+def generate(seed: int) -> Race:
+    choose, is_group = Random(seed).choice, seed % 6 == 0
+    round_trip_s, commit_s = choose([(0.001, 0), (0.001, 0.02), (0.02, 0), (0.1, 0)])
+    return Race(
+        workers=choose([2, 5, 20]),
+        jobs=400,
+        round_trip_s=round_trip_s,
+        commit_s=commit_s,
+        handler_s=choose([0, 0, 0.1, 3]),
+        pause_s=choose([0, 0, 0.1]),
+        failing=choose([0, 0, 0.2]),
+        urgent=0 if is_group else choose([0, 0, 0.1]),
+        priorities=1 if is_group else choose([1, 1, 3, 500]),
+        batch=1 if is_group else choose([1, 50]),
+        slow_workers=choose([0, 0, 1]),
+        tasks=choose([1, 1, 1, 3]),
+        burst=0 if is_group else choose([0, 0, 100]),
+        is_group=is_group,
+        seed=seed,
+    )
+
+
+def measure_release(endpoint: str, race: Race) -> dict[str, float]:
+    command = [sys.executable, queue_races.__file__, endpoint, json.dumps(asdict(race))]
+    source = extract_release("src", version="0.5.0") / "src"
+    return json.loads(
+        subprocess.check_output(command, env=os.environ | {"PYTHONPATH": str(source)})
+    )
+
+
+@pytest.mark.parametrize("seed", range(18))
+def test_competing_workers_keep_the_order_and_the_rate(endpoint: str, seed: int) -> None:
+    race = generate(seed)
+    new, old = measure(endpoint, race), measure_release(endpoint, race)
+    print(race, new, old, sep="\n")
+    assert new["skipped"] <= 7 + race.workers * race.tasks
+    assert new["skipped_urgent"] <= (7 if race.priorities == 500 else 0)
+    assert new["rate"] >= 0.9 * old["rate"]
