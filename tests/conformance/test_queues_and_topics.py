@@ -246,6 +246,41 @@ def test_a_job_that_expires_during_a_pull_leaves_no_claim(
     asyncio.run(main())
 
 
+def test_a_purge_does_not_trail_a_worker(client: petcd.Client, endpoint: str) -> None:
+    worker, finished = client.queue("q", ttl=LONG), []
+
+    async def work_first(call, send):
+        finished.extend(job.done() for job in islice(iter(lambda: worker.pull(0), None), 2))
+        return await send()
+
+    async def main() -> int:
+        async with watched(endpoint) as ann:
+            await asyncio.gather(*map(ann.queue("q").push, ["job"] * 200))
+            ann.calls.hook = work_first
+            return await ann.queue("q", ttl=LONG).purge()
+
+    purged = asyncio.run(main())
+    assert purged >= 120 and purged + sum(finished) == 200
+
+
+def test_a_write_that_is_applied_over_the_quota_succeeds(client, endpoint: str) -> None:
+    """etcd's quota applier returns its error after it has applied the write."""
+
+    async def exceed(call, send):
+        result = await send()
+        if call.reads or not call.what.startswith("transaction"):
+            return result
+        raise errors.ResourceExhausted("etcdserver: mvcc: database space exceeded")
+
+    async def main() -> None:
+        async with watched(endpoint) as ann:
+            ann.calls.hook, queue = exceed, ann.queue("q", ttl=LONG)
+            await queue.push("job")
+            assert await (await queue.pull(0)).done()
+
+    asyncio.run(main())
+
+
 def test_a_purge_fits_a_lower_transaction_limit() -> None:
     with (
         contextlib.closing(start("etcd", "--max-txn-ops=16")) as peer,

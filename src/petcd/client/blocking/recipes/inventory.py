@@ -29,6 +29,7 @@ V = TypeVar("V")
 
 PAGE_KEYS, PURGE_JOBS = 100, 30
 """The jobs per read and per deletion. By default, a transaction may have 128 operations."""
+PURGE_PAGE_KEYS = 3000
 
 
 def _state(claim: KeyValue[bytes] | None) -> JobState:
@@ -75,13 +76,28 @@ class Inventory(Generic[V]):
         keys, purged = self._keys, 0
         began = self._context.revision(keys.jobs)
         for prefix in {keys.dead if state == "dead" else keys.jobs: None for state in states}:
-            for page in self._pages(prefix, Get(keys_only=True, limit=PURGE_JOBS)):
-                jobs = [pair for pair in page if pair.revision <= began]
-                if prefix == keys.jobs:
-                    claims = self._read([Get(keys.claim(each.key)) for each in jobs])
-                    jobs = [x for x, y in zip(jobs, claims, strict=True) if _state(y) in states]
-                purged += self._delete(writer, jobs)
+            for page in self._pages(prefix, Get(keys_only=True, limit=PURGE_PAGE_KEYS)):
+                # From the front, the purge would keep finding jobs that workers have just taken.
+                jobs = [pair for pair in page if pair.revision <= began][::-1]
+                for start in range(0, len(jobs), PURGE_JOBS):
+                    batch = jobs[start : start + PURGE_JOBS]
+                    purged += self._delete(writer, self._select(batch, states))
         return purged
+
+    def _select(
+        self, jobs: list[KeyValue[bytes]], states: Collection[str]
+    ) -> list[KeyValue[bytes]]:
+        """Return the jobs that still exist and are in `states`."""
+        keys = self._keys
+        if jobs[0].key.startswith(keys.dead):
+            return jobs
+        reads = [(Get(x.key, keys_only=True), Get(keys.claim(x.key))) for x in jobs]
+        found = self._read([read for both in reads for read in both])
+        return [
+            job
+            for job, stored, claim in zip(jobs, found[::2], found[1::2], strict=True)
+            if stored and _state(claim) in states
+        ]
 
     def _delete(self, writer: Writer, jobs: list[KeyValue[bytes]]) -> int:
         """Delete the jobs that are unchanged. A claim changes its job, so no running job is."""

@@ -44,6 +44,7 @@ Keys that must be deleted after a maximum age are attached to a shared lease. Wi
 100 s, all keys written in the first 10 s after the lease was granted use that lease, and later keys
 get a new lease. A key can therefore outlive its maximum age by up to this fraction.
 """
+NO_SPACE = "database space exceeded"
 POOL_WRITERS = 256
 """The most transactions that a `WriterPool` has in flight. Each needs a marker key."""
 
@@ -194,6 +195,8 @@ class Writer:
                 self._context.pause(backoff, until)
                 continue
             except e.ClientError as error:
+                if NO_SPACE in str(error) and (written := self._read_outcome(lease, until)):
+                    return written
                 if unknown_outcome is None:
                     raise
                 # This attempt was rejected, but an earlier attempt may have been applied.
@@ -214,8 +217,21 @@ class Writer:
                         raise unknown_outcome from error
                 return written
 
+    def _read_outcome(self, lease: Lease, until: float) -> Written | None:
+        """Return the result of the current write if it was applied. etcd applies the write that
+        exceeds its quota, and then returns the same error as for the writes that it rejects."""
+        reading = txn.transaction(self._context.raw, Txn([], [Get(self._marker(lease))]))
+        try:
+            result = self._context.send(reading, until)
+        except e.TRANSIENT as error:
+            raise e.OutcomeUnknown(NO_SPACE) from error
+        return self._earlier_write(result) if self._is_current(result) else None
+
+    def _marker(self, lease: Lease) -> str:
+        return f"{self._below}{lease.id:x}{self._suffix}"
+
     def _call(self, wanted: Txn, lease: Lease) -> Any:
-        key = f"{self._below}{lease.id:x}{self._suffix}"
+        key = self._marker(lease)
         marker = Put(key, b"%d" % self._number, lease=lease)
         once = Txn(
             [Key(key).version == self._count, *wanted.when], [*wanted.then, marker], [Get(key)]
