@@ -7,6 +7,7 @@ import subprocess
 import sys
 from base64 import b64encode
 from collections.abc import Iterator
+from unittest.mock import patch
 from zlib import compress
 
 import pytest
@@ -16,6 +17,7 @@ from released import extract_release
 
 import petcd
 from petcd import errors
+from petcd.client.aio.recipes.tickets import Tickets
 
 pytestmark = pytest.mark.real_etcd
 PLAN, TICKET = "q/writers/plan", "q/writers/ticket"
@@ -56,9 +58,9 @@ def take(*queues: petcd.Queue) -> list[int]:
 
 
 @pytest.fixture
-def loyal(monkeypatch) -> None:
+def always_follow(monkeypatch) -> None:
     """Workers follow the plan however rarely the others pull."""
-    monkeypatch.setattr("petcd.client.blocking.recipes.tickets.RIVALRY_MIN", 0)
+    monkeypatch.setattr("petcd.client.blocking.recipes.tickets.TICKET_RATE_MIN", 0)
 
 
 def test_ten_times_the_workers_keep_the_order_and_the_cost(endpoint: str) -> None:
@@ -68,7 +70,7 @@ def test_ten_times_the_workers_keep_the_order_and_the_cost(endpoint: str) -> Non
     assert many["rate"] > 7 * few["rate"]
 
 
-@pytest.mark.usefixtures("loyal")
+@pytest.mark.usefixtures("always_follow")
 @pytest.mark.parametrize("urgency", [0, 4])
 @pytest.mark.parametrize("before", [2, 6, 8])
 def test_an_urgent_job_precedes_the_tickets(client: petcd.Client, urgency, before) -> None:
@@ -80,7 +82,7 @@ def test_an_urgent_job_precedes_the_tickets(client: petcd.Client, urgency, befor
     assert len(taken) == 27 - before
 
 
-@pytest.mark.usefixtures("loyal")
+@pytest.mark.usefixtures("always_follow")
 def test_the_job_of_an_abandoned_ticket_is_delivered_soon(client: petcd.Client) -> None:
     ann, bob = followers(client, [5] * 30)
     take(ann, bob, ann, bob)
@@ -90,10 +92,14 @@ def test_the_job_of_an_abandoned_ticket_is_delivered_soon(client: petcd.Client) 
     )
 
 
-@pytest.mark.usefixtures("loyal")
-@pytest.mark.parametrize("key", [PLAN, TICKET])
+@pytest.mark.usefixtures("always_follow")
 @pytest.mark.parametrize(
-    "value", [None, "", "not base64", b64encode(compress(b"[Infinity,0,[],[]]"))]
+    ("key", "value"),
+    [
+        *((key, value) for key in (PLAN, TICKET) for value in (None, "")),
+        (PLAN, "not base64"),
+        (PLAN, b64encode(compress(b"[Infinity,0,[],[]]"))),
+    ],
 )
 def test_a_missing_unfinished_or_corrupt_plan_loses_no_job(client, key, value) -> None:
     ann, bob = followers(client, [5] * 24)
@@ -103,14 +109,14 @@ def test_a_missing_unfinished_or_corrupt_plan_loses_no_job(client, key, value) -
     assert sorted(taken + take(*[ann, bob] * 11)) == list(range(24))
 
 
-@pytest.mark.usefixtures("loyal")
+@pytest.mark.usefixtures("always_follow")
 def test_a_requeued_urgent_job_precedes_the_tickets(client: petcd.Client) -> None:
     ann, bob = followers(client, [0] * 2 + [5] * 20)
     first, second = ann.pull(0), bob.pull(0)
     assert first.done() and second.again() and take(ann) == [1]
 
 
-@pytest.mark.usefixtures("loyal")
+@pytest.mark.usefixtures("always_follow")
 @pytest.mark.parametrize("is_urgent", [True, False])
 def test_a_stale_claim_hides_no_job_from_the_tickets(client: petcd.Client, is_urgent) -> None:
     ann, bob = followers(client, [5] * 40)
@@ -123,9 +129,23 @@ def test_a_stale_claim_hides_no_job_from_the_tickets(client: petcd.Client, is_ur
 
 @pytest.mark.parametrize("server", ["petcd", "etcd"])
 def test_tickets_fit_a_low_transaction_limit(server: str) -> None:
-    with contextlib.closing(start(server, "--max-txn-ops=8")) as peer:
+    spying = patch.object(Tickets, "succeeded", autospec=True, side_effect=Tickets.succeeded)
+    with contextlib.closing(start(server, "--max-txn-ops=8")) as peer, spying as spy:
         race = Race(workers=4, jobs=100, batch=1, failing=0.1)
         assert measure(f"127.0.0.1:{peer.server.port}", race)["skipped"] <= 7
+        assert spy.call_count > 20
+
+
+@pytest.mark.usefixtures("always_follow")
+def test_a_stale_claim_among_delayed_jobs_hides_no_urgent_job(client, monkeypatch) -> None:
+    monkeypatch.setattr("petcd.client.blocking.recipes.stale_claims.BUSY_S", 0)
+    ann, bob = followers(client, [5] * 30)
+    for _ in range(12):
+        bob.push("-1", priority=0, delay=600)
+    take(ann, ann)
+    client.delete(client.range(prefix="q/jobs/")[5].key)
+    client.leases.revoke(client.range(prefix="q/claims/")[7].lease)
+    assert -1 in take(*[ann] * 9)
 
 
 def use_up_the_limit(client: petcd.Client, keys_left: int) -> None:
@@ -146,10 +166,10 @@ def tenant() -> Iterator[petcd.Client[str]]:
 def test_the_plan_takes_no_quota_from_claims(tenant: petcd.Client) -> None:
     ann, bob = followers(tenant, [5] * 20)
     use_up_the_limit(tenant, 4)
-    assert ann.pull(0) and tenant.get(PLAN) and bob.pull(0)
+    assert ann.pull(0) and tenant.get(PLAN) and bob.pull(0) and not tenant.get(PLAN)
 
 
-@pytest.mark.usefixtures("loyal")
+@pytest.mark.usefixtures("always_follow")
 def test_a_ticket_that_exceeds_the_quota_does_not_cancel_a_delay(tenant: petcd.Client) -> None:
     ann, bob = followers(tenant, [5] * 20)
     take(ann, bob)

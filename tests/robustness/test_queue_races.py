@@ -52,9 +52,10 @@ def measure_release(endpoint: str, race: Race) -> dict[str, float]:
     )
 
 
-@pytest.mark.parametrize("seed", range(18))
-def test_competing_workers_keep_the_order_and_the_rate(endpoint: str, seed: int) -> None:
-    race = generate(seed)
+@pytest.mark.parametrize(
+    "race", [*map(generate, range(18)), Race(10, 100, delayed=9), Race(10, 50, delayed=39)]
+)
+def test_competing_workers_keep_the_order_and_the_rate(endpoint: str, race: Race) -> None:
     new, old = measure(endpoint, race), measure_release(endpoint, race)
     print(race, new, old, sep="\n")
     assert new["skipped"] <= 7 + race.workers * race.tasks

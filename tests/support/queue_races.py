@@ -41,6 +41,8 @@ class Race:
     """The share of the deliveries that push a more urgent job."""
     burst: int = 0
     """The number of urgent jobs that the 200th job pushes together."""
+    delayed: int = 0
+    """The number of jobs after each job whose delay outlasts the race."""
     priorities: int = 1
     batch: int = 50
     """The number of concurrent pushes."""
@@ -76,6 +78,13 @@ class Run:
         is_topic = hasattr(target, "publish")
         await (target.publish(value) if is_topic else target.push(value, priority=priority))
         self.since[value] = now()
+
+    def add_delayed_jobs(self) -> None:
+        """Write the keys directly, because 0.5.0 has no `push(delay=)`."""
+        for job in self.real.range(prefix=f"{self.name}/jobs/") if self.race.delayed else ():
+            keys = [f"{job.key}+{number:02}" for number in range(self.race.delayed)]
+            keys += [key.replace("/jobs/", "/claims/") for key in keys]
+            self.real.transaction(then=[petcd.Put(key, "", lease=job.lease) for key in keys])
 
     async def work(self, queue) -> None:
         race = self.race
@@ -117,6 +126,7 @@ class Run:
             for _ in range(race.jobs // race.batch):
                 priorities = [5 + self.chance.randrange(race.priorities) for _ in range(race.batch)]
                 await asyncio.gather(*[self.push(target, each) for each in priorities])
+            self.add_delayed_jobs()
             self.slow = {each._calls.channel for each in clients[: race.slow_workers]}
             self.cost.clear()
             began = now()

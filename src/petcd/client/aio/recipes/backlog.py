@@ -39,6 +39,7 @@ PARTS = 6
 """The number of parts into which one request splits a range."""
 CUTS_MAX = 4
 """The number of places that a worker remembers. Each adds two reads to a search's request."""
+SPARSE_JOBS = 64
 WINDOW_JOBS = 1000
 """The intended number of jobs in the window. It is narrowed when it has twice as many."""
 
@@ -137,14 +138,25 @@ class Backlog:
         cuts = sorted(cut for cut in self._cuts if cut < end)
         spans = await self._read(["", *cuts, end], PROBE_JOBS, PROBE_JOBS, until)
         head = next((span.head for span in spans if span.head), self._keys.jobs + end)
+        has_skipped = False
         while spans and not (span := spans.pop(0)).free:
             if span.jobs_left and not span.is_balanced:
                 spans[:0] = await self._split(span, PROBE_JOBS, until)
-        return Front(span.free, self._revision, head)
+            else:
+                has_skipped = has_skipped or span.jobs_left > 0
+        return Front(span.free, self._revision, head, has_skipped=has_skipped)
 
-    async def following(self, start: str, limit: int, until: float) -> list[KeyValue[bytes]]:
-        """Return the unclaimed jobs among the `limit` jobs from the place `start`."""
-        return (await self._read([start, END], 0, limit, until))[0].free
+    async def following(self, front: Front, limit: int, until: float) -> list[KeyValue[bytes]]:
+        """Return up to `limit` unclaimed jobs from `front` on. If they are scattered among claimed
+        jobs, read more keys, but at most SPARSE_JOBS for each unclaimed job of the window."""
+        start, size = self._keys.place(front.free[0].key), limit
+        size_max = min(SPARSE_JOBS * front.available, 4 * WINDOW_JOBS)
+        while True:
+            (span,) = await self._read([start, END], 0, size, until)
+            is_enough = 2 * len(span.free) >= min(limit, front.available)
+            if is_enough or span.rest == END or size >= size_max:
+                return span.free[:limit]
+            size = min(8 * size, size_max)
 
     def lookahead(self) -> list[Get]:
         """Return the reads that prepare the next search. This may run during a search."""

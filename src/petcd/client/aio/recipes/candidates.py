@@ -44,6 +44,8 @@ CONTENDERS = 2
 class _Source(Protocol):
     async def _front(self, limit: int, until: float) -> Front: ...
 
+    async def _before(self, end: str, until: float) -> Front: ...
+
     async def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]: ...
 
 
@@ -213,7 +215,7 @@ class Candidates:
             if is_recent and not is_due:
                 if not helps and self._head >= self._keys.jobs + priority_start(ticket.place):
                     return self._of(ticket, has_searched=False)
-                front = await self._backlog.before(ticket.claimed_before, until)
+                front = await source._before(ticket.claimed_before, until)
                 self._head = front.head
             else:
                 front = await self._search(source, until)

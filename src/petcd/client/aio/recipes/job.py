@@ -386,6 +386,7 @@ class Claims:
         if delay <= 0 and reason is None:
             return await self.end(job, [], until)
         failing: list[Delete | Put] = []
+        requeued = None if delay > 0 or job.attempts >= self._attempts_max else pair
         if reason is not None:
             failing = [Put(self.keys.error(pair.key), reason, lease=pair.lease)]
             if job.attempts >= self._attempts_max:
@@ -398,7 +399,7 @@ class Claims:
             if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
             requeueing = Txn([job.guard], [if_stored])
             with suppress(_Rejected):
-                return await self._write_ahead(requeueing, None if delay > 0 else pair, until)
+                return await self._write_ahead(requeueing, requeued, until)
             return await self.writer.write(requeueing, until) is not None
         except (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument) as error:
             if reason is None and isinstance(error, e.PermissionDenied | e.InvalidArgument):
@@ -453,7 +454,7 @@ class Claims:
         try:
             written = await self.writer.write(Txn(wanted.when, [*wanted.then, *operations]), until)
         except (e.InvalidArgument, e.ResourceExhausted, e.PermissionDenied) as error:
-            self._lookahead_fits &= not isinstance(error, e.InvalidArgument)  # --max-txn-ops
+            self._lookahead_fits &= "too many operations" not in str(error)  # --max-txn-ops
             raise _Rejected from error
         if written is not None:
             ahead.record(written.responses[len(wanted.then) : -1])

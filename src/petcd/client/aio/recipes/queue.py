@@ -390,12 +390,16 @@ class Queue(Stateful, Generic[V]):
     async def _front(self, limit: int, until: float) -> Front:
         return await self._stale.correct(await self._backlog.front(limit, until), until)
 
+    async def _before(self, end: str, until: float) -> Front:
+        front = await self._backlog.before(end, until)
+        return await self._stale.correct(front, until, is_busy=True)
+
     async def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]:
         """Return up to `limit` of the first free jobs, or no jobs if there are only a few."""
         front = await self._front(SEARCH_JOBS, until)
         if front.available < BACKLOG_JOBS:
             return []
-        return await self._backlog.following(self._keys.place(front.free[0].key), limit, until)
+        return await self._backlog.following(front, limit, until)
 
     async def _claim(self, candidate: Candidate, sent: Sent, until: float) -> Job[V] | None:
         """Claim a job. Return None if another worker was faster, or the job is no longer next.

@@ -47,12 +47,15 @@ class StaleClaims:
         self._searches = 0
         self._new_until = context.io.now() + VERIFIED_S
 
-    async def correct(self, front: Front, until: float) -> Front:
-        """Return `front`, or the free jobs that its search has missed."""
+    async def correct(self, front: Front, until: float, *, is_busy: bool = False) -> Front:
+        """Return `front`, or the free jobs that its search has missed.
+
+        `is_busy` says that the worker has a job to claim even if `front` has none.
+        """
         now = self._context.io.now()
         self._searches += 1
         check_at = self._check_at + (VERIFIED_S if self._searches < BUSY_SEARCHES else 0)
-        if not front.has_skipped or (front.free and now < check_at):
+        if not front.has_skipped or ((is_busy or front.free) and now < check_at):
             return front
         self._searches = 0
         free, stale = front.free, list[KeyValue[bytes]]()

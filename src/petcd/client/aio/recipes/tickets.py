@@ -26,10 +26,10 @@ PLAN_JOBS_MIN, PLAN_JOBS_MAX = 128, 1024
 MISSED_MAX = 7
 """A plan that has missed more jobs, or lags by more jobs, is replaced."""
 FAILURES_MIN, FAILURES_MAX = 3, 8
-"""After N more failed than successful tickets, a worker ignores the next 2**N calls of `join`."""
-RIVALRY_MIN, CREDIT_MAX = 0.2, 8
-"""A worker expects the others to draw RIVALRY_MIN tickets per round trip, and leaves when they have
-fallen CREDIT_MAX tickets behind that rate."""
+"""If failed tickets outnumber successful ones by N, a worker ignores 2**N calls of `join`."""
+TICKET_RATE_MIN, CREDIT_MAX = 0.2, 8
+"""A worker expects the others to draw TICKET_RATE_MIN tickets per round trip, and leaves when they
+have fallen CREDIT_MAX tickets behind that rate."""
 CLAIM_ROUND_TRIPS = 4
 """If a worker's last ticket is younger, the claims of earlier tickets may be in flight, so their
 jobs do not count as missed yet."""
@@ -65,7 +65,7 @@ class Tickets:
         self._number = -1
         self._drawn_at = 0.0
         self._credit = 0.0
-        """How many more tickets the others may fall behind RIVALRY_MIN."""
+        """How many more tickets the others may fall behind TICKET_RATE_MIN."""
         self._stale_claims = 0
         """The largest surplus of claims in this plan. A stale claim offsets one missed job."""
         self._outdated = 0
@@ -154,7 +154,7 @@ class Tickets:
         if ticket.number > self._number >= 0:
             self.workers = ticket.number - self._number
             round_trips = (now - self._drawn_at) / max(self.round_trip_s, 1e-6)
-            credit = self._credit + self.workers - 1 - RIVALRY_MIN * round_trips
+            credit = self._credit + self.workers - 1 - TICKET_RATE_MIN * round_trips
             self._credit = min(credit, CREDIT_MAX)
         self._number, self._drawn_at = max(ticket.number, self._number), now
         lag = bisect_left(plan.places, first_free) - ticket.number

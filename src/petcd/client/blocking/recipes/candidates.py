@@ -44,6 +44,8 @@ CONTENDERS = 2
 class _Source(Protocol):
     def _front(self, limit: int, until: float) -> Front: ...
 
+    def _before(self, end: str, until: float) -> Front: ...
+
     def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]: ...
 
 
@@ -213,7 +215,7 @@ class Candidates:
             if is_recent and not is_due:
                 if not helps and self._head >= self._keys.jobs + priority_start(ticket.place):
                     return self._of(ticket, has_searched=False)
-                front = self._backlog.before(ticket.claimed_before, until)
+                front = source._before(ticket.claimed_before, until)
                 self._head = front.head
             else:
                 front = self._search(source, until)

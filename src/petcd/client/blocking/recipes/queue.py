@@ -395,12 +395,16 @@ class Queue(Stateful, Generic[V]):
     def _front(self, limit: int, until: float) -> Front:
         return self._stale.correct(self._backlog.front(limit, until), until)
 
+    def _before(self, end: str, until: float) -> Front:
+        front = self._backlog.before(end, until)
+        return self._stale.correct(front, until, is_busy=True)
+
     def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]:
         """Return up to `limit` of the first free jobs, or no jobs if there are only a few."""
         front = self._front(SEARCH_JOBS, until)
         if front.available < BACKLOG_JOBS:
             return []
-        return self._backlog.following(self._keys.place(front.free[0].key), limit, until)
+        return self._backlog.following(front, limit, until)
 
     def _claim(self, candidate: Candidate, sent: Sent, until: float) -> Job[V] | None:
         """Claim a job. Return None if another worker was faster, or the job is no longer next.
