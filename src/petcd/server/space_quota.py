@@ -113,9 +113,13 @@ class SpaceQuota:
 
     async def _ask(self, peer_id: int) -> None:
         self._asking.add(peer_id)
+        had_leader = bool(self._member.leader_id)
         status, body = await call_peer(self._calls, peer_id, HISTORY_PATH, b"", self._timeout_s)
         self._asking.remove(peer_id)
-        peer = self._peers.get(peer_id, _Peer())._replace(is_silent=True)
+        # Without a leader, this member may be the one that is partitioned. No data is written to it
+        # meanwhile, and its alarm would stop a healthy cluster as soon as the partition ends.
+        is_silent = had_leader and bool(self._member.leader_id)
+        peer = self._peers.get(peer_id, _Peer())._replace(is_silent=is_silent)
         with suppress(DecodeError):
             report = HistoryReport.decode(body if status == 200 else b"")
             if (report.member_id, report.timeline_id) == (peer_id, self._member.timeline_id):
@@ -194,7 +198,7 @@ class SpaceQuota:
     def _may_clear(self, member_id: int) -> bool:
         """Return whether the alarm of `member_id` has no cause, and is this member's to clear."""
         member, used_bytes = self._member, self._runtime.maintenance.in_use_bytes()
-        if not self._quota.may_clear_alarm(used_bytes):
+        if not member.leader_id or not self._quota.may_clear_alarm(used_bytes):
             return False
         if member_id == member.id:
             return True
