@@ -32,3 +32,4 @@ async def _wait_for_disk(host: Host) -> None:
     # The compaction has taken effect, so the call succeeds even if the backend is not synced.
     revision = host.member.store.compact_revision
     await host.tasks.spawn(host.maintenance.wait_compacted(revision)).succeeds()
+    host.measure_headroom()  # The next write can arrive before the next Raft cycle.
