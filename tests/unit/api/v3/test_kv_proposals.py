@@ -113,6 +113,7 @@ def test_puts_that_exceed_the_quota_are_not_proposed(host, compare):
 
 def test_a_repeated_physical_compaction_fails_after_the_running_one_completes(host):
     host.outcome = Compacted(5, 7)
+    host.measure_headroom = lambda: None
     call, router = FakeCall(), Router()
     KvService(host).register(router)
     compact = router.find(rpcs.KV["Compact"].path).handler
