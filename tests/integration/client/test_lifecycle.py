@@ -67,10 +67,11 @@ def test_every_object_shows_a_denial_and_recovers_from_it(users) -> None:
         campaign = threads.submit(election.campaign, "app")
         until(lambda: {each.state for each in objects} == {"running"})
         root.users.revoke("app", "app")
-        root["key"] = "written during the denial"
         for each in objects:
             until(lambda each=each: isinstance(each.error, errors.PermissionDenied))
             assert each.state == "recovering"
+        # The server cancels watches in batches, so an earlier write could still be delivered.
+        root["key"] = "written during the denial"
         with pytest.raises(errors.PermissionDenied):
             cache.get("key")
         root.users.grant("app", "app")
