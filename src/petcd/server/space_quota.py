@@ -10,6 +10,10 @@ quorum can reach without this member. While its disk is short, the member asks t
     last      counts as having no room           This member is about to exit, which would also
                                                  stop the reads and the deletes that free space.
 
+A missing response counts only while this member is connected to a quorum. Otherwise, this member
+may be the one that is partitioned, and its alarm would stop a healthy cluster when the partition
+ends. The peer's state is then unknown, which neither raises nor clears an alarm.
+
 etcd and petcd before 0.5.0 cannot report, and count as having room. No report affects how an entry
 is applied. A report that is too high lets the member exit on a full disk, as etcd does. A report
 that is too low raises an alarm, which clears after the next report.
@@ -21,6 +25,7 @@ That member gets no more data than if it had stopped just before its alarm, whic
 
 from collections.abc import Iterable
 from contextlib import suppress
+from math import inf
 from typing import Final, NamedTuple
 
 from petcd.core.cluster import format_id
@@ -50,10 +55,12 @@ _SPARSE_ADVICE: Final = "run `etcdctl defrag`, because much of the database file
 
 
 class _Peer(NamedTuple):
-    """The size of the data that a peer last had room for, and whether the last request failed."""
+    """The size of the data that a peer last had room for, and the outcome of the last request."""
 
     room_bytes: int = NO_LIMIT
+    responded_s: float = -inf
     is_silent: bool = False
+    is_unknown: bool = False
 
 
 class SpaceQuota:
@@ -66,6 +73,7 @@ class SpaceQuota:
         self._member = runtime.member
         self._quota = runtime.member.applier.quota
         self._calls = calls
+        self._election_timeout_s = election_timeout_s
         self._timeout_s = POLL_TIMEOUTS * election_timeout_s
         self._log = log
         self._peers: dict[int, _Peer] = {}
@@ -105,7 +113,7 @@ class SpaceQuota:
             if each.id != self._member.id
             and level_of(membership.kind_of(each.id) or "") >= HISTORY_LEVEL
         ]
-        self._peers = {each: self._peers[each] for each in reporting if each in self._peers}
+        self._peers = {each: self._peers.get(each, _Peer(is_unknown=True)) for each in reporting}
         for peer_id in reporting:
             if peer_id not in self._asking:
                 self._runtime.tasks.start(self._ask(peer_id))
@@ -113,20 +121,28 @@ class SpaceQuota:
 
     async def _ask(self, peer_id: int) -> None:
         self._asking.add(peer_id)
-        had_leader = bool(self._member.leader_id)
+        was_connected = self._is_connected()
         status, body = await call_peer(self._calls, peer_id, HISTORY_PATH, b"", self._timeout_s)
         self._asking.remove(peer_id)
-        # Without a leader, this member may be the one that is partitioned. No data is written to it
-        # meanwhile, and its alarm would stop a healthy cluster as soon as the partition ends.
-        is_silent = had_leader and bool(self._member.leader_id)
-        peer = self._peers.get(peer_id, _Peer())._replace(is_silent=is_silent)
+        is_silent = was_connected and self._is_connected()
+        peer = self._peers.get(peer_id, _Peer())
+        peer = peer._replace(is_silent=is_silent, is_unknown=not is_silent)
         with suppress(DecodeError):
             report = HistoryReport.decode(body if status == 200 else b"")
             if (report.member_id, report.timeline_id) == (peer_id, self._member.timeline_id):
                 room_bytes = report.disk_quota_bytes or report.quota_bytes
-                peer = _Peer(room_bytes if room_bytes > 0 else NO_LIMIT)
+                peer = _Peer(
+                    room_bytes if room_bytes > 0 else NO_LIMIT, self._runtime.monotonic_s()
+                )
         self._peers[peer_id] = peer
         self._update_quota()
+
+    def _is_connected(self) -> bool:
+        """Return whether this member has a leader, or recent responses from a quorum. The
+        responses matter only for an election that takes longer than the pause between two polls."""
+        since_s = self._runtime.monotonic_s() - self._election_timeout_s
+        responding = sum(each.responded_s > since_s for each in self._other_voters())
+        return bool(self._member.leader_id) or 1 + responding > len(self._voter_ids()) // 2
 
     def _update_quota(self) -> None:
         others = self._other_voters()
@@ -199,6 +215,8 @@ class SpaceQuota:
         """Return whether the alarm of `member_id` has no cause, and is this member's to clear."""
         member, used_bytes = self._member, self._runtime.maintenance.in_use_bytes()
         if not member.leader_id or not self._quota.may_clear_alarm(used_bytes):
+            return False
+        if any(each.is_unknown for each in self._other_voters()):
             return False
         if member_id == member.id:
             return True
