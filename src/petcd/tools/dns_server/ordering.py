@@ -49,6 +49,8 @@ class Ordering:
     def __init__(self, answer: Answer) -> None:
         self.answer, self.count, records = answer, answer.count, answer.records
         self.has_priorities = bool(records) and records[0].kind in (SRV, MX)
+        self.is_shuffled = self.count > 1 and not records[0].target
+        """Whether the order after the first record varies too; see `templates.Shuffled`."""
         groups: dict[int, list[ResourceRecord]] = {}
         for each in records:
             priority = _priority(each) if self.has_priorities else 0

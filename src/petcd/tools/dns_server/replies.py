@@ -14,7 +14,8 @@ retry over TCP. A UDP response may be as long as the client's EDNS payload size.
 
 Answers are cached until a key changes. `Ordering` chooses the first record of each response: a few
 cached orders would send all clients of a large service to the same few instances. A
-response is cached too, for its query and its first record.
+response is cached too, for its query and its first record. If the other records are shuffled, only
+its header and question are cached.
 """
 
 from __future__ import annotations
@@ -58,11 +59,9 @@ QUERIES_MAX: Final = 8192
 CLIENTS_MAX: Final = 10_000
 """How many of the latest recipients of incomplete responses are remembered."""
 RESPONSES_BYTES_MAX, ROUND_BYTES_MAX = 16 << 20, 4 << 20
-"""Limit the memory of all cached responses, and of the responses to one query."""
+"""The memory limits for all cached responses, and for the responses to one query."""
 RESPONSE_ENTRY_BYTES: Final = 300
 QUERY_ENTRY_BYTES: Final = 1500
-RESPONSE_USES: Final = 32
-"""Responses are rebuilt after this many uses each, to reorder the records after the first."""
 FAILURE: Final = Answer(SERVFAIL, is_authoritative=False)
 EMPTY: Final = b"", (0, 0, 0), False
 
@@ -90,13 +89,15 @@ class Query(NamedTuple):
 class Responses:
     """The cached responses to one query, without their IDs."""
 
-    __slots__ = ("key", "memory_bytes", "ordering", "query", "uses_left", "wires")
+    __slots__ = ("key", "ordering", "query", "size", "space", "wires")
 
     def __init__(self, query: Query, key: Key, ordering: Ordering) -> None:
         self.query, self.key, self.ordering = query, key, ordering
-        self.wires: dict[Positions, tuple[bytes, str]] = {}
-        """Each response, and the warning about the records that it omits, if any."""
-        self.uses_left = self.memory_bytes = 0
+        self.size = query.udp_bytes if key[2] else TCP_BYTES_MAX
+        self.space = self.size - len(query.opt)
+        self.wires: dict[Sequence[int], tuple[bytes, str]] = {}
+        """Each response by its positions, or each shuffled response's start by its record counts.
+        The text is the warning about the records that the response omits, if any."""
 
 
 class Replies:
@@ -134,13 +135,19 @@ class Replies:
             positions = cached.ordering.after(*previous)
         else:
             positions = next(cached.ordering.positions)
-        cached.uses_left -= 1
-        if cached.uses_left <= 0 or (response := cached.wires.get(positions)) is None:
-            try:
-                response = self._build(cached.query, cached.ordering, positions, is_udp=is_udp)
-            except Exception as error:  # one failed query must not stop the server
-                return question[:2] + self._failure(cached.query, error)
-            self._keep(cached, positions, response)
+        query, ordering, records, opt = cached.query, cached.ordering, b"", b""
+        try:
+            if ordering.is_shuffled or (response := cached.wires.get(positions)) is None:
+                body = self._templates.body(
+                    query.question, ordering, positions, cached.space, is_udp=is_udp
+                )
+                if ordering.is_shuffled:
+                    records, opt = body[0], query.opt
+                    response = cached.wires.get(body[1]) or self._build(cached, body[1], body)
+                else:
+                    response = self._build(cached, positions, body)
+        except Exception as error:  # one failed query must not stop the server
+            return question[:2] + self._failure(query, error)
         wire, warning = response
         if warning:
             self._report(warning)
@@ -148,7 +155,7 @@ class Replies:
                 self._positions[cached.key, client] = cached.ordering.priorities, positions
                 if len(self._positions) > CLIENTS_MAX:
                     self._positions.popitem(last=False)
-        return question[:2] + wire
+        return b"".join((question[:2], wire, records, opt))
 
     def _look_up(self, question: bytes, *, is_udp: bool) -> Responses | bytes | None:
         """Add a query to the cache, or return the response that rejects it, if any."""
@@ -174,12 +181,9 @@ class Replies:
         self._report(f"failed to answer {query.text}: {type(error).__name__}: {error}")
         return _response(query, FAILURE, EMPTY, is_truncated=False)
 
-    def _build(
-        self, query: Query, ordering: Ordering, positions: Positions, *, is_udp: bool
-    ) -> tuple[bytes, str]:
-        size = query.udp_bytes if is_udp else TCP_BYTES_MAX
-        space = size - len(query.opt)
-        body = self._templates.body(query.question, ordering, positions, space, is_udp=is_udp)
+    def _build(self, cached: Responses, key: Sequence[int], body: Body) -> tuple[bytes, str]:
+        """Return the entry of `cached.wires` for `key`, and store it if it is small enough."""
+        query, ordering, size, is_udp = cached.query, cached.ordering, cached.size, cached.key[2]
         answer = ordering.answer
         _, counts, compresses_srv = body
         sent = counts[ANSWER] + counts[AUTHORITY]
@@ -189,19 +193,14 @@ class Replies:
             warning = f"truncated {query.text} to {size} bytes: sent {sent} of {total} records"
             warning += "; the client needs TCP or a larger EDNS size" if is_udp else ""
         is_truncated = sent < total or (is_udp and compresses_srv)
-        return _response(query, answer, body, is_truncated=is_truncated), warning
-
-    def _keep(self, cached: Responses, positions: Positions, response: tuple[bytes, str]) -> None:
-        size = sum(map(len, response)) + RESPONSE_ENTRY_BYTES
-        if cached.ordering.orders * size > ROUND_BYTES_MAX:
-            return
-        before = cached.memory_bytes
-        if cached.uses_left <= 0:
-            cached.wires, cached.memory_bytes = {}, 0
-            cached.uses_left = RESPONSE_USES * cached.ordering.orders
-        cached.wires[positions] = response
-        cached.memory_bytes += size
-        self._account(cached.memory_bytes - before)
+        wire = _response(query, answer, body, is_truncated=is_truncated)
+        if ordering.is_shuffled:
+            wire = wire[: len(wire) - len(body[0]) - len(query.opt)]
+        entry_bytes = len(wire) + len(warning) + RESPONSE_ENTRY_BYTES
+        if ordering.is_shuffled or ordering.orders * entry_bytes <= ROUND_BYTES_MAX:
+            cached.wires[key] = wire, warning
+            self._account(entry_bytes)
+        return wire, warning
 
     def _account(self, added_bytes: int) -> None:
         self._responses_bytes += added_bytes

@@ -10,7 +10,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Hashable, Sequence
 from itertools import accumulate, pairwise
-from random import shuffle
+from random import random
 from typing import Final, TypeVar
 
 from petcd.tools.dns_server.answers import Answer
@@ -19,6 +19,8 @@ from petcd.tools.dns_server.ordering import Ordering, Positions
 
 BYTES_MAX: Final = 32 << 20
 """Limits the memory of the templates. Exceeding the limit clears them."""
+SHUFFLE_USES_MIN, SHUFFLED_PER_USE = 8, 2
+"""The fewest responses between two shuffles, and the most records to shuffle per response."""
 FEW_ORDERS, BLOCK_RECORDS = 128, 32
 """They determine the block lengths; see `Templates`."""
 # The memory of the Python objects for a cached template with its key, and for one movable record.
@@ -35,7 +37,7 @@ class Shuffled:
     """The template of records that have no target, such as addresses.
 
     The records after the first one are shuffled, because a client may skip an address or prefer
-    those of its own network. One shuffle of N records serves N responses, as rotations.
+    those of its own network. Between two shuffles, the responses are rotations of one order.
     """
 
     def __init__(self, question: bytes, answer: Answer) -> None:
@@ -43,33 +45,37 @@ class Shuffled:
         sections.add(ANSWER, [*answer.chain, *answer.records])
         wire, offsets = bytes(sections.wire), sections.answer_offsets
         self._chain_offsets = offsets[: len(answer.chain) + 1]
-        self._head = wire[: self._chain_offsets[-1]]
+        self._chain = wire[offsets[0] : self._chain_offsets[-1]]
+        self._full_size, self._counts = HEADER_BYTES + len(wire), (len(offsets) - 1, 0, 0)
+        self._records_bytes = len(wire) - self._chain_offsets[-1]
         self._records = [wire[start:end] for start, end in pairwise(offsets[len(answer.chain) :])]
         self._uses_left = 0
         self.memory_bytes = _ENTRY_BYTES + 3 * len(wire) + _RECORD_BYTES * len(self._records)
 
     def body(self, positions: Positions, size: int) -> Body:
         """Return the records that fit into a response of `size` bytes, starting at `positions`."""
-        chain, space = self._chain_offsets, size - HEADER_BYTES - len(self._head)
-        if space < 0:
-            aliases = bisect_right(chain, size - HEADER_BYTES) - 1
-            return self._head[chain[0] : chain[aliases]], (aliases, 0, 0), False
         if not self._uses_left:
             self._shuffle()
         self._uses_left -= 1
-        offsets, first = self._offsets, self._places[self._records[positions[0]]]
-        after = first + len(self._records) + 1
-        end = bisect_right(offsets, offsets[first] + space, first, after) - 1
-        wire = self._head[chain[0] :] + self._twice[offsets[first] : offsets[end]]
+        first = self._places[self._records[positions[0]]]
+        start = self._offsets[first]
+        if size >= self._full_size:
+            wire = self._chain + self._twice[start : start + self._records_bytes]
+            return wire, self._counts, False
+        chain = self._chain_offsets
+        if (space := size - HEADER_BYTES - chain[-1]) < 0:
+            aliases = bisect_right(chain, size - HEADER_BYTES) - 1
+            return self._chain[: chain[aliases] - chain[0]], (aliases, 0, 0), False
+        end = bisect_right(self._offsets, start + space, first) - 1
+        wire = self._chain + self._twice[start : self._offsets[end]]
         return wire, (len(chain) - 1 + end - first, 0, 0), False
 
     def _shuffle(self) -> None:
-        records = self._records.copy()
-        shuffle(records)
+        records = sorted(self._records, key=lambda _: random())  # `random.shuffle` is slower.
         self._places = {record: place for place, record in enumerate(records)}
         self._twice = b"".join(records) * 2  # Every rotation is one slice of it.
         self._offsets = [0, *accumulate(map(len, records * 2))]
-        self._uses_left = len(records)
+        self._uses_left = max(SHUFFLE_USES_MIN, len(records) // SHUFFLED_PER_USE)
 
 
 class Rotated:
@@ -143,7 +149,7 @@ class Templates:
     ) -> Body:
         """Return the sections for `positions`, for a response of at most `size` bytes."""
         answer = ordering.answer
-        if ordering.count > 1 and not answer.records[0].target:
+        if ordering.is_shuffled:
             if not (shuffled := self._shuffled.get(ordering)):
                 shuffled = Shuffled(question, answer)
                 self._keep(self._shuffled, ordering, shuffled, 1)

@@ -10,7 +10,7 @@ from dns.flags import TC
 from dns_keys import answers_of, registered, skydns
 
 from petcd.tools.dns_server.encoding import Sections
-from petcd.tools.dns_server.replies import RESPONSE_USES, Replies
+from petcd.tools.dns_server.replies import Replies
 from petcd.tools.dns_server.service import REPEAT_S, SUBJECTS_MAX, LimitedReport
 
 WEB = "web.services.petcd.local"
@@ -45,17 +45,18 @@ def test_every_instance_comes_first_once_per_round(size, is_one_client, kind, ho
     assert len(first) == size
 
 
-def test_a_client_that_skips_responses_and_addresses_spreads_its_load() -> None:
+@pytest.mark.parametrize("attempt", range(20))
+def test_a_client_that_skips_responses_and_addresses_spreads_its_load(attempt: int) -> None:
     replies, usable = serving(8), {"10.0.0.0", "10.0.0.1"}
     query = dns.message.make_query(WEB, "A").to_wire()
-    wires = Counter([replies.reply(query, is_udp=True) for _ in range(1200 * RESPONSE_USES)][::2])
+    wires = Counter([replies.reply(query, is_udp=True) for _ in range(1200)][::2])
     first, used = set(), Counter()
     for wire, count in wires.items():
         addresses = values(dns.message.from_wire(wire, one_rr_per_rrset=True))
         first.add(addresses[0])
         used[next(filter(usable.__contains__, addresses))] += count
     assert len(first) == 8
-    assert max(used.values()) < 400 * RESPONSE_USES  # 300, plus six standard deviations
+    assert max(used.values()) < 450  # 300, plus six standard deviations
 
 
 @pytest.mark.parametrize("payload", [None, 1232])
@@ -81,7 +82,7 @@ def test_a_repeated_query_gets_every_order_without_new_encoding(
         encoded = responses(800)
     responses(4)
     monkeypatch.delattr(Sections, "add")
-    assert responses(800 * RESPONSE_USES) == encoded and len(encoded) == orders
+    assert responses(800) == encoded and len(encoded) == orders
 
 
 @pytest.mark.parametrize(
@@ -182,9 +183,9 @@ def test_the_templates_have_a_memory_limit(monkeypatch) -> None:
 @pytest.mark.parametrize(("kind", "size"), [("A", 1), ("A", 3), ("SRV", 3), ("A", 100)])
 def test_a_repeated_query_is_served_from_cached_responses(kind, size, monkeypatch) -> None:
     replies = serving(size)
-    first = {tuple(values(ask(replies, kind))) for _ in range(size)}
+    first = {values(ask(replies, kind))[0] for _ in range(size)}
     monkeypatch.delattr(Replies, "_build")
-    assert {tuple(values(ask(replies, kind))) for _ in range(size)} == first
+    assert {values(ask(replies, kind))[0] for _ in range(size)} == first
 
 
 def test_the_cached_responses_have_a_memory_limit(monkeypatch) -> None:
