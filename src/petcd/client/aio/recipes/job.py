@@ -25,7 +25,7 @@ from petcd.client.aio.recipes import job_keys
 from petcd.client.aio.recipes.candidates import Lookahead
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver
-from petcd.client.aio.recipes.writer import Writer
+from petcd.client.aio.recipes.writer import NO_SPACE, Writer
 from petcd.client.backoff import Backoff
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
@@ -442,9 +442,12 @@ class Claims:
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
         is_removed = any(isinstance(x, Delete) and x.key == job.pair.key for x in then)
         counting = self._uncounting(job) if is_removed else []
-        with suppress(_Rejected):
+        try:
             counted = Txn(ending.when, [*ending.then, *counting])
             return await self._write_ahead(counted, None if is_removed else job.pair, until)
+        except _Rejected as rejected:
+            if NO_SPACE in str(rejected.__cause__):
+                return await self.writer.delete_unmarked(ending, until)
         return await self.writer.delete(ending, until, counting)
 
     async def _write_ahead(self, wanted: Txn, requeued: KeyValue[V] | None, until: float) -> bool:

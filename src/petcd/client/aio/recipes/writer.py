@@ -31,8 +31,8 @@ from petcd.client.aio.calls import ATTEMPT_MIN_S
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.backoff import Backoff
-from petcd.client.requests import leases, txn
-from petcd.client.results import TransactionResult
+from petcd.client.requests import kv, leases, txn
+from petcd.client.results import KeyValue, TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
 from petcd.wire.codec import BOOL, Message, field
 from petcd.wire.header import ResponseHeader
@@ -161,9 +161,13 @@ class Writer:
         """
         try:
             return await self.write(Txn(wanted.when, [*wanted.then, *counting]), until) is not None
-        except e.ResourceExhausted:  # A full store accepts deletions, but not the marker.
-            call = txn.transaction(self._context.raw, wanted)
-            return (await self._context.once(call, until)).succeeded
+        except e.ResourceExhausted:
+            return await self.delete_unmarked(wanted, until)
+
+    async def delete_unmarked(self, wanted: Txn, until: float) -> bool:
+        """Send `wanted` once, without the marker, because a full store accepts only deletions."""
+        call = txn.transaction(self._context.raw, wanted)
+        return (await self._context.once(call, until)).succeeded
 
     async def _write_with_retries(
         self, wanted: Txn | Callable[[AsyncLease], Txn], until: float
@@ -206,8 +210,8 @@ class Writer:
             if result.succeeded:
                 self._count += 1
                 return Written(result.revision, result.responses)
-            if self._is_current(result):
-                written = self._earlier_write(result)
+            if self._is_current(marker := result.responses[0]):
+                written = self._earlier_write(marker)
                 if written is None and unknown_outcome is not None:
                     self._number += 1
                     try:
@@ -222,12 +226,12 @@ class Writer:
     async def _read_outcome(self, lease: AsyncLease, until: float) -> Written | None:
         """Return the result of the current write if it was applied. etcd applies the write that
         exceeds its quota, and then returns the same error as for the writes that it rejects."""
-        reading = txn.transaction(self._context.raw, Txn([], [Get(self._marker(lease))]))
+        # A full etcd 3.5.1 also rejects read-only transactions.
         try:
-            result = await self._context.send(reading, until)
-        except e.TRANSIENT as error:
+            marker = await self._context.send(kv.get(self._context.raw, self._marker(lease)), until)
+        except e.ClientError as error:
             raise e.OutcomeUnknown(NO_SPACE) from error
-        return self._earlier_write(result) if self._is_current(result) else None
+        return self._earlier_write(marker) if self._is_current(marker) else None
 
     def _marker(self, lease: AsyncLease) -> str:
         return f"{self._below}{lease.id:x}{self._suffix}"
@@ -243,7 +247,7 @@ class Writer:
             return call
         return call._replace(decode=partial(_decode_outcome, call.decode))
 
-    def _is_current(self, result: TransactionResult[bytes]) -> bool:
+    def _is_current(self, marker: KeyValue[bytes] | None) -> bool:
         """Return whether the result of a transaction that failed its conditions is final.
 
         The result is final if the caller's own conditions failed, or if an earlier attempt had
@@ -251,19 +255,17 @@ class Writer:
         writer's marker key was deleted or did not have the expected version, `_count`. This method
         also updates `_count` to the marker key's actual version.
         """
-        marker = result.responses[0]
         if marker is None and self._count:  # The marker was deleted with its lease.
             self._lease = None
             return False
         version = 0 if marker is None else marker.version
-        is_current = version == self._count or marker.raw_value == b"%d" % self._number
+        is_current = version == self._count or self._earlier_write(marker) is not None
         self._count = version
         return is_current
 
-    def _earlier_write(self, result: TransactionResult[bytes]) -> Written | None:
+    def _earlier_write(self, marker: KeyValue[bytes] | None) -> Written | None:
         """Return the current write's result if the marker key shows that an earlier attempt applied
         it, and None otherwise."""
-        marker = result.responses[0]
         if marker is None or marker.raw_value != b"%d" % self._number:
             return None
         return Written(marker.revision, [])
