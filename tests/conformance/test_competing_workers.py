@@ -83,6 +83,28 @@ def test_an_urgent_job_precedes_the_tickets(client: petcd.Client, urgency, befor
 
 
 @pytest.mark.usefixtures("always_follow")
+@pytest.mark.parametrize("urgent", [1, 2, 5, 12])
+@pytest.mark.parametrize("has_narrow_window", [False, True])
+def test_a_lost_race_for_an_urgent_job_skips_no_other(client, urgent, has_narrow_window) -> None:
+    ann, bob = followers(client, [5] * 30)
+    take(ann, bob, ann, bob)
+    for number in range(urgent):
+        bob.push("-1", priority=2 * (number % 2))
+    if has_narrow_window:
+        ann._backlog._window_end = "001"
+    claim, lost = ann._claim, []
+
+    def lose_once(candidate, *rest):
+        if "/jobs/000/" in candidate.key and not lost:
+            lost.append(client.delete(candidate.key))
+        return claim(candidate, *rest)
+
+    with patch.object(ann, "_claim", lose_once):
+        *first, last = take(*[ann] * urgent)
+    assert lost and first == [-1] * (urgent - 1) and last >= 0
+
+
+@pytest.mark.usefixtures("always_follow")
 def test_the_job_of_an_abandoned_ticket_is_delivered_soon(client: petcd.Client) -> None:
     ann, bob = followers(client, [5] * 30)
     take(ann, bob, ann, bob)
@@ -131,9 +153,11 @@ def test_a_stale_claim_hides_no_job_from_the_tickets(client: petcd.Client, is_ur
 def test_tickets_fit_a_low_transaction_limit(server: str) -> None:
     spying = patch.object(Tickets, "succeeded", autospec=True, side_effect=Tickets.succeeded)
     with contextlib.closing(start(server, "--max-txn-ops=8")) as peer, spying as spy:
-        race = Race(workers=4, jobs=100, batch=1, failing=0.1)
-        assert measure(f"127.0.0.1:{peer.server.port}", race)["skipped"] <= 7
-        assert spy.call_count > 20
+        for seed in range(3):
+            spy.reset_mock()
+            race = Race(workers=4, jobs=100, batch=1, failing=0.1, seed=seed)
+            assert measure(f"127.0.0.1:{peer.server.port}", race)["skipped"] <= 7
+            assert spy.call_count > 50
 
 
 @pytest.mark.usefixtures("always_follow")
@@ -196,6 +220,10 @@ def test_workers_of_the_last_release_share_the_backlog(endpoint: str, client) ->
                 while job := await queue.pull(0):
                     assert await job.done()
                     print(job.value)
+                    done.append(job)
+                    if len(done) >= 300:  # Leave jobs for the other release.
+                        return
+        done = []
         async def main():
             await asyncio.gather(*[work() for _ in range(4)])
         print(flush=True), input(), asyncio.run(main())

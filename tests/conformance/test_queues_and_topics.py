@@ -14,6 +14,7 @@ from watched_client import WatchedClient
 import petcd
 from petcd import JobCounts, errors
 from petcd.client.requests import kv
+from petcd.client.results import Page
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600
@@ -251,16 +252,18 @@ def test_a_purge_does_not_trail_a_worker(client: petcd.Client, endpoint: str) ->
 
     async def work_first(call, send):
         finished.extend(job.done() for job in islice(iter(lambda: worker.pull(0), None), 2))
-        return await send()
+        result = await send()
+        assert not isinstance(result, Page) or len(result) <= 512  # etcd loads their values.
+        return result
 
     async def main() -> int:
         async with watched(endpoint) as ann:
-            await asyncio.gather(*map(ann.queue("q").push, ["job"] * 200))
+            await asyncio.gather(*map(ann.queue("q").push, ["job"] * 600))
             ann.calls.hook = work_first
             return await ann.queue("q", ttl=LONG).purge()
 
     purged = asyncio.run(main())
-    assert purged >= 120 and purged + sum(finished) == 200
+    assert purged >= 360 and purged + sum(finished) == 600
 
 
 def test_a_write_that_is_applied_over_the_quota_succeeds(client, endpoint: str) -> None:
@@ -268,7 +271,8 @@ def test_a_write_that_is_applied_over_the_quota_succeeds(client, endpoint: str) 
 
     async def exceed(call, send):
         result = await send()
-        if call.reads or not call.what.startswith("transaction"):
+        # etcd 3.5.1 also rejects a transaction that only reads the writer's marker.
+        if not call.what.startswith("transaction") or b"q/writers/" not in call.request:
             return result
         raise errors.ResourceExhausted("etcdserver: mvcc: database space exceeded")
 

@@ -61,3 +61,19 @@ def test_competing_workers_keep_the_order_and_the_rate(endpoint: str, race: Race
     assert new["skipped"] <= 7 + race.workers * race.tasks
     assert new["skipped_urgent"] <= (7 if race.priorities == 500 else 0)
     assert new["rate"] >= 0.9 * old["rate"]
+
+
+@pytest.mark.parametrize(
+    ("race", "cost_max"),
+    [
+        (Race(5, 300, handler_s=10), 1.15),  # 0.5.0 does not count the expired jobs.
+        (Race(5, 300, handler_s=0.3), 1),
+        (Race(12, 300, urgent=0.4), 1),
+        (Race(30, 400, urgent=0.1), 1),
+    ],
+)
+def test_the_cost_of_long_and_urgent_jobs(endpoint: str, race: Race, cost_max: float) -> None:
+    new, old = measure(endpoint, race), measure_release(endpoint, race)
+    print(race, new, old, sep="\n")
+    assert all(new[name] <= cost_max * old[name] for name in ("requests", "bytes"))
+    assert new["rate"] >= 0.98 * old["rate"] and not new["skipped_urgent"]

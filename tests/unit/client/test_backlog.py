@@ -140,3 +140,26 @@ def test_a_lookahead_saves_the_requests_that_the_claims_of_others_would_cost() -
         store.cost.clear()
         assert search.first() == store.first_free()
         assert store.cost["requests"] == 1 or not start
+
+
+@pytest.mark.parametrize("running", range(12))
+def test_a_short_search_with_a_few_running_jobs_takes_one_request(running: int) -> None:
+    store = Store()
+    search, places = Search(store), store.push(running, claim=1) + store.push(50)
+    for number, place in enumerate(places[running : running + 10]):
+        store.cost.clear()
+        assert complete(search.front(3, inf)).free[0].key == KEYS.jobs + place
+        assert store.cost["requests"] == 1 or not number
+        store.keys[KEYS.claims + place] = 1
+        del store.keys[KEYS.jobs + places[number]], store.keys[KEYS.claims + places[number]]
+
+
+def test_the_jobs_for_a_plan_are_read_in_pages() -> None:
+    store = Store()
+    search, places = Search(store), store.push(1500)
+    front = complete(search.front(8, inf))
+    store.cost.clear()
+    assert [KEYS.place(x.key) for x in complete(search.following(front, 1024, inf))] == places[
+        :1024
+    ]
+    assert store.cost["requests"] == 2

@@ -8,7 +8,7 @@ Normally, a worker searches the queue and claims the first free job. There are t
   issued in delivery order. The plan misses jobs that become free later, and the jobs of unused
   tickets. A few workers search for those jobs, or all workers if the jobs are more urgent.
 * The worker has lost a claim, and has no ticket. It chooses at random among the first SEARCH_JOBS
-  free jobs that have the most urgent priority.
+  free jobs that have the most urgent priority. If conflicts are rare, it first tries the next job.
 
 `petcd.client.blocking.recipes.candidates` is generated from this file.
 """
@@ -30,6 +30,8 @@ from petcd.client.transactions import Comparison, Key, Operation
 
 SEARCH_JOBS, RUN_JOBS = 8, 24
 """The number of jobs that an ordinary search reads, and the length of the longest run."""
+UNCONTENDED_JOBS = 3
+"""The number of jobs that a search reads right after an acknowledgment, if conflicts are rare."""
 BACKLOG_JOBS = 16
 """With fewer free jobs, a plan would cost more requests than it saves."""
 LOSS_CLAIMS = 3
@@ -56,6 +58,8 @@ class Candidate(NamedTuple):
     version: int
     when: tuple[Comparison, ...] = ()
     ticket: Ticket | None = None
+    fallback: Candidate | None = None
+    """The job to claim without another search, if another worker gets this job."""
 
 
 class Lookahead(NamedTuple):
@@ -77,6 +81,7 @@ class Candidates:
         self._backlog = backlog
         self._tickets = tickets
         self._run: list[Candidate] = []
+        self._fallback: Candidate | None = None
         self._expected = ""
         """The key that the next search finds first if this worker is alone."""
         self._is_alone = self._is_prompt = self._draws_ahead = False
@@ -95,6 +100,10 @@ class Candidates:
 
         `conflicts` is the number of races that this pull has lost.
         """
+        fallback, self._fallback = self._fallback, None
+        if fallback and conflicts and bool(fallback.ticket) == self._tickets.is_following:
+            self._chosen_at = self._io.now()
+            return fallback
         if not conflicts:
             self._is_prompt = self._io.now() <= self._prompt_until
         chosen = self._run.pop(0) if self._run else None
@@ -105,12 +114,23 @@ class Candidates:
             front = await self._search(source, until)
             if not front.free:
                 return front.revision
-            # On a backlog, a second lost race leads to a plan, which keeps the order.
-            expects_plan = self.may_compete() and not self._tickets.joins_to_skip
-            is_random = conflicts > (1 if expects_plan else 0)
+            is_random = self._is_contended(conflicts)
             chosen = self._among(front.free) if is_random else self._first(front)
         self._chosen_at = self._io.now()
         return chosen
+
+    def needs_backoff(self, conflicts: int) -> bool:
+        """Return whether the next choice competes with the workers that lost the same race."""
+        ticket = self._tickets.held
+        # With many priorities, less urgent jobs would overtake the ticket's job during the pause.
+        if self._tickets.is_following and (ticket is None or _has_many_priorities(ticket)):
+            return False
+        return self._is_contended(conflicts) and not self._fallback
+
+    def _is_contended(self, conflicts: int) -> bool:
+        # On a backlog, a second lost race leads to a plan, which keeps the order.
+        expects_plan = self.may_compete() and not self._tickets.joins_to_skip
+        return conflicts > (1 if expects_plan else 0)
 
     def may_compete(self) -> bool:
         """Return whether the claim should read the ticket counter, and pass it to `saw_counter`.
@@ -137,6 +157,7 @@ class Candidates:
         tickets, ticket = self._tickets, candidate.ticket
         tickets.round_trip_s = self._io.now() - self._chosen_at
         self._run, self._is_alone = [], False
+        self._fallback = candidate.fallback
         if ticket and candidate.when:  # The job may still be free, after a more urgent one.
             tickets.held = _strict(ticket)
         elif ticket:
@@ -165,7 +186,9 @@ class Candidates:
             self._backlog.looked_ahead(responses)
 
     async def _search(self, source: _Source, until: float) -> Front:
-        self._front = await source._front(RUN_JOBS if self._is_alone else SEARCH_JOBS, until)
+        is_uncontended = self._wins > LOSS_CLAIMS and not self._tickets.is_following
+        limit = UNCONTENDED_JOBS if self._is_prompt and is_uncontended else SEARCH_JOBS
+        self._front = await source._front(RUN_JOBS if self._is_alone else limit, until)
         self._head = self._front.head
         return self._front
 
@@ -177,6 +200,9 @@ class Candidates:
             Candidate(x.key, x.version, (Key(start=self._keys.jobs, end=x.key).version == 0,))
             for x in (others if self._is_alone else ())
         ]
+        if others and self._wins > LOSS_CLAIMS:
+            second = Candidate(others[0].key, others[0].version)
+            return Candidate(first.key, first.version, fallback=second)
         return Candidate(first.key, first.version)
 
     def _among(self, free: list[KeyValue[bytes]]) -> Candidate:
@@ -223,7 +249,11 @@ class Candidates:
                     tickets.failed()
                     continue
             missed = self._missed(ticket, front.free, helps=helps)
-            return missed or self._of(ticket, has_searched=True)
+            own = self._of(ticket, has_searched=True)
+            urgent_end = min(ticket.claimed_before, priority_start(ticket.place))
+            if missed and tickets.held and front.listed_before >= urgent_end:
+                return missed._replace(fallback=_after_urgent(own, missed, front))
+            return missed or own
         return None
 
     def _missed(
@@ -249,6 +279,18 @@ class Candidates:
             urgent = Key(start=jobs + ticket.claimed_before, end=jobs + urgent_end)
             when = (urgent.create_revision <= ticket.plan.since,)
         return Candidate(jobs + ticket.place, ticket.plan.versions[ticket.number], when, ticket)
+
+
+def _after_urgent(own: Candidate, lost: Candidate, front: Front) -> Candidate:
+    """Return `own`, on the condition that the more urgent jobs of `front` have been claimed, which
+    changes their versions. `front` must list all of those jobs.
+
+    A job that became free after `front` was read is concurrent with the pull, so either order is
+    correct. A new search would keep all workers competing as long as urgent jobs arrive.
+    """
+    urgent = [pair for pair in front.free if pair.key < priority_start(own.key)]
+    claimed = [Key(x.key).version != x.version for x in urgent if x.key != lost.key]
+    return own._replace(when=(*own.when, *claimed))
 
 
 def _strict(ticket: Ticket) -> Ticket:

@@ -6,9 +6,8 @@
     TOPIC/groups/GROUP/...                the queue, with the key layout of the `queue` module
 
 When a consumer finds no unclaimed job, it copies the next messages into the queue and advances both
-keys in one transaction. So does a consumer that prepares a `plan`. A group without consumers
-therefore uses almost no space. Releases before 0.6.0 advance only `position`, so PASSED is valid
-only if the two positions are equal.
+keys in one transaction. A group without consumers therefore uses almost no space. Releases before
+0.6.0 advance only `position`, so PASSED is valid only if the two positions are equal.
 
 `petcd.client.blocking.recipes.group` is generated from this file.
 """
@@ -98,7 +97,8 @@ class Group(Queue[V]):
                 return front
 
     async def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]:
-        """First copy a few messages per consumer, because each consumer has to read the plan."""
+        """Return the jobs for a plan, after copying a few messages per consumer into the queue.
+        Each consumer has to read the plan, so a shorter plan would cost more than it saves."""
         now = self._context.io.now
         stop_at = now() + min((until - now()) / 4, WAIT_MAX_S / 2)
         wanted = min(COPIED_PER_CONSUMER * self._tickets.workers, COPIED_MAX)

@@ -365,7 +365,6 @@ class Queue(Stateful, Generic[V]):
             self._held.revoke_lost()
             await self._context.revoke_abandoned(until)
             await self._tally.check_if_due(until)
-            started = self._context.io.now()
             candidate = await self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
                 return candidate
@@ -378,7 +377,9 @@ class Queue(Stateful, Generic[V]):
             if job is None:
                 self._candidates.lost(candidate)
                 conflicts += not candidate.when
-                if conflicts > 1 and not self._tickets.is_following:
+                if self._candidates.needs_backoff(conflicts):
+                    # The unit is a search and a claim, without any wait for a plan.
+                    started = self._context.io.now() - 2 * self._tickets.round_trip_s
                     await self._context.back_off(conflicts // 2, started, until)
             else:
                 self._candidates.won(candidate)

@@ -30,7 +30,7 @@ from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import END, QueueKeys
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, txn
-from petcd.client.results import KeyValue
+from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
 PAGE_KEYS = 40
@@ -73,7 +73,14 @@ class _Page(NamedTuple):
     tallies: list[list[KeyValue[bytes]]]
     rest: str
     """The first key of the next page, or "" after the last page."""
-    revision: int
+
+
+def _split(page: Page[bytes]) -> _Page:
+    tallies = [list(pairs) for _, pairs in groupby(page, _prefix)]
+    if not page.more:
+        return _Page(tallies, "")
+    partial = tallies.pop()
+    return _Page(tallies, partial[0].key if tallies else page[-1].key + "\0")
 
 
 class Tally:
@@ -93,7 +100,8 @@ class Tally:
         call = kv.page(self._context.raw, Get(self._keys.lost, revision=revision))
         lost, start = totals(next(iter(await self._context.send(call)), None)), self._keys.tallies
         while start:
-            tallies, start, _ = await self._page(start, revision, None)
+            call = kv.page(self._context.raw, self._page(start, revision))
+            tallies, start = _split(await self._context.send(call))
             for pairs in tallies:
                 lost = lost.plus(await self._outcome(pairs, revision, inf, None) or Losses())
         return lost
@@ -115,18 +123,19 @@ class Tally:
         self._check_at = io.now() + self._pause_s
         stop_at = self._share(until)
         with suppress(e.PermissionDenied, e.ResourceExhausted, e.Compacted):
-            page = await self._page(start or self._keys.tallies, 0, until)
+            reads = [self._page(start), Get(prefix=self._keys.jobs, count_only=True)]
+            call = txn.transaction(self._context.raw, Txn([], reads))
+            read = await self._context.send(call, until)
+            page = _split(read.responses[0])
             # If older workers have drained the queue, its tallies still count jobs.
-            is_drained = page.tallies and not await self._count(
-                self._keys.jobs, page.revision, until
-            )
+            is_drained = not read.responses[1].count
             for pairs in page.tallies:
                 self._rest = _prefix(pairs[0])
-                lost = await self._outcome(pairs, page.revision, stop_at, until)
+                lost = await self._outcome(pairs, read.revision, stop_at, until)
                 if io.now() > stop_at:
                     return
                 if lost is not None or is_drained:
-                    await self._delete(pairs, lost or Losses(), page.revision, until)
+                    await self._delete(pairs, lost or Losses(), read.revision, until)
                     if page.rest:
                         self._check_at = -inf
             self._rest = page.rest
@@ -135,14 +144,9 @@ class Tally:
         now = self._context.io.now()
         return now + (until - now) * TIME_SHARE
 
-    async def _page(self, start: str, revision: int, until: float | None) -> _Page:
-        wanted = Get(start=start, end=self._keys.tallies + END, limit=PAGE_KEYS, revision=revision)
-        page = await self._context.send(kv.page(self._context.raw, wanted), until)
-        tallies = [list(pairs) for _, pairs in groupby(page, _prefix)]
-        if not page.more:
-            return _Page(tallies, "", page.revision)
-        partial = tallies.pop()
-        return _Page(tallies, partial[0].key if tallies else page[-1].key + "\0", page.revision)
+    def _page(self, start: str, revision: int = 0) -> Get:
+        prefix = self._keys.tallies
+        return Get(start=start or prefix, end=prefix + END, limit=PAGE_KEYS, revision=revision)
 
     async def _outcome(
         self, pairs: list[KeyValue[bytes]], revision: int, stop_at: float, until: float | None

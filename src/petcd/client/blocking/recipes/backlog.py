@@ -33,12 +33,16 @@ from petcd.client.transactions import Get, Txn
 
 PROBE_JOBS = 3
 """How many jobs and claims are read from a range that probably has no unclaimed job."""
+CUT_JOBS = 9
+"""Below this number of claimed jobs, reading them costs less than skipping them."""
 PAGE_JOBS = 32
 """A range with fewer claims is read instead of split."""
 PARTS = 6
 """The number of parts into which one request splits a range."""
 CUTS_MAX = 4
 """The number of places that a worker remembers. Each adds two reads to a search's request."""
+READ_JOBS_MAX = 512
+"""The most free jobs in one read. etcd 3.6 loads their values into memory despite `keys_only`."""
 SPARSE_JOBS = 64
 WINDOW_JOBS = 1000
 """The intended number of jobs in the window. It is narrowed when it has twice as many."""
@@ -85,6 +89,8 @@ class Front(NamedTuple):
     """The number of unclaimed jobs in the window."""
     has_skipped: bool = False
     """Whether the search relied on counts to skip jobs."""
+    listed_before: str = ""
+    """`free` omits no unclaimed job between its first job and this place."""
 
 
 class Backlog:
@@ -98,11 +104,13 @@ class Backlog:
         self._window_end = END
         self._revision = 0
         self._after_claims = ""
+        self._uncut_claims = 0
+        """The number of claims that the next search reads, because no cut skips them."""
 
     def front(self, limit: int, until: float) -> Front:
         """Find the first unclaimed jobs. `limit` is the number that the caller would like."""
         start, head, since, passed = "", "", 0, 0
-        has_skipped = False
+        has_skipped, limit = False, max(limit, self._uncut_claims + PROBE_JOBS)
         if self._after_claims > (last := max(self._cuts, default=END)):
             self._cuts.remove(last)
             self._remember(self._after_claims)
@@ -121,7 +129,7 @@ class Backlog:
                 if span.free:
                     self._found(span, passed)
                     available = sum(each.jobs - each.claims for each in (span, *spans))
-                    return Front(span.free, since, head, available, has_skipped)
+                    return Front(span.free, since, head, available, has_skipped, span.rest)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
                 if span.jobs_left and (span.end == end or not span.is_balanced):
@@ -136,7 +144,7 @@ class Backlog:
     def before(self, end: str, until: float) -> Front:
         """Find the first unclaimed jobs before the place `end`, where there probably are none."""
         cuts = sorted(cut for cut in self._cuts if cut < end)
-        spans = self._read(["", *cuts, end], PROBE_JOBS, PROBE_JOBS, until)
+        spans = self._read(["", *cuts, end], PROBE_JOBS, CUT_JOBS, until)
         head = next((span.head for span in spans if span.head), self._keys.jobs + end)
         has_skipped = False
         while spans and not (span := spans.pop(0)).free:
@@ -144,19 +152,20 @@ class Backlog:
                 spans[:0] = self._split(span, PROBE_JOBS, until)
             else:
                 has_skipped = has_skipped or span.jobs_left > 0
-        return Front(span.free, self._revision, head, has_skipped=has_skipped)
+        return Front(span.free, self._revision, head, 0, has_skipped, span.rest)
 
     def following(self, front: Front, limit: int, until: float) -> list[KeyValue[bytes]]:
         """Return up to `limit` unclaimed jobs from `front` on. If they are scattered among claimed
         jobs, read more keys, but at most SPARSE_JOBS for each unclaimed job of the window."""
-        start, size = self._keys.place(front.free[0].key), limit
-        size_max = min(SPARSE_JOBS * front.available, 4 * WINDOW_JOBS)
+        start, size = self._keys.place(front.free[0].key), min(limit, READ_JOBS_MAX)
+        keys_left = max(min(SPARSE_JOBS * front.available, 4 * WINDOW_JOBS), limit)
+        free: list[KeyValue[bytes]] = []
         while True:
             (span,) = self._read([start, END], 0, size, until)
-            is_enough = 2 * len(span.free) >= min(limit, front.available)
-            if is_enough or span.rest == END or size >= size_max:
-                return span.free[:limit]
-            size = min(8 * size, size_max)
+            free, keys_left = free + span.free, keys_left - size
+            if 2 * len(free) > min(limit, front.available) or span.rest == END or not keys_left:
+                return free[:limit]
+            start, size = span.rest, min(span.claims_left + READ_JOBS_MAX, keys_left)
 
     def lookahead(self) -> list[Get]:
         """Return the reads that prepare the next search. This may run during a search."""
@@ -213,8 +222,9 @@ class Backlog:
         first = self._keys.place(span.free[0].key)
         if span.start in self._cuts and span.start not in span.stale:
             self._cuts.remove(span.start)
-        if passed >= PROBE_JOBS:
+        if passed >= (PROBE_JOBS if self._cuts else CUT_JOBS):
             self._remember(first)
+        self._uncut_claims = 0 if self._cuts else min(max(passed, span.claims), CUT_JOBS)
         slides = span.end == self._window_end < job_keys.priority_end(first)
         if slides or span.jobs - span.claims > 2 * WINDOW_JOBS:
             width = job_keys.distance(first, span.end, self._revision)

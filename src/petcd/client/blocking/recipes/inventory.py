@@ -16,6 +16,7 @@ from typing import Any, Generic, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes import job_keys
+from petcd.client.blocking.recipes.backlog import READ_JOBS_MAX
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import QueueKeys
 from petcd.client.blocking.recipes.writer import Writer
@@ -29,7 +30,9 @@ V = TypeVar("V")
 
 PAGE_KEYS, PURGE_JOBS = 100, 30
 """The jobs per read and per deletion. By default, a transaction may have 128 operations."""
-PURGE_PAGE_KEYS = 3000
+PURGE_LISTED_JOBS = 3000
+"""A purge lists this many jobs, and deletes the last ones first. At the front, it would keep
+finding jobs that workers have just taken."""
 
 
 def _state(claim: KeyValue[bytes] | None) -> JobState:
@@ -76,18 +79,26 @@ class Inventory(Generic[V]):
         keys, purged = self._keys, 0
         began = self._context.revision(keys.jobs)
         for prefix in {keys.dead if state == "dead" else keys.jobs: None for state in states}:
-            for page in self._pages(prefix, Get(keys_only=True, limit=PURGE_PAGE_KEYS)):
-                # From the front, the purge would keep finding jobs that workers have just taken.
-                jobs = [pair for pair in page if pair.revision <= began][::-1]
+            for listed in self._listings(prefix):
+                jobs = [pair for pair in reversed(listed) if pair.revision <= began]
                 for start in range(0, len(jobs), PURGE_JOBS):
                     batch = jobs[start : start + PURGE_JOBS]
                     purged += self._delete(writer, self._select(batch, states))
         return purged
 
+    def _listings(self, prefix: str) -> Iterator[list[KeyValue[bytes]]]:
+        listed: list[KeyValue[bytes]] = []
+        for page in self._pages(prefix, Get(keys_only=True, limit=READ_JOBS_MAX)):
+            listed += page
+            if len(listed) >= PURGE_LISTED_JOBS:
+                yield listed
+                listed = []
+        yield listed
+
     def _select(
         self, jobs: list[KeyValue[bytes]], states: Collection[str]
     ) -> list[KeyValue[bytes]]:
-        """Return the jobs that still exist and are in `states`."""
+        """Return the jobs that are unchanged and in `states`."""
         keys = self._keys
         if jobs[0].key.startswith(keys.dead):
             return jobs
@@ -96,7 +107,7 @@ class Inventory(Generic[V]):
         return [
             job
             for job, stored, claim in zip(jobs, found[::2], found[1::2], strict=True)
-            if stored and _state(claim) in states
+            if stored and stored.revision == job.revision and _state(claim) in states
         ]
 
     def _delete(self, writer: Writer, jobs: list[KeyValue[bytes]]) -> int:

@@ -20,7 +20,7 @@ from typing import Any
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes import tally
-from petcd.client.blocking.recipes.backlog import Front, Span
+from petcd.client.blocking.recipes.backlog import READ_JOBS_MAX, Front, Span
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import END, QueueKeys
 from petcd.client.blocking.recipes.writer import Writer
@@ -32,7 +32,7 @@ BUSY_S, BUSY_SEARCHES = 1.0, 8
 """A worker that finds other jobs looks for hidden jobs only after both this time and this number
 of searches, or after VERIFIED_S."""
 VERIFIED_S = 60
-PAGE_CLAIMS, DELETED_CLAIMS = 1000, 12
+PAGE_CLAIMS, DELETED_CLAIMS = READ_JOBS_MAX, 12
 """The claims per read, and the most that one comparison deletes."""
 
 

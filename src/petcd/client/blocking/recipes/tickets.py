@@ -30,6 +30,8 @@ FAILURES_MIN, FAILURES_MAX = 3, 8
 TICKET_RATE_MIN, CREDIT_MAX = 0.2, 8
 """A worker expects the others to draw TICKET_RATE_MIN tickets per round trip, and leaves when they
 have fallen CREDIT_MAX tickets behind that rate."""
+AHEAD_RATE_SHARE = 0.2
+"""A ticket from an acknowledgment costs no request, so this share of TICKET_RATE_MIN suffices."""
 CLAIM_ROUND_TRIPS = 4
 """If a worker's last ticket is younger, the claims of earlier tickets may be in flight, so their
 jobs do not count as missed yet."""
@@ -70,7 +72,7 @@ class Tickets:
         """The largest surplus of claims in this plan. A stale claim offsets one missed job."""
         self._outdated = 0
         """The revision of a plan that this worker would replace."""
-        self._failures = self.joins_to_skip = 0
+        self._failures, self.joins_to_skip = 0.0, 0
 
     def join(self) -> None:
         """Follow the plan, because other workers compete for the backlog."""
@@ -91,9 +93,11 @@ class Tickets:
 
     def failed(self) -> None:
         """Record that another worker has the ticket's job."""
-        self.held, self._failures = None, min(self._failures + 1, FAILURES_MAX)
+        # Workers that have not joined yet take the first jobs of every new plan.
+        weight = 0.5 if self._number <= MISSED_MAX else 1
+        self.held, self._failures = None, min(self._failures + weight, FAILURES_MAX)
         if self._failures >= FAILURES_MIN:
-            self.joins_to_skip = 2**self._failures
+            self.joins_to_skip = int(2**self._failures)
             self.leave()
 
     def ahead(self) -> Draw | None:
@@ -104,7 +108,7 @@ class Tickets:
     def drew_ahead(self, draw: Draw, responses: Sequence[Any]) -> None:
         """Record the responses to a request from `ahead`."""
         if responses and draw.plan is self._plan:
-            self._accept(draw.ticket(responses))
+            self._accept(draw.ticket(responses), TICKET_RATE_MIN * AHEAD_RATE_SHARE)
 
     def draw(self, listing: Listing, front: Front, until: float) -> None:
         """Get a ticket, or leave the plan. `front` is the result of the last search."""
@@ -116,7 +120,8 @@ class Tickets:
                     break
                 ticket = self._plans.draw(self._request(plan), until)
                 is_newer = front.free and front.revision >= plan.revision
-                self._accept(ticket, self._keys.place(front.free[0].key) if is_newer else "")
+                first_free = self._keys.place(front.free[0].key) if is_newer else ""
+                self._accept(ticket, TICKET_RATE_MIN, first_free)
         except (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument):
             self.discard(until)  # The queue also works without a plan.
         if self.held is None:
@@ -149,12 +154,12 @@ class Tickets:
             plan, plan.places[number] + "\0" if 0 <= number < len(plan.places) else plan.places[0]
         )
 
-    def _accept(self, ticket: Ticket, first_free: str = "") -> None:
+    def _accept(self, ticket: Ticket, rate_min: float, first_free: str = "") -> None:
         plan, now = ticket.plan, self._io.now()
         if ticket.number > self._number >= 0:
             self.workers = ticket.number - self._number
             round_trips = (now - self._drawn_at) / max(self.round_trip_s, 1e-6)
-            credit = self._credit + self.workers - 1 - TICKET_RATE_MIN * round_trips
+            credit = self._credit + self.workers - 1 - rate_min * round_trips
             self._credit = min(credit, CREDIT_MAX)
         self._number, self._drawn_at = max(ticket.number, self._number), now
         lag = bisect_left(plan.places, first_free) - ticket.number
