@@ -90,7 +90,7 @@ def test_a_push_with_an_unknown_outcome_is_not_reported_as_rejected(
             answers = [errors.OutcomeUnknown("lost"), errors.PermissionDenied("not any more")]
 
             async def lose_then_refuse(call: Call, send: Send) -> object:
-                if call.what.startswith("transaction"):
+                if call.what.startswith("transaction") and not call.reads:
                     if len(answers) == 2:
                         await send()
                     raise answers.pop(0)

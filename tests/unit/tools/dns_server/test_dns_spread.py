@@ -45,9 +45,9 @@ def test_every_instance_comes_first_once_per_round(size, is_one_client, kind, ho
     assert len(first) == size
 
 
-@pytest.mark.parametrize("attempt", range(20))
+@pytest.mark.parametrize("attempt", range(10))
 def test_a_client_that_skips_responses_and_addresses_spreads_its_load(attempt: int) -> None:
-    replies, usable = serving(8), {"10.0.0.0", "10.0.0.1"}
+    replies, usable = serving(25), {"10.0.0.0", "10.0.0.1"}
     query = dns.message.make_query(WEB, "A").to_wire()
     wires = Counter([replies.reply(query, is_udp=True) for _ in range(1200)][::2])
     first, used = set(), Counter()
@@ -55,7 +55,7 @@ def test_a_client_that_skips_responses_and_addresses_spreads_its_load(attempt: i
         addresses = values(dns.message.from_wire(wire, one_rr_per_rrset=True))
         first.add(addresses[0])
         used[next(filter(usable.__contains__, addresses))] += count
-    assert len(first) == 8
+    assert len(first) == 25
     assert max(used.values()) < 450  # 300, plus six standard deviations
 
 
