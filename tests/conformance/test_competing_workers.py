@@ -248,3 +248,9 @@ def test_workers_of_the_last_release_share_the_backlog(endpoint: str, client) ->
             each.stdin.write(b"\n"), each.stdin.flush()
         done = [int(line) for each in programs for line in each.stdout]
     assert sorted(done) == list(range(400)) and not any(each.returncode for each in programs)
+
+
+def test_searches_and_claims_fit_a_low_transaction_limit() -> None:
+    with contextlib.closing(start("etcd", "--max-txn-ops=8", "--unsafe-no-fsync")) as peer:
+        race = Race(40, 100, batch=1, handler_s=0.3, failing=0.2, urgent=0.4, priorities=3)
+        assert not measure(f"127.0.0.1:{peer.server.port}", race)["skipped_urgent"]

@@ -39,6 +39,8 @@ LOSS_CLAIMS = 3
 SEARCH_TICKETS = 100
 """One in this many tickets causes a search, because stale claims can falsify the count of missed
 jobs."""
+CONDITIONS_MAX = 5
+"""With this many conditions, a claim still fits the `--max-txn-ops=8` that a push needs."""
 CONTENDERS = 2
 """About this many of the workers that see a missed job try to claim it, unless it is urgent."""
 
@@ -281,7 +283,7 @@ class Candidates:
         return Candidate(jobs + ticket.place, ticket.plan.versions[ticket.number], when, ticket)
 
 
-def _after_urgent(own: Candidate, lost: Candidate, front: Front) -> Candidate:
+def _after_urgent(own: Candidate, lost: Candidate, front: Front) -> Candidate | None:
     """Return `own`, on the condition that the more urgent jobs of `front` have been claimed, which
     changes their versions. `front` must list all of those jobs.
 
@@ -290,7 +292,8 @@ def _after_urgent(own: Candidate, lost: Candidate, front: Front) -> Candidate:
     """
     urgent = [pair for pair in front.free if pair.key < priority_start(own.key)]
     claimed = [Key(x.key).version != x.version for x in urgent if x.key != lost.key]
-    return own._replace(when=(*own.when, *claimed))
+    when = (*own.when, *claimed)
+    return own._replace(when=when) if len(when) <= CONDITIONS_MAX else None
 
 
 def _strict(ticket: Ticket) -> Ticket:

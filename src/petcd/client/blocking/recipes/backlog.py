@@ -24,6 +24,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
+from petcd.client import errors as e
 from petcd.client.blocking.recipes import job_keys
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import END, QueueKeys
@@ -213,7 +214,16 @@ class Backlog:
         ]
 
     def _send(self, reads: list[Get], until: float) -> list[Page[bytes]]:
-        result = self._context.send(txn.transaction(self._context.raw, Txn([], reads)), until)
+        call = txn.transaction(self._context.raw, Txn([], reads))
+        try:
+            result = self._context.send(call, until)
+        except e.InvalidArgument:  # The server allows fewer operations than by default.
+            if not (half := len(reads) // 4 * 2):  # The two reads of a span stay together.
+                raise
+            first, revision = self._send(reads[:half], until), self._revision
+            rest = self._send(reads[half:], until)
+            self._revision = revision  # See `Front.revision`.
+            return first + rest
         self._revision = result.revision
         return result.responses
 
