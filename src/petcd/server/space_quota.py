@@ -12,11 +12,13 @@ quorum can reach without this member. While its disk is short, the member asks t
 
 A missing response counts only while this member is connected to a quorum. Otherwise, this member
 may be the one that is partitioned, and its alarm would stop a healthy cluster when the partition
-ends. The peer's state is then unknown, which neither raises nor clears an alarm.
+ends. The peer's state is then unknown, which neither raises nor clears an alarm. A learner ignores
+missing responses: its exit costs no quorum, and it keeps its leader ID during a partition.
 
-etcd and petcd before 0.5.0 cannot report, and count as having room. No report affects how an entry
-is applied. A report that is too high lets the member exit on a full disk, as etcd does. A report
-that is too low raises an alarm, which clears after the next report.
+etcd and petcd before 0.5.0 cannot report, and count as having room once they have started, which
+publishes their client URLs. No report affects how an entry is applied. A report that is too high
+lets the member exit on a full disk, as etcd does. A report that is too low raises an alarm, which
+clears after the next report.
 
 etcd keeps an alarm until an operator disarms it, so that no member exceeds its quota. Here, the
 leader also clears the alarm of a member that does not respond, if a responding quorum has room.
@@ -111,7 +113,9 @@ class SpaceQuota:
             each.id
             for each in membership.members()
             if each.id != self._member.id
-            and level_of(membership.kind_of(each.id) or "") >= HISTORY_LEVEL
+            and (
+                not each.client_urls or level_of(membership.kind_of(each.id) or "") >= HISTORY_LEVEL
+            )
         ]
         self._peers = {each: self._peers.get(each, _Peer(is_unknown=True)) for each in reporting}
         for peer_id in reporting:
@@ -146,9 +150,11 @@ class SpaceQuota:
 
     def _update_quota(self) -> None:
         others = self._other_voters()
+        is_learner = self._member.id not in self._voter_ids()
+        remaining = [each for each in others if is_learner or not each.is_silent]
         self._runtime.quorum_quota = DiskQuota(
             planned_bytes=self._quorum_bytes(each.room_bytes for each in others),
-            last_bytes=self._quorum_bytes(each.room_bytes for each in others if not each.is_silent),
+            last_bytes=self._quorum_bytes(each.room_bytes for each in remaining),
         )
         self._runtime.measure_headroom()
 
