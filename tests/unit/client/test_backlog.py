@@ -163,3 +163,14 @@ def test_the_jobs_for_a_plan_are_read_in_pages() -> None:
         :1024
     ]
     assert store.cost["requests"] == 2
+
+
+def test_later_claims_do_not_enlarge_the_pages_for_a_plan() -> None:
+    store = Store()
+    for count, claim in [(50, None), (550, 1), (3400, None), (3000, 1)]:
+        store.push(count, claim=claim)
+    search = Search(store)
+    front = complete(search.front(8, inf))
+    store.cost.clear()
+    assert len(complete(search.following(front, 128, inf))) > 64
+    assert store.cost["keys"] <= 2 * (128 + 2 * 512)

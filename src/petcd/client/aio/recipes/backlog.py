@@ -166,7 +166,9 @@ class Backlog:
             free, keys_left = free + span.free, keys_left - size
             if 2 * len(free) > min(limit, front.available) or span.rest == END or not keys_left:
                 return free[:limit]
-            start, size = span.rest, min(span.claims_left + READ_JOBS_MAX, keys_left)
+            # Other workers wait for the result, so use one read if few free jobs remain.
+            is_sparse = span.jobs_left - span.claims_left <= READ_JOBS_MAX
+            start, size = span.rest, keys_left if is_sparse else min(READ_JOBS_MAX, keys_left)
 
     def lookahead(self) -> list[Get]:
         """Return the reads that prepare the next search. This may run during a search."""
