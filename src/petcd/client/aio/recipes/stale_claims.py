@@ -32,8 +32,8 @@ BUSY_S, BUSY_SEARCHES = 1.0, 8
 """A worker that finds other jobs looks for hidden jobs only after both this time and this number
 of searches, or after VERIFIED_S."""
 VERIFIED_S = 60
-PAGE_CLAIMS, DELETED_CLAIMS = READ_JOBS_MAX, 12
-"""The claims per read, and the most that one comparison deletes."""
+PAGE_CLAIMS, DELETED_CLAIMS = READ_JOBS_MAX, 8
+"""The claims per read, and the most that one comparison deletes, which fit `--max-txn-ops=8`."""
 
 
 class StaleClaims:

@@ -65,6 +65,8 @@ class Group(Queue[V]):
     _messages: MessageReader
     _start: Start
     _unused: Unused
+    _copied_max = BATCH_CALLS
+    """The most messages that one transaction copies."""
 
     def feed_from(self, topic: _Topic, after: int | None) -> Self:
         """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
@@ -121,7 +123,7 @@ class Group(Queue[V]):
         position, passed = old.position, old.passed
         if passed is None:
             passed = self._log.passed(position, self._reader, until)
-        page, passed, skipped = self._messages.read(position, passed, BATCH_CALLS, until)
+        page, passed, skipped = self._messages.read(position, passed, self._copied_max, until)
         if not page and not skipped and old.passed is not None:
             return False
         if skipped and not page:
@@ -139,11 +141,16 @@ class Group(Queue[V]):
         moving = self._advance(old, position, passed + len(jobs), skipped)
         counting = self._keys.counting(age, len(jobs))
         moving = Txn(moving.when, [*jobs, *counting, *moving.then, self.writer.headroom()])
-        # It does not matter whether this transaction was applied if its response is lost: the
-        # next call reads the group's position key again. It also replaces a missing lease.
-        with suppress(e.OutcomeUnknown, e.NotFound):
+        try:
             if self.writer.write(moving, until) is None:
                 return True  # The consumer that was faster reports the skipped messages.
+        except (e.OutcomeUnknown, e.NotFound):
+            pass  # The next call reads the group's position again, and replaces a missing lease.
+        except e.InvalidArgument:  # The server has lower limits than by default.
+            if len(jobs) <= 1:
+                raise
+            self._copied_max = len(jobs) // 2
+            return True
         report_skipped(self._reader, skipped)
         return True
 
