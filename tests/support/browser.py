@@ -25,8 +25,9 @@ CHROMIUM = SHELL or shutil.which("chromium")  # the shell has the same engine, a
 QUIET = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run"),
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
-    # With fewer processes, loading a page takes a fifth less CPU time.
-    *("--enable-features=NetworkServiceInProcess2", "--in-process-gpu"),
+    # Fewer processes need less CPU time. Do not add `--in-process-gpu`: its thread calls `setenv`,
+    # which crashes the browser if another thread is in `getenv`.
+    "--enable-features=NetworkServiceInProcess2",
     # Reuse one renderer process for all pages, and start none for the address bar.
     *("--process-per-site", "--disable-site-isolation-trials"),
     "--disable-features=SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup",
