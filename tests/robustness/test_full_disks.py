@@ -103,7 +103,7 @@ def test_a_disk_below_the_quota_is_reported_at_once_and_ends_in_an_alarm(disk, s
     with pytest.raises(ResourceExhausted):
         for n in range(9000):
             client.transaction(then=[petcd.Put(f"/{n}/{m}", bytes(4100)) for m in range(5)])
-    assert shutil.disk_usage(small).free < 2 * MIB
+    wait_until(lambda: shutil.disk_usage(small).free < 2 * MIB, timeout_s=30)  # the last commit
     client.delete(prefix="/1")
     client.compact(client.maintenance.status().revision, physical=True)
     wait_until(lambda: not client.maintenance.status().errors, member.log, timeout_s=90)

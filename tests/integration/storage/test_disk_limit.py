@@ -13,6 +13,7 @@ import pytest
 from petcd.storage.disk_limit import NO_LIMIT, find_limit
 from petcd.storage.files import ALLOCATION_TRIAL, OsFiles
 from petcd.storage.lmdb import file_space
+from petcd.storage.lmdb.backend import LmdbBackend
 
 MIB = 1 << 20
 
@@ -81,3 +82,30 @@ def test_a_write_that_a_trial_has_left_no_space_for_is_repeated(
             is_full.clear()
         writer.join()
     assert (tmp_path / "wal").read_bytes() == b"entry"
+
+
+def test_a_commit_in_progress_counts_against_the_disk_only_once(tmp_path, monkeypatch) -> None:
+    path, other_bytes = tmp_path / "db", 0
+    monkeypatch.setattr(
+        "shutil.disk_usage",
+        lambda _: (16 * MIB, used := path.stat().st_size + other_bytes, 16 * MIB - used),
+    )
+    with closing(LmdbBackend(str(path))) as backend:
+
+        def has_room() -> bool:
+            return backend.disk_quota(2048 * MIB).last_bytes > backend.size_in_use()
+
+        for numbers in (range(1200), range(1200, 1700)):
+            for number in numbers:
+                backend.put(b"key", b"%017d" % number, bytes(4100))
+            backend.write_commit(batch := backend.begin_commit())
+            assert has_room()
+            backend.end_commit(batch)
+        assert has_room()
+        other_bytes = 16 * MIB - path.stat().st_size
+        backend.put(b"key", b"9" * 17, b"")
+        backend.commit()
+        backend.put(b"key", b"8" * 17, b"")
+        backend.write_commit(batch := backend.begin_commit())
+        assert not has_room()  # Consecutive commits do not hide the files of other programs.
+        backend.end_commit(batch)

@@ -71,6 +71,7 @@ class FileSpace:
     """
 
     __slots__ = (
+        "_committed_disk",
         "_has_holes",
         "_quota_bytes",
         "_tried_live_bytes",
@@ -90,7 +91,7 @@ class FileSpace:
         self.live_bytes = self.manifest_bytes = self.file_bytes = self.map_bytes = 0
         self.overflow_bytes = self._unpackable_bytes = 0
         self._has_holes = True
-        self.disk = Disk()
+        self.disk = self._committed_disk = Disk()
         self.limit_bytes = NO_LIMIT
         self._quota_bytes = self._tried_live_bytes = 0
 
@@ -109,7 +110,7 @@ class FileSpace:
     def note_pages(self, *, live_bytes: int, manifest_bytes: int, overflow_bytes: int) -> None:
         """Record the pages in use, after `data_bytes` has been updated."""
         self.live_bytes, self.manifest_bytes = live_bytes, manifest_bytes
-        self.overflow_bytes = overflow_bytes
+        self.overflow_bytes, self._committed_disk = overflow_bytes, self.disk
         self._unpackable_bytes = min(self._unpackable_bytes, self._excess_bytes())
 
     def seek_limit(self, directory: str) -> None:
@@ -154,10 +155,16 @@ class FileSpace:
         density = min(1.0, max(_DENSITY_MIN, self.in_use_bytes() / packed_bytes))
         return int(density * (self.file_bytes - packed_bytes))
 
-    def disk_quota(self, quota_bytes: int) -> DiskQuota:
-        """Return the sizes at which the data fills the disk or the map, or UNLIMITED."""
+    def disk_quota(self, quota_bytes: int, is_committing: bool = False) -> DiskQuota:
+        """Return the sizes at which the data fills the disk or the map, or UNLIMITED.
+
+        A commit in progress takes free space while its rows still count as pending. To count those
+        rows only once, this method uses the last measurement from before the commit.
+        """
+        if not is_committing:
+            self._committed_disk = self.disk
         self._quota_bytes = quota_bytes
-        disk, near_bytes = self.disk, quota_bytes // _WARNING_PART
+        disk, near_bytes = self._committed_disk, quota_bytes // _WARNING_PART
         left_bytes = quota_bytes - (self.live_bytes - self.manifest_bytes)
         has_room = disk.free_bytes > quota_bytes + RESERVE_BYTES_MAX
         if quota_bytes < 0 or (left_bytes > near_bytes and has_room):
