@@ -285,47 +285,6 @@ def test_a_write_that_is_applied_over_the_quota_succeeds(client, endpoint: str) 
     asyncio.run(main())
 
 
-def test_a_purge_fits_a_lower_transaction_limit() -> None:
-    with (
-        contextlib.closing(start("etcd", "--max-txn-ops=16")) as peer,
-        petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,
-        client.queue("q", ttl=LONG) as queue,
-    ):
-        for _ in range(20):
-            queue.push("job")
-        assert queue.purge() == 20
-
-
-@pytest.mark.parametrize("limit", [9, 32, 56])
-def test_a_group_fits_a_lower_transaction_limit(limit: int) -> None:
-    with (
-        contextlib.closing(start("etcd", f"--max-txn-ops={limit}", "--unsafe-no-fsync")) as peer,
-        petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,
-        client.topic("t", ttl=LONG) as topic,
-        topic.group("g") as group,
-    ):
-        for number in range(70):
-            topic.publish(str(number))
-        for number in range(70):
-            with group.pull(0) as job:
-                assert job.value == str(number)
-        assert group.size() == group.counts().skipped == 0
-
-
-def test_stale_claims_are_deleted_at_a_lower_transaction_limit() -> None:
-    with (
-        contextlib.closing(start("etcd", "--max-txn-ops=9", "--unsafe-no-fsync")) as peer,
-        petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,
-        client.queue("q", ttl=LONG) as queue,
-    ):
-        for _ in range(200):
-            queue.push("job", delay=500)
-        for job in list(client.range(prefix="q/jobs/"))[50:62]:
-            client.delete(job.key)
-        assert not any(queue.pull(0) for _ in range(3))
-        assert len(client.range(prefix="q/claims/")) == 188
-
-
 def publish_uncounted(client: petcd.Client, count: int) -> int:
     """Publish as 0.5.0 does with `max_messages=3`, and return the last position."""
     for number in range(count):

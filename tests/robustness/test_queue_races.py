@@ -66,7 +66,7 @@ def test_competing_workers_keep_the_order_and_the_rate(endpoint: str, race: Race
 @pytest.mark.parametrize(
     ("race", "cost_max"),
     [
-        (Race(5, 300, handler_s=10), 1.15),  # 0.5.0 does not count the expired jobs.
+        (Race(5, 300, handler_s=10), 1.1),  # 0.5.0 does not count the expired jobs.
         (Race(5, 300, handler_s=0.3), 1),
         (Race(12, 300, urgent=0.4), 1),
         (Race(30, 400, urgent=0.1), 1),

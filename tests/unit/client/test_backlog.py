@@ -56,7 +56,8 @@ class Store:
 
 class Search(Backlog):
     def __init__(self, store: Store) -> None:
-        super().__init__(store, KEYS)
+        super().__init__(KEYS, None)
+        self._context = store
 
     async def _send(self, reads, until):
         await self._context.request()

@@ -20,17 +20,15 @@ therefore reads only a window at the front.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from itertools import pairwise
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.aio.recipes import job_keys
-from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import END, QueueKeys
-from petcd.client.requests import txn
-from petcd.client.results import KeyValue, Page
-from petcd.client.transactions import Get, Txn
+from petcd.client.results import KeyValue, Page, TransactionResult
+from petcd.client.transactions import Get
 
 PROBE_JOBS = 3
 """How many jobs and claims are read from a range that probably has no unclaimed job."""
@@ -47,6 +45,9 @@ READ_JOBS_MAX = 512
 SPARSE_JOBS = 64
 WINDOW_JOBS = 1000
 """The intended number of jobs in the window. It is narrowed when it has twice as many."""
+
+Read = Callable[[list[Get], float], Awaitable[TransactionResult[bytes]]]
+"""Sends reads in one transaction, with a deadline."""
 
 
 class Span:
@@ -97,8 +98,8 @@ class Front(NamedTuple):
 class Backlog:
     """One worker's searches of a queue. Only one search may run at a time."""
 
-    def __init__(self, context: RecipeContext[Any], keys: QueueKeys) -> None:
-        self._context = context
+    def __init__(self, keys: QueueKeys, read: Read) -> None:
+        self._read_atomically = read
         self._keys = keys
         self._cuts: list[str] = []
         """The remembered places, least recently used first."""
@@ -218,9 +219,8 @@ class Backlog:
         ]
 
     async def _send(self, reads: list[Get], until: float) -> list[Page[bytes]]:
-        call = txn.transaction(self._context.raw, Txn([], reads))
         try:
-            result = await self._context.send(call, until)
+            result = await self._read_atomically(reads, until)
         except e.InvalidArgument:  # The server allows fewer operations than by default.
             if not (half := len(reads) // 4 * 2):  # The two reads of a span stay together.
                 raise

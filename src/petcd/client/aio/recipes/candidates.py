@@ -40,7 +40,7 @@ SEARCH_TICKETS = 100
 """One in this many tickets causes a search, because stale claims can falsify the count of missed
 jobs."""
 CONDITIONS_MAX = 5
-"""With this many conditions, a claim still fits the `--max-txn-ops=8` that a push needs."""
+"""A claim that would need more conditions is replaced by a new search."""
 CONTENDERS = 2
 """About this many of the workers that see a missed job try to claim it, unless it is urgent."""
 
@@ -121,11 +121,15 @@ class Candidates:
         self._chosen_at = self._io.now()
         return chosen
 
+    def must_search(self) -> bool:
+        """Return whether the next choice begins with a search."""
+        return not (self._run or self._fallback or self._tickets.is_following)
+
     def needs_backoff(self, conflicts: int) -> bool:
         """Return whether the next choice competes with the workers that lost the same race."""
-        ticket = self._tickets.held
+        tickets = self._tickets
         # With many priorities, less urgent jobs would overtake the ticket's job during the pause.
-        if self._tickets.is_following and (ticket is None or _has_many_priorities(ticket)):
+        if tickets.is_following and (tickets.held is None or tickets.has_many_priorities):
             return False
         return self._is_contended(conflicts) and not self._fallback
 
@@ -238,7 +242,7 @@ class Candidates:
             tickets.uses += 1
             is_due = (ticket.number + 1) % SEARCH_TICKETS == 0
             helps = is_due or self._helps(ticket.missed if is_recent else 1)
-            if not _has_many_priorities(ticket):
+            if not tickets.has_many_priorities:
                 ticket = _strict(ticket)
             if is_recent and not is_due:
                 if not helps and self._head >= self._keys.jobs + priority_start(ticket.place):
@@ -299,10 +303,3 @@ def _after_urgent(own: Candidate, lost: Candidate, front: Front) -> Candidate | 
 def _strict(ticket: Ticket) -> Ticket:
     """Count every more urgent free job as missed, even if another worker has its ticket."""
     return ticket._replace(claimed_before=max(ticket.claimed_before, priority_start(ticket.place)))
-
-
-def _has_many_priorities(ticket: Ticket) -> bool:
-    """Return whether the priority changes twice within the SEARCH_JOBS jobs before the ticket.
-    Workers that waited for each other at each change would claim one job at a time."""
-    recent = ticket.plan.places[max(ticket.number - SEARCH_JOBS, 0) : ticket.number + 1]
-    return len(set(map(priority_start, recent))) > 2

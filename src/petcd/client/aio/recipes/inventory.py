@@ -1,4 +1,4 @@
-"""Counts, lists and deletes the jobs of a queue by state.
+"""Counts, lists, revives and deletes the jobs of a queue by state.
 
 A job is delayed if its claim has an empty value, running if its claim has another value, and
 otherwise waiting. A claim without a lease or without a job is ignored. The web console applies the
@@ -19,12 +19,12 @@ from petcd.client.aio.recipes import job_keys
 from petcd.client.aio.recipes.backlog import READ_JOBS_MAX
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import QueueKeys
-from petcd.client.aio.recipes.writer import Writer
+from petcd.client.aio.recipes.writer import TOO_MANY_OPERATIONS, Writer
 from petcd.client.codecs import to_text
 from petcd.client.job_reports import JobCounts, JobInfo, JobState
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue, Page
-from petcd.client.transactions import Delete, Get, Key, Txn
+from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
 V = TypeVar("V")
 
@@ -73,6 +73,27 @@ class Inventory(Generic[V]):
                     job_keys.priority(keys.place(pair.key)),
                     error and to_text(error.raw_value),
                 )
+
+    async def revive(self, writer: Writer, dead: Page[bytes]) -> int:
+        """Move the `dead` jobs that are unchanged back to the queue, and return their number."""
+        keys, revived = self._keys, 0
+        for pair in dead:
+            key = keys.jobs + job_keys.original(keys.place(pair.key))
+            unchanged = [Key(pair.key).revision == pair.revision]
+            resetting = Delete(keys.error(key))
+            back = Put(key, pair.raw_value, lease=pair.lease)
+            moving: list[Delete | Put] = [Delete(pair.key), back, *keys.counting(pair.lease, 1)]
+            until = self._context.deadline(None)
+            try:
+                written = await writer.write(Txn(unchanged, [resetting, *moving]), until)
+            except e.InvalidArgument as error:
+                if TOO_MANY_OPERATIONS not in str(error):
+                    raise
+                if written := await writer.write(Txn(unchanged, moving), until):
+                    is_old = Key(keys.error(key)).revision < written.revision
+                    await writer.write(Txn([is_old], [resetting]), until)
+            revived += written is not None
+        return revived
 
     async def purge(self, writer: Writer, states: Collection[str]) -> int:
         """Delete the jobs that are in `states`, and return their number."""

@@ -58,8 +58,12 @@ class Publisher:
         number = next(self._numbers)
 
         def publishing(age: int, lease: AsyncLease) -> Txn:
-            key = f"{self._prefix}{before.revision:016x}-{lease.id:x}-{number:08x}"
-            return Txn([], [Put(key, data, lease=age), self._counting])
+            start = f"{self._prefix}{before.revision:016x}-{lease.id:x}"
+            # The counter does not fit `--max-txn-ops=2`. The key then has no padded number at its
+            # end, so `message_reader` counts the message in the store's history instead.
+            if writer.has_low_limit:
+                return Txn([], [Put(f"{start}-{number:08x}-0", data, lease=age)])
+            return Txn([], [Put(f"{start}-{number:08x}", data, lease=age), self._counting])
 
         with self.writers.borrow() as writer:
             written = await writer.write_expiring(publishing, self._age_s, until)

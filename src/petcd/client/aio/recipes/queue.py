@@ -53,7 +53,7 @@ from petcd.client.aio.recipes.stale_claims import StaleClaims
 from petcd.client.aio.recipes.tally import Tally
 from petcd.client.aio.recipes.tickets import Tickets
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
-from petcd.client.aio.recipes.writer import Writer
+from petcd.client.aio.recipes.writer import TOO_MANY_OPERATIONS, Writer, Written
 from petcd.client.codecs import to_text
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.job_reports import JobCounts, JobInfo
@@ -106,7 +106,8 @@ class Queue(Stateful, Generic[V]):
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
         self.writer = Writer(context, name, ttl)
-        self._backlog = Backlog(context, keys)
+        self._tally = Tally(context, keys, max_age)
+        self._backlog = Backlog(keys, self._tally.read)
         self._tickets = Tickets(context, keys, self.writer)
         self._candidates = Candidates(context, keys, self._backlog, self._tickets)
         self._held = Claims(
@@ -119,7 +120,6 @@ class Queue(Stateful, Generic[V]):
             retry_delay=retry_delay,
         )
         self._inventory = Inventory(context, keys)
-        self._tally = Tally(context, keys, max_age)
         self._stale = StaleClaims(context, keys, self.writer)
         self._error: e.ClientError | None = None
         """Why the last search failed. A pull that times out does not raise this error."""
@@ -364,7 +364,7 @@ class Queue(Stateful, Generic[V]):
         while True:
             self._held.revoke_lost()
             await self._context.revoke_abandoned(until)
-            await self._tally.check_if_due(until)
+            await self._tally.check_if_due(until, with_next_read=self._candidates.must_search())
             candidate = await self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
                 return candidate
@@ -407,29 +407,13 @@ class Queue(Stateful, Generic[V]):
 
         The claim is recorded in `sent` before it is sent, so that the caller can undo it.
         """
-        key, claim = candidate.key, self._held.claim_of(candidate.key)
+        key = candidate.key
         is_new = candidate.version == 1 and key == job_keys.original(key)
         reads = [Get(key)] if is_new else [Get(key), Get(self._keys.error(key))]
         if may_compete := self._candidates.may_compete():
             reads.append(Get(self._keys.ticket))
-
-        def claiming(lease: AsyncLease) -> Txn:
-            name = self.writer.new_name(lease)
-            sent[:] = [(lease, key, name)]
-            self._held.delivered.setdefault(lease, set())
-            return Txn(
-                [Key(key).version == candidate.version, Key(claim).lease == 0, *candidate.when],
-                [Put(claim, name, lease=lease), Put(key, keep_lease=True), *reads],
-            )
-
-        try:
-            written = await self.writer.write(claiming, until)
-        except e.ClientError as error:
-            if not isinstance(error, e.OutcomeUnknown):
-                sent.clear()  # The claim was rejected, so there is nothing to undo.
-            raise
-        lease = sent[-1][0]
-        if written is None or lease.lost:  # The lease can expire during a process pause.
+        written = await self._write_claim(candidate, reads, sent, until)
+        if written is None or (lease := sent[-1][0]).lost:  # A paused process can lose its lease.
             return None
         responses = written.responses[2:-1]
         if not responses:
@@ -443,6 +427,32 @@ class Queue(Stateful, Generic[V]):
             return None
         text = next((to_text(each.raw_value) for each in errors if each), None)
         return Job(self, self._context.with_codec(pair), lease, written.revision, last_error=text)
+
+    async def _write_claim(
+        self, candidate: Candidate, reads: list[Get], sent: Sent, until: float
+    ) -> Written | None:
+        """Write the claim, together with `reads` if `--max-txn-ops` allows that."""
+        key, claim = candidate.key, self._held.claim_of(candidate.key)
+
+        def claiming(lease: AsyncLease) -> Txn:
+            name = self.writer.new_name(lease)
+            sent[:] = [(lease, key, name)]
+            self._held.delivered.setdefault(lease, set())
+            return Txn(
+                [Key(key).version == candidate.version, Key(claim).lease == 0, *candidate.when],
+                [Put(claim, name, lease=lease), Put(key, keep_lease=True), *reads],
+            )
+
+        try:
+            return await self.writer.write(claiming, until)
+        except e.ClientError as error:
+            if not isinstance(error, e.OutcomeUnknown):
+                sent.clear()  # The claim was rejected, so there is nothing to undo.
+                if TOO_MANY_OPERATIONS in str(error) and reads:
+                    return await self._write_claim(candidate, [], sent, until)
+                if TOO_MANY_OPERATIONS in str(error) and candidate.when:
+                    return None  # After a new search, the claim needs fewer conditions.
+            raise
 
     def _may_be_work(self, event: Event[Any]) -> bool:
         if event.key.startswith(self._jobs):
@@ -478,20 +488,7 @@ class Queue(Stateful, Generic[V]):
         Returns:
             The number of jobs that were moved.
         """
-        revived = 0
-        for pair in await self._page(Get(prefix=self._dead)):
-            key = self._jobs + job_keys.original(pair.key).removeprefix(self._dead)
-            back = Txn(
-                [Key(pair.key).revision == pair.revision],
-                [
-                    Delete(pair.key),
-                    Delete(self._keys.error(key)),
-                    Put(key, pair.raw_value, lease=pair.lease),
-                    *self._keys.counting(pair.lease, 1),
-                ],
-            )
-            revived += await self.writer.write(back, self._context.deadline(None)) is not None
-        return revived
+        return await self._inventory.revive(self.writer, await self._page(Get(prefix=self._dead)))
 
     # ----------------------------------------------------------------------------------------------
 

@@ -32,8 +32,10 @@ BUSY_S, BUSY_SEARCHES = 1.0, 8
 """A worker that finds other jobs looks for hidden jobs only after both this time and this number
 of searches, or after VERIFIED_S."""
 VERIFIED_S = 60
-PAGE_CLAIMS, DELETED_CLAIMS = READ_JOBS_MAX, 8
-"""The claims per read, and the most that one comparison deletes, which fit `--max-txn-ops=8`."""
+PAGE_CLAIMS, DELETED_CLAIMS = READ_JOBS_MAX, 10
+"""The claims per read, and the most that one comparison deletes."""
+TXN_CLAIMS = 5
+"""The claims per deletion. They fit the `--max-txn-ops=5` that a push needs."""
 
 
 class StaleClaims:
@@ -111,9 +113,11 @@ class StaleClaims:
         if not stale:
             lease = await self._writer.expiry_lease(VERIFIED_S, until)
             await self._send(Txn([], [Put(self._keys.verified, difference, lease=lease)]), until)
-        elif unused := [x for x in stale if not (x.lease and x.raw_value)][:DELETED_CLAIMS]:
-            unchanged = [Key(claim.key).revision == claim.revision for claim in unused]
-            await self._send(Txn(unchanged, [Delete(claim.key) for claim in unused]), until)
+        unused = [x for x in stale if not (x.lease and x.raw_value)][:DELETED_CLAIMS]
+        for start in range(0, len(unused), TXN_CLAIMS):
+            batch = unused[start : start + TXN_CLAIMS]
+            unchanged = [Key(claim.key).revision == claim.revision for claim in batch]
+            await self._send(Txn(unchanged, [Delete(claim.key) for claim in batch]), until)
 
     async def _send(self, wanted: Txn, until: float) -> list[Any]:
         call = txn.transaction(self._context.raw, wanted)

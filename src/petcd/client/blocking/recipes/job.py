@@ -26,7 +26,7 @@ from petcd.client.blocking.recipes import job_keys
 from petcd.client.blocking.recipes.candidates import Lookahead
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
-from petcd.client.blocking.recipes.writer import NO_SPACE, Writer
+from petcd.client.blocking.recipes.writer import NO_SPACE, TOO_MANY_OPERATIONS, Writer
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
@@ -455,7 +455,7 @@ class Claims:
         try:
             written = self.writer.write(Txn(wanted.when, [*wanted.then, *operations]), until)
         except (e.InvalidArgument, e.ResourceExhausted, e.PermissionDenied) as error:
-            self._lookahead_fits &= "too many operations" not in str(error)  # --max-txn-ops
+            self._lookahead_fits &= TOO_MANY_OPERATIONS not in str(error)
             raise _Rejected from error
         if written is not None:
             ahead.record(written.responses[len(wanted.then) : -1])

@@ -20,6 +20,7 @@ a claim for each waiting job would be downloaded by each pull of an older worker
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from itertools import groupby
 from math import inf
@@ -30,7 +31,7 @@ from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import END, QueueKeys
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, txn
-from petcd.client.results import KeyValue, Page
+from petcd.client.results import KeyValue, Page, TransactionResult
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
 PAGE_KEYS = 40
@@ -92,6 +93,7 @@ class Tally:
         self._pause_s = min(CHECK_S, max_age * CHECK_AGE_SHARE)
         self._check_at = -inf
         self._rest = ""
+        self._checks_with_read = False
         self._search = ("", 0, 0)
         """The timer and the bounds of the last binary search, so that a slow link can resume it."""
 
@@ -106,39 +108,58 @@ class Tally:
                 lost = lost.plus(self._outcome(pairs, revision, inf, None) or Losses())
         return lost
 
-    def check_if_due(self, until: float) -> None:
-        """Call `check`, unless this object has done so recently."""
+    def check_if_due(self, until: float, *, with_next_read: bool = False) -> None:
+        """Call `check`, unless this object has done so recently. If the caller is about to `read`,
+        the check can share that request."""
         if self._context.io.now() >= self._check_at:
-            self.check(self._rest, until)
+            self._checks_with_read = with_next_read
+            if not with_next_read:
+                self.check(self._rest, until)
 
-    def check(self, start: str, until: float) -> None:
+    def read(self, reads: list[Get], until: float) -> TransactionResult[bytes]:
+        """Send `reads` in one transaction, together with a check that waits for it."""
+        if self._checks_with_read:
+            self._checks_with_read = False
+            try:
+                if read := self.check(self._rest, until, reads):
+                    return read
+            except e.InvalidArgument:  # The server allows fewer operations than by default.
+                self.check(self._rest, until)
+        return self._send(reads, until)
+
+    def check(
+        self, start: str, until: float, reads: Sequence[Get] = ()
+    ) -> TransactionResult[bytes] | None:
         """Log the losses in the page of tallies at `start`, and delete those that have no jobs.
 
         Each short-lived producer leaves a tally, so no fixed rate of deletions suffices. The next
         page is due immediately if this page had a tally to delete.
 
-        Raises a transient ClientError. A later call repeats whatever this call did not finish.
+        Return the result of the additional `reads`, or None if they were rejected. Raises a
+        transient ClientError. A later call repeats whatever this call did not finish.
         """
-        io = self._context.io
-        self._check_at = io.now() + self._pause_s
-        stop_at = self._share(until)
+        self._check_at = self._context.io.now() + self._pause_s
+        stop_at, read = self._share(until), None
         with suppress(e.PermissionDenied, e.ResourceExhausted, e.Compacted):
-            reads = [self._page(start), Get(prefix=self._keys.jobs, count_only=True)]
-            call = txn.transaction(self._context.raw, Txn([], reads))
-            read = self._context.send(call, until)
-            page = _split(read.responses[0])
+            jobs = Get(prefix=self._keys.jobs, count_only=True)
+            read = self._send([*reads, self._page(start), jobs], until)
             # If older workers have drained the queue, its tallies still count jobs.
-            is_drained = not read.responses[1].count
+            is_drained = not read.responses.pop().count
+            page = _split(read.responses.pop())
             for pairs in page.tallies:
                 self._rest = _prefix(pairs[0])
                 lost = self._outcome(pairs, read.revision, stop_at, until)
-                if io.now() > stop_at:
-                    return
+                if self._context.io.now() > stop_at:
+                    return read
                 if lost is not None or is_drained:
                     self._delete(pairs, lost or Losses(), read.revision, until)
                     if page.rest:
                         self._check_at = -inf
             self._rest = page.rest
+        return read
+
+    def _send(self, reads: list[Get], until: float) -> TransactionResult[bytes]:
+        return self._context.send(txn.transaction(self._context.raw, Txn([], reads)), until)
 
     def _share(self, until: float) -> float:
         now = self._context.io.now()

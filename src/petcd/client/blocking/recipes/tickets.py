@@ -17,7 +17,7 @@ from typing import Any
 from petcd.client import errors as e
 from petcd.client.blocking.recipes.backlog import Front
 from petcd.client.blocking.recipes.context import RecipeContext
-from petcd.client.blocking.recipes.job_keys import QueueKeys
+from petcd.client.blocking.recipes.job_keys import QueueKeys, priority_start
 from petcd.client.blocking.recipes.plan import Draw, Jobs, Plan, Plans, Ticket
 from petcd.client.blocking.recipes.writer import Writer
 
@@ -35,6 +35,8 @@ AHEAD_RATE_SHARE = 0.2
 CLAIM_ROUND_TRIPS = 4
 """If a worker's last ticket is younger, the claims of earlier tickets may be in flight, so their
 jobs do not count as missed yet."""
+PRIORITIES_MIN, PRIORITY_JOBS = 4, 16
+"""A plan with more priorities, and on average fewer jobs per priority, has many priorities."""
 DRAWS_MAX = 4
 """How many plans one attempt tries, if other workers exhaust each of them first."""
 PLAN_ROUND_TRIPS = 16
@@ -59,6 +61,9 @@ class Tickets:
         self.uses = 0
         """How often the worker has considered the ticket that it holds."""
         self.is_following = False
+        self.has_many_priorities = False
+        """Whether workers that waited for each other at each change of priority would claim only a
+        few jobs at a time. All workers of a plan agree, or some would overtake those that wait."""
         self.workers = 1
         """The number of tickets that all workers drew between the last two of this worker."""
         self.round_trip_s = 0.0
@@ -145,6 +150,10 @@ class Tickets:
         # If the plan is still unfinished after the next lost claim, this worker replaces it.
         self._plan, self._outdated = (plan, 0) if plan.places else (None, plan.revision)
         self._number, self._stale_claims = -1, 0
+        priorities = len(set(map(priority_start, plan.places)))
+        self.has_many_priorities = priorities > max(
+            PRIORITIES_MIN, len(plan.places) / PRIORITY_JOBS
+        )
         return self._plan
 
     def _request(self, plan: Plan) -> Draw:

@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
@@ -33,7 +34,7 @@ from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.requests import kv, leases, txn
 from petcd.client.results import KeyValue, TransactionResult
-from petcd.client.transactions import Get, Key, Put, Txn
+from petcd.client.transactions import Get, Key, Operation, Put, Txn
 from petcd.wire.codec import BOOL, Message, field
 from petcd.wire.header import ResponseHeader
 
@@ -45,6 +46,8 @@ Keys that must be deleted after a maximum age are attached to a shared lease. Wi
 get a new lease. A key can therefore outlive its maximum age by up to this fraction.
 """
 NO_SPACE = "database space exceeded"
+TOO_MANY_OPERATIONS = "too many operations"
+"""Part of the error for a transaction that exceeds `--max-txn-ops`."""
 POOL_WRITERS = 256
 """The most transactions that a `WriterPool` has in flight. Each needs a marker key."""
 
@@ -94,6 +97,10 @@ class Writer:
         self._count = 0
         """The expected version of the marker key, which every transaction checks and rewrites."""
         self._number = 0
+        self.has_low_limit = False
+        """Whether the server has rejected a write for its number of operations."""
+        keys = [f"{self._below}{name}" for name in ("claim", "marker")]
+        self._headroom = Txn([Key(keys[0]).version < 0], [Put(key, bytes(64)) for key in keys])
 
     def _session(self, until: float) -> Lease:
         """Return the session lease. Grant a new lease if it was lost, or inherited in a fork."""
@@ -201,10 +208,12 @@ class Writer:
             except e.ClientError as error:
                 if NO_SPACE in str(error) and (written := self._read_outcome(lease, until)):
                     return written
-                if unknown_outcome is None:
-                    raise
-                # This attempt was rejected, but an earlier attempt may have been applied.
-                raise unknown_outcome from error
+                if unknown_outcome is not None:
+                    # This attempt was rejected, but an earlier attempt may have been applied.
+                    raise unknown_outcome from error
+                if TOO_MANY_OPERATIONS in str(error) and once.then and self._adapt(until):
+                    continue
+                raise
             if result.succeeded:
                 self._count += 1
                 return Written(result.revision, result.responses)
@@ -220,6 +229,16 @@ class Writer:
                     except e.ClientError as error:
                         raise unknown_outcome from error
                 return written
+
+    def _adapt(self, until: float) -> bool:
+        """Prepare for a low `--max-txn-ops`. Return whether a retry can be smaller."""
+        if self.has_low_limit and self._count:
+            return False
+        self.has_low_limit = True
+        if not self._count:  # `_nested` needs an existing marker.
+            self._write_with_retries(Txn(), until)
+            self._number += 1
+        return True
 
     def _read_outcome(self, lease: Lease, until: float) -> Written | None:
         """Return the result of the current write if it was applied. etcd applies the write that
@@ -237,13 +256,24 @@ class Writer:
     def _call(self, wanted: Txn, lease: Lease) -> Any:
         key = self._marker(lease)
         marker = Put(key, b"%d" % self._number, lease=lease)
-        once = Txn(
-            [Key(key).version == self._count, *wanted.when], [*wanted.then, marker], [Get(key)]
-        )
+        then: list[Operation] = [*wanted.then, marker]
+        if self.has_low_limit and self._count and any(x is self._headroom for x in then):
+            then = self._nested([x for x in wanted.then if x is not self._headroom], marker)
+        once = Txn([Key(key).version == self._count, *wanted.when], then, [Get(key)])
         call = txn.transaction(self._context.raw, once)
         if any(isinstance(each, Get) for each in wanted.then):
             return call
         return call._replace(decode=partial(_decode_outcome, call.decode))
+
+    def _nested(self, puts: list[Operation], marker: Put) -> list[Operation]:
+        """Arrange `puts`, the headroom and the marker for a low `--max-txn-ops`, which limits the
+        sum of the top-level operations and the longest nested branch.
+
+        The first put stays at the top level, because a full store rejects only such puts. A tenant
+        limit counts the larger branch of the headroom, so the other branch must add no key.
+        """
+        pairs = [Txn([], puts[start : start + 2]) for start in range(1, len(puts), 2)]
+        return [puts[0], *pairs, replace(self._headroom, otherwise=[marker])]
 
     def _is_current(self, marker: KeyValue[bytes] | None) -> bool:
         """Return whether the result of a transaction that failed its conditions is final.
@@ -303,8 +333,7 @@ class Writer:
     def headroom(self) -> Txn:
         """Return an operation that writes nothing, but needs the space of a worker's claim and
         marker. A tenant limit admits a transaction only if all of its branches fit."""
-        keys = [f"{self._below}{name}" for name in ("claim", "marker")]
-        return Txn([Key(keys[0]).version < 0], [Put(key, bytes(64)) for key in keys])
+        return self._headroom
 
     def write_expiring(
         self, build: Callable[[int, Lease], Txn], age_s: float, until: float
