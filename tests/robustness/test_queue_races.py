@@ -44,7 +44,7 @@ def generate(seed: int) -> Race:
     )
 
 
-def measure_release(endpoint: str, race: Race) -> dict[str, float]:
+def measure_release(endpoint: str, race: Race) -> dict:
     command = [sys.executable, queue_races.__file__, endpoint, json.dumps(asdict(race))]
     source = extract_release("src", version="0.5.0") / "src"
     return json.loads(
@@ -57,7 +57,7 @@ def measure_release(endpoint: str, race: Race) -> dict[str, float]:
 )
 def test_competing_workers_keep_the_order_and_the_rate(endpoint: str, race: Race) -> None:
     new, old = measure(endpoint, race), measure_release(endpoint, race)
-    print(race, new, old, sep="\n")
+    print(race, *[each | {"starts_s": ...} for each in (new, old)], sep="\n")
     assert new["skipped"] <= 7 + race.workers * race.tasks
     assert new["skipped_urgent"] <= (7 if race.priorities == 500 else 0)
     assert new["rate"] >= 0.9 * old["rate"]
@@ -74,6 +74,17 @@ def test_competing_workers_keep_the_order_and_the_rate(endpoint: str, race: Race
 )
 def test_the_cost_of_long_and_urgent_jobs(endpoint: str, race: Race, cost_max: float) -> None:
     new, old = measure(endpoint, race), measure_release(endpoint, race)
-    print(race, new, old, sep="\n")
+    print(race, *[each | {"starts_s": ...} for each in (new, old)], sep="\n")
     assert all(new[name] <= cost_max * old[name] for name in ("requests", "bytes"))
     assert new["rate"] >= 0.98 * old["rate"] and not new["skipped_urgent"]
+
+
+@pytest.mark.parametrize("priorities", [1, 6, 60])
+def test_concurrent_claims_make_no_job_wait_longer(endpoint: str, priorities: int) -> None:
+    """A job may start many positions late, but only the first jobs start later in time, while the
+    workers agree on a plan."""
+    race = Race(30, 400, round_trip_s=0.001, commit_s=0.02, priorities=priorities, seed=1)
+    new, old = measure(endpoint, race), measure_release(endpoint, race)
+    delays_s = [ours - its for ours, its in zip(new["starts_s"], old["starts_s"], strict=True)]
+    assert max(delays_s) < 8 * race.commit_s and max(delays_s[2 * race.workers :]) < 0
+    assert new["skipped_urgent"] <= old["skipped_urgent"]

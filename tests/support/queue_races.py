@@ -135,6 +135,7 @@ class Run:
             count = len(self.deliveries)
             self.figures = {name: total / count for name, total in self.cost.items()}
             self.figures["rate"] = count / (self.deliveries[-1][3] - began)
+            self.figures["starts_s"] = [end - began for *_, end in sorted(self.deliveries)]
             self.figures["longest_pull_s"] = max(end - start for *_, start, end in self.deliveries)
 
     def disorder(self) -> dict[str, int]:
@@ -159,8 +160,8 @@ def now(*_) -> float:
     return asyncio.get_running_loop().time()
 
 
-def measure(endpoint: str, race: Race) -> dict[str, float]:
-    """Return the requests and bytes per delivery, the rate and the disorder."""
+def measure(endpoint: str, race: Race) -> dict:
+    """Return the requests and bytes per delivery, the rate, each job's start and the disorder."""
     with petcd.Client(endpoint, timeout=60) as real:
         run = Run(real, race)
         with (
