@@ -79,28 +79,33 @@ def test_a_subscriber_learns_of_missed_messages_without_the_counter() -> None:
         assert (message.value, message.skipped) == ("7", 6)
 
 
-@pytest.mark.parametrize("lost", range(3))
-def test_a_lost_response_duplicates_no_job(lost: int) -> None:
-    applied = []
+@pytest.mark.parametrize("is_late", [False, True])
+@pytest.mark.parametrize("lost", range(4))
+def test_a_lost_response_duplicates_no_job(lost: int, is_late: bool) -> None:
+    """With `is_late`, the request reaches the server only after its retry."""
+    writes = []
 
     async def lose(call, send):
-        result = await send()
-        if not call.reads and call.what.startswith("transaction") and result.succeeded:
-            applied.append(call)
-            if len(applied) == lost + 1:
-                raise errors.OutcomeUnknown("lost")
-        return result
+        if call.reads or not call.what.startswith("transaction"):
+            return await send()
+        writes.append(send)
+        if len(writes) == lost + 1 + 2 * is_late:
+            with contextlib.suppress(errors.InvalidArgument):
+                await writes[lost]()
+        if len(writes) == lost + 1:
+            raise errors.OutcomeUnknown("lost")
+        return await send()
 
     async def push(endpoint: str) -> None:
         async with WatchedClient(SimpleNamespace(endpoint=endpoint)) as ann:
             ann.calls.hook, queue = lose, ann.queue("q", ttl=LONG)
-            for value in "abc":
+            for value in "abcd":
                 await queue.push(value, timeout=60)
 
     with limited(5) as client:
         asyncio.run(push(client.endpoints[0]))
-        assert len(applied) > lost
-        assert [job.value for job in client.queue("q").jobs()] == ["a", "b", "c"]
+        assert len(writes) > lost + 2
+        assert [job.value for job in client.queue("q").jobs()] == list("abcd")
 
 
 @pytest.mark.parametrize("limit", [5, 128])
@@ -108,10 +113,11 @@ def test_a_push_leaves_room_for_a_worker_at_a_tenant_limit(limit: int) -> None:
     quotas = ",".join(f"q{keys}={keys}" for keys in range(4, 9))
     with limited(limit, f"--prefix-keys-limits={quotas}", server="petcd") as client:
         for keys in range(4, 9):
-            producer, worker = (client.queue(f"q{keys}", ttl=LONG) for _ in range(2))
-            with pytest.raises(errors.ResourceExhausted):
-                for _ in range(keys):
-                    producer.push("job")
+            producer, other, worker = (client.queue(f"q{keys}", ttl=LONG) for _ in range(3))
+            for each in (producer, other):
+                with pytest.raises(errors.ResourceExhausted):
+                    for _ in range(keys):
+                        each.push("job")
             # The producer needs a marker and two tally keys, and the worker a marker and a claim.
             assert producer.size() == max(keys - 5, 0)
             while producer.size():

@@ -117,7 +117,7 @@ class Tally:
                 await self.check(self._rest, until)
 
     async def read(self, reads: list[Get], until: float) -> TransactionResult[bytes]:
-        """Send `reads` in one transaction, together with a check that waits for it."""
+        """Send `reads` in one transaction, together with a check that `check_if_due` deferred."""
         if self._checks_with_read:
             self._checks_with_read = False
             try:

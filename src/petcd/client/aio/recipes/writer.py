@@ -208,18 +208,20 @@ class Writer:
                 await self._context.pause(backoff, until)
                 continue
             except e.ClientError as error:
+                if TOO_MANY_OPERATIONS in str(error) and not self.has_low_limit:
+                    self.has_low_limit = True
+                    continue  # Some writes have a smaller form, which checks the same marker.
                 if NO_SPACE in str(error) and (written := await self._read_outcome(lease, until)):
                     return written
-                if unknown_outcome is not None:
-                    # This attempt was rejected, but an earlier attempt may have been applied.
-                    raise unknown_outcome from error
-                if TOO_MANY_OPERATIONS in str(error) and once.then and await self._adapt(until):
-                    continue
-                raise
+                if unknown_outcome is None:
+                    raise
+                # This attempt was rejected, but an earlier attempt may have been applied.
+                raise unknown_outcome from error
             if result.succeeded:
                 self._count += 1
-                return Written(result.revision, result.responses)
-            if self._is_current(marker := result.responses[0]):
+                if self._count > 1 or not self._must_nest(once):  # See `_nested`.
+                    return Written(result.revision, result.responses)
+            elif self._is_current(marker := result.responses[0]):
                 written = self._earlier_write(marker)
                 if written is None and unknown_outcome is not None:
                     self._number += 1
@@ -231,16 +233,6 @@ class Writer:
                     except e.ClientError as error:
                         raise unknown_outcome from error
                 return written
-
-    async def _adapt(self, until: float) -> bool:
-        """Prepare for a low `--max-txn-ops`. Return whether a retry can be smaller."""
-        if self.has_low_limit and self._count:
-            return False
-        self.has_low_limit = True
-        if not self._count:  # `_nested` needs an existing marker.
-            await self._write_with_retries(Txn(), until)
-            self._number += 1
-        return True
 
     async def _read_outcome(self, lease: AsyncLease, until: float) -> Written | None:
         """Return the result of the current write if it was applied. etcd applies the write that
@@ -258,24 +250,29 @@ class Writer:
     def _call(self, wanted: Txn, lease: AsyncLease) -> Any:
         key = self._marker(lease)
         marker = Put(key, b"%d" % self._number, lease=lease)
-        then: list[Operation] = [*wanted.then, marker]
-        if self.has_low_limit and self._count and any(x is self._headroom for x in then):
-            then = self._nested([x for x in wanted.then if x is not self._headroom], marker)
+        then = self._nested(wanted, marker) if self._must_nest(wanted) else [*wanted.then, marker]
         once = Txn([Key(key).version == self._count, *wanted.when], then, [Get(key)])
         call = txn.transaction(self._context.raw, once)
         if any(isinstance(each, Get) for each in wanted.then):
             return call
         return call._replace(decode=partial(_decode_outcome, call.decode))
 
-    def _nested(self, puts: list[Operation], marker: Put) -> list[Operation]:
-        """Arrange `puts`, the headroom and the marker for a low `--max-txn-ops`, which limits the
+    def _must_nest(self, wanted: Txn) -> bool:
+        return self.has_low_limit and any(each is self._headroom for each in wanted.then)
+
+    def _nested(self, wanted: Txn, marker: Put) -> list[Operation]:
+        """Arrange the puts, the headroom and the marker for a low `--max-txn-ops`, which limits the
         sum of the top-level operations and the longest nested branch.
 
-        The first put stays at the top level, because a full store rejects only such puts. A tenant
-        limit counts the larger branch of the headroom, so the other branch must add no key.
+        The first put stays at the top level, because a full etcd rejects only such puts. A tenant
+        limit counts only the larger branch of the headroom, so the other branch must add no key. A
+        session's first attempt therefore only creates the marker, with a number that no write has.
         """
-        pairs = [Txn([], puts[start : start + 2]) for start in range(1, len(puts), 2)]
-        return [puts[0], *pairs, replace(self._headroom, otherwise=[marker])]
+        if not self._count:
+            return [self._headroom, replace(marker, value=b"0")]
+        first, *rest = [each for each in wanted.then if each is not self._headroom]
+        pairs = [Txn([], rest[start : start + 2]) for start in range(0, len(rest), 2)]
+        return [first, *pairs, replace(self._headroom, otherwise=[marker])]
 
     def _is_current(self, marker: KeyValue[bytes] | None) -> bool:
         """Return whether the result of a transaction that failed its conditions is final.
