@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import pytest
 from etcdctl_runs import FOLLOW, Run, Seen, StartServer, Step, assert_same
+from peers import start
 
 import petcd
 from testkit.ports import free_ports
@@ -106,3 +107,22 @@ def test_etcd_and_petcd_leasing_proxies_transfer_key_ownership(start_server: Sta
 
 def test_a_script_gets_the_same_results_through_both_proxies(start_server: StartServer) -> None:
     assert_same(outputs_of("etcd", start_server), outputs_of("petcd", start_server))
+
+
+@pytest.mark.parametrize("kind", ["petcd", "etcd"])
+def test_the_python_client_classifies_errors_behind_a_proxy(kind: str) -> None:
+    with (
+        contextlib.closing(start("etcd", "--max-txn-ops=6")) as peer,
+        proxy_of(kind, peer.server.port) as port,
+        petcd.Client(f"127.0.0.1:{port}", timeout=WAIT_S) as client,
+        client.queue("q", ttl=600, attempts=1) as queue,
+    ):
+        with pytest.raises(petcd.errors.NotFound):
+            client.put("a", "1", lease=7)
+        with pytest.raises(petcd.errors.OutOfRange):
+            client.get("a", revision=1000)
+        queue.push("expired")
+        client.leases.revoke(client.range(prefix="q/jobs/")[0].lease)
+        queue.push("failing")  # The queue has to replace its lease.
+        assert queue.pull(0).again(error="does not fit the limit") and queue.pull(0) is None
+        assert [pair.value for pair in queue.dead()] == ["failing"]

@@ -307,6 +307,37 @@ def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:
     return error
 
 
+_CLASS_BY_TEXT: dict[type[ClientError], tuple[str, ...]] = {
+    InvalidArgument: (
+        "too many operations in txn request",
+        "request is too large",
+        "key not found",
+    ),
+    NotFound: ("requested lease not found",),
+    PermissionDenied: ("permission denied",),
+    ResourceExhausted: ("mvcc: database space exceeded",),
+    OutOfRange: ("mvcc: required revision is a future revision",),
+    Unavailable: (
+        *("no leader", "leader changed", "server stopped", "request timed out"),
+        "request timed out, possibly due to previous leader failure",
+        "request timed out, possibly due to connection lost",
+        "request timed out, waiting for the applied index took too long",
+    ),
+}
+
+
+def classified(error: ClientError) -> ClientError:
+    """Return the error that a member sent, if etcd's gRPC proxy has replaced its code by Unknown.
+
+    The Go client also recognizes these errors by their text. The result keeps the received code.
+    """
+    if type(error) is Unknown:
+        for cls, texts in _CLASS_BY_TEXT.items():
+            if any(error.message == f"etcdserver: {text}" for text in texts):
+                return cls(error.message, error.code, error.unprocessed).during("", error.endpoint)
+    return error
+
+
 def invalid(message: str) -> InvalidArgument:
     """Build the error for a request that the client rejects without sending it."""
     return InvalidArgument(message, unprocessed=True)

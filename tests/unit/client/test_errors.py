@@ -4,6 +4,7 @@ import pickle
 
 import pytest
 
+from petcd.api.errors import _STATUS
 from petcd.client import errors as e
 from petcd.transport.grpc_status import CODE_NAMES
 
@@ -86,3 +87,15 @@ def test_a_compacted_revision_has_its_class() -> None:
 def test_errors_can_be_pickled(error: e.ClientError) -> None:
     again = pickle.loads(pickle.dumps(error))
     assert type(again) is type(error) and str(again) == str(error) and again.code == error.code
+
+
+def test_an_error_without_its_code_gets_the_class_of_that_code() -> None:
+    recognized = []
+    for code, text in _STATUS.values():
+        error = e.classified(e.error_of(e.Unknown.code, text))
+        assert (error.code, error.message) == (e.Unknown.code, text)
+        if type(error) is not e.Unknown:
+            assert type(error) is type(e.error_of(code, text))
+            recognized.append(text)
+    assert {e.NO_LEADER, e.LEASE_NOT_FOUND, e.PERMISSION_DENIED} < set(recognized)
+    assert type(e.classified(e.Unknown("permission denied"))) is e.Unknown

@@ -107,6 +107,7 @@ class Calls:
         If the request is a write that may have been applied, the error is also converted to
         OutcomeUnknown.
         """
+        error = e.classified(error)
         is_lost = isinstance(error, _LOST) or error.message.startswith(e.RESPONSE_LOST_PREFIX)
         if is_lost and not call.reads and not error.unprocessed:
             unknown = e.OutcomeUnknown(error.explain(), error.code)
