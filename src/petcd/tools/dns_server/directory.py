@@ -5,6 +5,7 @@
 
 A name resolves to the records of all its subdomains, at any depth. The name's own records are used
 only if no subdomain has a record. In a query, `*` matches any label. Names are case-insensitive.
+The exception is a nested service of the registry: the name `web` never resolves to `web/admin`.
 
 Each record is also indexed under every parent domain of its name, so that a query needs only a
 dictionary lookup.
@@ -83,9 +84,10 @@ class Directory:
         labels = labels_of(name)
         if WILDCARD in labels:
             return self._matching(labels)
-        found = self._below.get(labels) or self._at.get(labels)
-        if found is not None:
-            return grouped(_in_order(found))
+        if labels in self._below or labels in self._at:
+            level = len(labels)
+            found = [x for x in self._below.get(labels, ()) if level not in x.hidden_levels]
+            return grouped(_in_order(found or self._at.get(labels, ())))
         if ANY in labels:
             return self._matching(tuple([WILDCARD if x == ANY else x for x in labels]))
         return None

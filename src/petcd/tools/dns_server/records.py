@@ -77,6 +77,9 @@ class Record:
     is_mail: bool = False
     is_registered: bool = False
     """Whether the key belongs to the service registry instead of the SkyDNS layout."""
+    hidden_levels: range = range(0)
+    """The label counts of the parent domains that do not resolve to this record. For the service
+    `web/admin`, this is the count of the name `web.ZONE`, which belongs to another service."""
     warnings: Sequence[str] = ()
     """Describes the parts of the key's value that are not served."""
     data: bytes = field(init=False)
@@ -167,9 +170,15 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
     if address is not None:
         with suppress(BadRecord):  # A name close to the length limit has no space for the port.
             own = name_of(f"{port}.{path}.{domain}")
-    # Each service gets its own SkyDNS group, so that a query for the service `web` does not also
-    # return the records of the service `web/admin`, whose DNS name is a subdomain.
-    make = partial(Record, key=pair.key, name=own, port=port, ttl_s=ttl_s, group=service.name)
+    make = partial(
+        Record,
+        key=pair.key,
+        name=own,
+        port=port,
+        ttl_s=ttl_s,
+        group=service.name,  # so that `*.web` does not mix the services `web` and `web/admin`
+        hidden_levels=range(len(domain) + 1, len(name) - 1),
+    )
     texts, warnings = [], []
     if service.metadata:
         shown = [f"{key}={_shown(value)}" for key, value in service.metadata.items()]

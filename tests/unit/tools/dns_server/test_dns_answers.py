@@ -398,3 +398,19 @@ def test_a_name_that_has_no_space_for_the_port_is_served(length: int) -> None:
     assert {each.port for each in answer.records[0]} == {80, 65535}
     for each in answer.records[0]:
         assert ask(pairs, str(each.target), "A").records[0][0].address == "10.0.0.7"
+
+
+@pytest.mark.parametrize("nested", [["web/admin"], ["web/a", "web/b"], ["web/a/b"]])
+@pytest.mark.parametrize(("name", "kind"), [("web", "A"), ("web", "TXT"), ("_web._tcp", "SRV")])
+def test_a_service_without_instances_has_no_records(nested, name: str, kind: str) -> None:
+    keys = [registered(each, f"10.0.0.{n}:80", v=1) for n, each in enumerate(nested)]
+    answer = ask(keys, f"{name}.services.petcd.local", kind)
+    assert (answer.rcode.name, answer.records) == ("NOERROR", [])
+    for listing in ("*.web.services.petcd.local", "services.petcd.local"):
+        assert len(lines(ask(keys, listing, "A").records)) == len(nested)
+
+
+def test_names_that_differ_in_case_do_not_resolve_to_nested_services() -> None:
+    keys = [registered(each, f"10.0.0.{n}:80") for n, each in enumerate(["Api", "api", "api/v2"])]
+    found = lines(ask(keys, "api.services.petcd.local", "A").records)
+    assert [line.split()[-1] for line in found] == ["10.0.0.0", "10.0.0.1"]
