@@ -1,6 +1,7 @@
 """`petcd queue` and `petcd topic` against a server."""
 
 import io
+import signal
 import socket
 import subprocess
 import sys
@@ -225,3 +226,34 @@ def test_a_job_list_is_read_in_any_saved_form(command: Run, encoding: str, endin
     jobs = f"ann{ending}{ending}zoë{ending}".encode(encoding)
     assert command("queue", "push", "mails", stdin=jobs) == (0, "", "")
     assert command("queue", "list", "mails")[1] == "5   waiting ann\n5   waiting zoë\n"
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.parametrize(
+    ("script", "log"),
+    [
+        ("sh child; true", ["child"]),
+        ("env -i sh child & wait", ["child"]),
+        ("(sh child &); sleep 20", ["child"]),
+        (
+            "trap 'sleep 0.3 && echo handler >> log; exit' TERM; sh child & wait",
+            ["handler", "child"],
+        ),
+    ],
+)
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+def test_an_interrupted_worker_ends_its_commands_children_before_it_requeues_the_job(
+    command: Run, petcd_server, tmp_path, script: str, log: list[str], number: int
+) -> None:
+    (tmp_path / "child").write_text(
+        "trap 'sleep 0.3 && echo child >> log; exit' TERM; sleep 20 & touch log; wait"
+    )
+    command("queue", "push", "mails", "first")
+    words = ["queue", "pull", f"--endpoints={petcd_server.endpoint}", "mails", "--", "sh", "-c"]
+    with subprocess.Popen(
+        [sys.executable, "-m", "petcd.cli.petcd", *words, script], cwd=tmp_path
+    ) as worker:
+        wait_until((tmp_path / "log").exists)
+        worker.send_signal(number)
+        wait_until(lambda: "waiting" in command("queue", "list", "mails")[1])
+        assert (tmp_path / "log").read_text().split() == log

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from petcd.base.go_text.units import SECOND
+from petcd.base.process_trees import terminate_tree
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.run_command import Failed, check_exit
 from petcd.cli.ctl.session import Session
@@ -98,14 +99,15 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str], *, delays: bo
 def _run(command: Sequence[str], job: Job[bytes]) -> None:
     """Run `command` on the job. Raises Failed.
 
-    If a signal interrupts the worker, the command is terminated before the job is requeued.
+    If a signal interrupts the worker, the command and its descendants are terminated before the job
+    is requeued.
     """
     env = {**os.environ, "PETCD_ATTEMPT": str(job.attempts), "PETCD_TOKEN": str(job.token)}
+    env["PETCD_RUN_ID"] = run_id = os.urandom(8).hex()
     with subprocess.Popen(command, stdin=subprocess.PIPE, env=env) as process:
         try:
             process.communicate(job.value)
         except BaseException:
-            process.terminate()
-            process.wait()
+            terminate_tree(process, f"PETCD_RUN_ID={run_id}")
             raise
     check_exit(process.returncode)

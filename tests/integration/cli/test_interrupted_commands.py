@@ -1,0 +1,39 @@
+"""An interrupt leaves no child process of a user's command running."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from petcd.base.process_trees import terminate_tree
+from testkit.polling import wait_until
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+
+
+def pid_in(file: Path) -> int:
+    wait_until(lambda: file.exists() and file.read_text().endswith("\n"))
+    return int(file.read_text())
+
+
+def is_running(pid: int) -> bool:
+    try:
+        return "zombie" not in Path(f"/proc/{pid}/status").read_text()
+    except OSError:
+        return False
+
+
+def test_an_orphan_that_ignores_sigterm_is_killed_but_not_that_of_another_run(tmp_path) -> None:
+    def start(run: str) -> subprocess.Popen[bytes]:
+        script = f"trap '' TERM; sleep 20 & echo $! > {tmp_path / run}"
+        process = subprocess.Popen(["sh", "-c", script], env={**os.environ, "RUN": run})
+        process.wait()
+        return process
+
+    process, _ = start("1"), start("12")
+    terminate_tree(process, "RUN=1", grace_s=0.1)
+    own, other = pid_in(tmp_path / "1"), pid_in(tmp_path / "12")
+    assert (is_running(own), is_running(other)) == (False, True)
+    os.kill(other, 9)
