@@ -37,3 +37,19 @@ def test_an_orphan_that_ignores_sigterm_is_killed_but_not_that_of_another_run(tm
     own, other = pid_in(tmp_path / "1"), pid_in(tmp_path / "12")
     assert (is_running(own), is_running(other)) == (False, True)
     os.kill(other, 9)
+
+
+def test_sigterm_kills_the_children_of_a_check_cmd(petcd_server, tmp_path: Path) -> None:
+    (tmp_path / "conf.d").mkdir(), (tmp_path / "templates").mkdir()
+    (tmp_path / "templates/a").write_text("a")
+    (tmp_path / "conf.d/a.toml").write_text(
+        '[template]\nsrc = "a"\ndest = "./a"\nkeys = ["/a"]\n'
+        'check_cmd = "sleep 20 & echo $! > pid; wait"\n'
+    )
+    words = ["config", "render", f"--endpoints={petcd_server.endpoint}", "--confdir=."]
+    with subprocess.Popen([sys.executable, "-m", "petcd.cli.petcd", *words], cwd=tmp_path) as main:
+        try:
+            pid = pid_in(tmp_path / "pid")
+        finally:
+            main.terminate()
+    wait_until(lambda: not is_running(pid), timeout_s=5)

@@ -21,6 +21,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from petcd.base.process_trees import kill_tree
 from petcd.base.saved_text import from_os, to_os
 from petcd.storage.files import sync_directory
 from petcd.tools.config_render.resources import BadResource, Resource
@@ -184,7 +185,7 @@ class Staged:
                 command = Template(source, {}).execute({"src": path})
             except TemplateError as error:
                 raise BadResource(str(error)) from None
-            run(command, f"{self._resource.dest} was not replaced: check_cmd failed")
+            run(command, f"{self._resource.dest} was not replaced: check_cmd failed", is_check=True)
 
     def _replace(self, path: str, warn: Callable[[str], None]) -> bool:
         """Move the staged file into place. Returns whether the destination changed."""
@@ -206,14 +207,17 @@ def _permissions(status: os.stat_result) -> tuple[int, int, int]:
     return stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
 
 
-def run(command: str, complaint: str) -> None:
+def run(command: str, complaint: str, *, is_check: bool = False) -> None:
     """Run a shell command.
 
     If the command fails, raise BadResource with a message that starts with `complaint` and ends
     with the command's output.
+
+    An interrupt kills the shell and, if `is_check`, its descendants. The descendants of a reload
+    command keep running, because they may be restarting the application, or be the application.
     """
     try:
-        code, printed = _run_shell(command)
+        code, printed = _run_shell(command, is_check)
     except OSError as error:  # no memory for the process, or no disk space for its output
         raise _failed(f"{complaint}: {command}", error) from None
     if code:
@@ -221,21 +225,27 @@ def run(command: str, complaint: str) -> None:
         raise BadResource(f"{complaint}: {command} ({how})" + (f"\n{printed}" if printed else ""))
 
 
-def _run_shell(command: str) -> tuple[int, str]:
+def _run_shell(command: str, is_check: bool) -> tuple[int, str]:
     """Run a shell command and return its exit code and output. Raises OSError."""
     # Collect the output in a file. A daemon started by the command would keep a pipe open, so
     # reading the pipe would never finish.
     with tempfile.TemporaryFile() as output:
-        done = subprocess.run(
+        with subprocess.Popen(
             ["/bin/sh", "-c", to_os(command)],
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,
-            check=False,
-        )
+        ) as process:
+            try:
+                process.wait()
+            except BaseException:
+                if is_check and process.poll() is None:
+                    kill_tree(process.pid)
+                process.kill()
+                raise
         output.seek(0)
         printed = output.read(OUTPUT_BYTES_MAX).decode("utf-8", "replace").strip()
-    return done.returncode, printed
+    return process.returncode, printed
 
 
 def _failed(path: str, error: OSError) -> BadResource:
