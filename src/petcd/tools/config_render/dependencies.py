@@ -5,6 +5,10 @@ unless they have two different reload commands. A deleted key has no revision. W
 `reload_cmd`, a deletion that makes a resource fail therefore counts as part of each write that is
 noticed in the same update.
 
+A write to a single key that both resources read also links them, if one of them starts to fail with
+that write. A resource that was failing before, or whose template was edited, is not linked this
+way. The first update cannot tell whether a failure is new.
+
 The dependency lasts until one of the files is up to date. Other resources stay independent, so
 that one broken virtual host does not stop the updates of a web server's other files.
 """
@@ -27,13 +31,25 @@ class Dependencies:
         self._transactions: set[int] = set()
         self._outdated: set[Resource] = set()
         self._deleted: set[str] = set()
+        self._written: set[str] = set()
+        self._templates: Mapping[Resource, str] = {}
+        self._edited: set[Resource] = set()
         self._pairs: set[frozenset[Resource]] = set()
 
-    def begin(self, revisions: Mapping[str, int], outdated: Set[Resource]) -> None:
-        """Start an update with each key's modification revision. `outdated` has the resources
-        whose files the previous update did not replace."""
+    def begin(
+        self,
+        revisions: Mapping[str, int],
+        outdated: Set[Resource],
+        templates: Mapping[Resource, str],
+    ) -> None:
+        """Start an update with each key's modification revision and each resource's template text.
+        `outdated` has the resources whose files the previous update did not replace."""
         self._before, self._now, self._changes = self._now, revisions, {}
         self._outdated, self._deleted = set(outdated), set(self._before or ()) - revisions.keys()
+        before = revisions if self._before is None else self._before
+        self._written = {key for key, revision in revisions.items() if before.get(key) != revision}
+        self._edited = {each for each in templates if templates[each] != self._templates.get(each)}
+        self._templates = templates
         counts = Counter(revisions.values())
         self._transactions = {revision for revision, count in counts.items() if count > 1}
         self._pairs = {pair for pair in self._pairs if pair <= outdated}
@@ -48,9 +64,14 @@ class Dependencies:
         has_lost_key = failed not in self._outdated and any(map(failed.reads, self._deleted))
         if not (both_reload and has_lost_key):
             common &= self._transactions
-        if common:
+        if common or self._fails_on_shared_key(failed, other):
             self._pairs.add(pair)
         return pair in self._pairs
+
+    def _fails_on_shared_key(self, failed: Resource, other: Resource) -> bool:
+        if failed in self._outdated or failed in self._edited:
+            return False
+        return any(failed.reads(key) and other.reads(key) for key in self._written)
 
     def _changes_of(self, resource: Resource) -> set[int]:
         if resource not in self._changes:

@@ -66,6 +66,13 @@ def rendered(resource: Resource, values: Mapping[str, str]) -> str:
         raise BadResource(str(error)) from None
 
 
+def _template_text(resource: Resource) -> str:
+    try:
+        return read_text(resource.template)
+    except OSError:  # `rendered` reports the error.
+        return ""
+
+
 def _jinja(source: Source, functions: Mapping[str, Function]) -> str:
     try:
         from petcd.tools.config_render import jinja
@@ -101,7 +108,8 @@ class Renderer:
 
         `revisions` has the modification revision of each key.
         """
-        self._dependencies.begin(revisions, self._failures.keys())
+        templates = {each: _template_text(each) for each in self._wanted}
+        self._dependencies.begin(revisions, self._failures.keys(), templates)
         self._earlier_warnings, self._warnings, self._failures = self._warnings, set(), {}
         started: set[str] = set()
         try:

@@ -121,3 +121,36 @@ def test_an_interrupted_update_loses_no_reload(site, client, monkeypatch) -> Non
         following(client)(cert="1", key="1")
     assert site.render("--onetime")[0] == 0
     assert lines("reloads") == ["1 1"]
+
+
+def add_pair() -> None:
+    """Both files come from the key /pair, and the key file also from /suffix."""
+    for index, name in enumerate(("cert", "key")):
+        add(name)
+        resource = Path(f"conf.d/{name}.toml")
+        resource.write_text(resource.read_text().replace(f'["/{name}"]', '["/pair", "/suffix"]'))
+        part = "{{index (split (getv `/pair`) `,`) " + str(index) + "}}"
+        Path(f"templates/{name}").write_text(part + "{{getv `/suffix` ``}}" * index)
+
+
+def test_the_files_of_one_value_change_together(client) -> None:
+    add_pair(), add("host", "true")
+    change = following(client)
+    assert change(pair="1,1", host="1") == 0
+    assert change(pair="2,bad") == change(pair="3,bad") == change(host="2") == 2
+    assert lines("cert", "key", "host") == ["1", "1", "2"]
+    assert change(pair="4,4") == 0
+    assert lines("reloads") == ["1 1", "4 4"]
+
+
+@pytest.mark.parametrize("cause", ["key", "template"])
+def test_a_shared_key_still_updates_a_file_if_another_was_broken_before(client, cause) -> None:
+    add_pair()
+    change = following(client)
+    assert change(pair="1,1") == 0
+    if cause == "key":
+        assert change(suffix="bad") == 1
+    else:
+        Path("templates/key").write_text("bad")
+    assert change(pair="2,2") == change(pair="3,3") == 1
+    assert lines("reloads") == ["1 1", "2 1", "3 1"]
