@@ -257,3 +257,20 @@ def test_an_interrupted_worker_ends_its_commands_children_before_it_requeues_the
         worker.send_signal(number)
         wait_until(lambda: "waiting" in command("queue", "list", "mails")[1])
         assert (tmp_path / "log").read_text().split() == log
+
+
+def test_a_group_that_does_not_exist_is_an_error_but_an_empty_queue_is_not(command: Run) -> None:
+    assert command("queue", "status", "t/groups/typo")[0] == 0
+    command("topic", "publish", "t", "a")
+    command("topic", "pull", "--wait=1ms", "silent", "g")
+    for topic in ("t", "silent"):
+        error = f"Error: the topic {topic!r} has no consumer group 'typo'\n"
+        for verb in ("status", "purge"):
+            assert command("queue", verb, f"{topic}/groups/typo") == (1, "", error)
+    command("queue", "push", "t/groups/plain", "a")
+    assert "waiting 1" in command("queue", "status", "t/groups/plain")[1]
+
+
+@pytest.mark.parametrize("words", [("queue", "push"), ("topic", "publish")])
+def test_the_help_says_that_empty_lines_are_skipped(command: Run, words: tuple[str, str]) -> None:
+    assert "Empty lines are skipped" in " ".join(command(*words, "--help")[1].split())

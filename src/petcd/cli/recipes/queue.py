@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 
 from petcd.base.go_text.units import SECOND
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
@@ -15,13 +15,16 @@ from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, valu
 from petcd.cli.recipes.counts import print_counts
 from petcd.cli.recipes.outages import reporting_outages
 from petcd.cli.recipes.worker import FLAGS, check_command, work
+from petcd.client.blocking.client import Client
 from petcd.client.blocking.recipes.group import Group
 from petcd.client.blocking.recipes.queue import Queue
 from petcd.client.codecs import to_bytes
-from petcd.client.errors import ClientError
+from petcd.client.errors import ClientError, PermissionDenied
 from petcd.tools.keys.names import shown
 
 WEEK = 7 * 24 * 3600 * SECOND
+GROUP_KEYS_MAX = 100
+"""How many keys are searched for a consumer group, to recognize a topic without messages."""
 
 
 def push(session: Session) -> None:
@@ -54,14 +57,32 @@ def pull(session: Session) -> None:
 
 
 @contextmanager
-def _open_queue(session: Session) -> Iterator[Queue[bytes]]:
-    """Open the named queue, or the existing consumer group TOPIC/groups/GROUP."""
+def _open_queue(session: Session, *, checks_group: bool = True) -> Iterator[Queue[bytes]]:
+    """Open the named queue, or the existing consumer group TOPIC/groups/GROUP.
+
+    With `checks_group`, raises CommandError if TOPIC exists and no key starts with the name.
+    """
     name = name_of(session, "queue")
     topic, _, group = name.rpartition("/groups/")
     with open_client(session, f"{name}/") as client:
         is_group = topic and client.get(f"{name}/position") is not None
+        if checks_group and topic and not is_group and _is_unknown_group(client, topic, name):
+            raise CommandError(ERROR, f"the topic {topic!r} has no consumer group {group!r}")
         with closing(client.topic(topic).group(group) if is_group else client.queue(name)) as queue:
             yield queue
+
+
+def _is_unknown_group(client: Client[bytes], topic: str, name: str) -> bool:
+    def keys(prefix: str, most: int = 1) -> list[str]:
+        return [pair.key for pair in client.range(prefix=prefix, limit=most, keys_only=True)]
+
+    with suppress(PermissionDenied):  # The user of a plain queue may read only that queue.
+        return not keys(f"{name}/") and bool(
+            keys(f"{topic}/messages/")
+            or keys(f"{topic}/writers/published")
+            or any(key.endswith("/position") for key in keys(f"{topic}/groups/", GROUP_KEYS_MAX))
+        )
+    return False
 
 
 def _only_name(session: Session) -> None:
@@ -73,7 +94,7 @@ def _only_name(session: Session) -> None:
 
 def list_jobs(session: Session) -> None:
     is_json = wants_json(session.flags)
-    with _open_queue(session) as queue:
+    with _open_queue(session, checks_group=False) as queue:
         for job in queue.jobs():
             state = "taken" if job.state == "running" else job.state  # Scripts match this word.
             error = None if job.last_error is None else to_bytes(job.last_error)
@@ -114,6 +135,7 @@ PUSH = Command(
     push,
     """
 Adds each job argument to the queue <name>. Without job arguments, adds each line of stdin.
+Empty lines are skipped; to add an empty job, pass '' as an argument.
 
 A job is text or binary data of up to about 1 MB. Two limits keep a queue without workers from
 filling the store: a job expires after --max-age, and a queue that already holds --max-jobs jobs
@@ -180,7 +202,8 @@ STATUS = Command(
     "status <name>",
     status,
     """
-Prints the numbers of waiting, delayed, running and dead jobs in the queue <name>.""",
+Prints the numbers of waiting, delayed, running and dead jobs in the queue <name>. For a consumer
+group, use the name TOPIC/groups/GROUP. An unknown group of an existing topic is an error.""",
     (("% queue status mails", "count the jobs"),),
     (WRITE_OUT,),
 )

@@ -103,7 +103,8 @@ PUBLISH = Command(
     publish,
     """
 Publishes each message argument to the topic <name>. Without message arguments, publishes each line
-of stdin. Prints the position of each message; positions increase monotonically.
+of stdin. Empty lines are skipped; to publish an empty message, pass '' as an argument. Prints the
+position of each message; positions increase monotonically.
 
 Messages are retained for --max-age, so that later subscribers can read them. With --max-messages,
 only that many of the newest messages are retained, regardless of their publisher.""",
