@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import re
 import zlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -48,6 +49,9 @@ STRING_BYTES_MAX: Final = 255
 """The limit for one string of a TXT record. Longer text is split into several strings."""
 TEXT_BYTES_MAX: Final = 60_000
 """The limit for all strings of a TXT record together, so that they fit into a response."""
+HOST_LABEL: Final = re.compile(rb"[A-Za-z0-9_-]+")
+NUMERIC_HOST: Final = re.compile(r"[0-9]+(\.[0-9]+)+\.?|[0-9]{1,10}")
+"""A mistyped IPv4 address, or only a port. A longer number can be the ID of a container."""
 
 CLASS_OF: Final[Callable[..., Any]] = dns.rdata.get_rdata_class
 
@@ -160,6 +164,8 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
     service = found[0]
     host, port = _host_and_port(service.address)
     address = address_of(host)
+    if address is None:
+        _check_host_name(host)
     place = host.replace(":", "-").replace(".", "-").strip("-")[:LABEL_BYTES_MAX] or "0"
     if "." in service.name:
         raise BadRecord(
@@ -217,6 +223,16 @@ def _host_and_port(address: str) -> tuple[str, int]:
     if not (is_digits(port) and int(port) <= 65535):
         raise BadRecord(f"{port!r} in {address!r} is not a port")
     return host, int(port)
+
+
+def _check_host_name(host: str) -> None:
+    """Raise BadRecord unless `host` can be a host name. Non-ASCII names are checked as punycode."""
+    labels = name_of(host).labels[:-1]
+    if not labels or NUMERIC_HOST.fullmatch(host) or not all(map(HOST_LABEL.fullmatch, labels)):
+        raise BadRecord(
+            f"{host!r} is neither an IP address nor a host name; "
+            "register HOST:PORT, or an http or https URL"
+        )
 
 
 def _shown(value: object) -> str:

@@ -414,3 +414,33 @@ def test_names_that_differ_in_case_do_not_resolve_to_nested_services() -> None:
     keys = [registered(each, f"10.0.0.{n}:80") for n, each in enumerate(["Api", "api", "api/v2"])]
     found = lines(ask(keys, "api.services.petcd.local", "A").records)
     assert [line.split()[-1] for line in found] == ["10.0.0.0", "10.0.0.1"]
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        "grpc://10.0.0.1:81",
+        "10.0.0.300:80",
+        "10.0.0.010:80",
+        "8080",
+        "a b:80",
+        "a:80/x",
+        "@:80",
+        "a/b",
+        "*:80",
+        ".:80",
+        "[fe80::1%eth0]:80",
+        "[fd00:::1]:80",
+        "10.0.0.1:80,10.0.0.2:80",
+    ],
+)
+def test_a_host_that_no_resolver_can_find_is_skipped_and_reported(address: str) -> None:
+    told: list[str] = []
+    [(_, records)] = ChangeTracker(SERVICES, told.append).changes([registered("a", address)])
+    assert not records and told[0].startswith("skipping")
+
+
+@pytest.mark.parametrize("host", ["db_1", "Db-1.example.", "café.example", "web.1", "123456789012"])
+def test_unusual_host_names_are_served(host: str) -> None:
+    [found] = ask([registered("a", f"{host}:80")], "a.services.petcd.local", "SRV").records
+    assert found[0].target == name_of(host)
