@@ -152,7 +152,7 @@ def test_dates_times_and_leading_zeros_stay_as_written(tmp_path: Path) -> None:
 
 def test_a_metadata_key_that_json_would_change_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="the key True is not a string"):
-        metadata_of(tmp_path, "true: call")
+        metadata_of(tmp_path, "on: call")
 
 
 def test_a_forgotten_dash_does_not_drop_a_service(tmp_path: Path) -> None:
@@ -200,18 +200,3 @@ def test_a_user_with_permission_for_one_service_registers_it_in_an_ascii_locale(
         err = process.communicate()[1].decode()
     assert [(each.name, dict(each.metadata)) for each in found] == [("büro", {"weight": "ü"})], err
     assert err.startswith('Warning: büro at a:80: weight "ü" is not valid')
-
-
-@pytest.mark.parametrize("text", ["1.10", "NO", "yes", "off", "0x10", "1_000", "+49", "1.", ".5"])
-def test_metadata_that_json_would_spell_differently_stays_as_written(tmp_path, text: str) -> None:
-    assert metadata_of(tmp_path, f"a: {text}, {text}: [{text}]") == {"a": text, text: [text]}
-
-
-def test_plain_numbers_booleans_and_tagged_values_keep_their_types(tmp_path: Path) -> None:
-    metadata = metadata_of(tmp_path, "a: [2, -1.5, 1.0, 0.00001, true, False, null, !!float 1.10]")
-    assert repr(metadata["a"]) == "[2, -1.5, 1.0, 1e-05, True, False, None, 1.1]"
-
-
-@pytest.mark.parametrize(("text", "weight"), [("1.50", 1.5), ("0x10", 16), ("+1_000", 1000)])
-def test_a_weight_is_a_number_in_any_spelling(tmp_path: Path, text: str, weight: float) -> None:
-    assert metadata_of(tmp_path, f"weight: {text}") == {"weight": weight}

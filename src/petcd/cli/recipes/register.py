@@ -68,8 +68,6 @@ def _number(text: str) -> float | str:
     with suppress(ValueError):
         if math.isfinite(number := float(text)):
             return int(number) if number.is_integer() else number
-    with suppress(ValueError):
-        return int(text, 0)  # such as 0x10
     return text
 
 
@@ -268,24 +266,12 @@ process is killed, its services expire after --ttl.
 # Parses the YAML file of `petcd register --file`.
 #
 # Metadata is stored as JSON, so values that only YAML 1.1 treats as numbers or dates stay strings:
-# `010` is not 8, `12:30` is not 750, and `2024-01-31` is not a date. So do values that JSON would
-# spell differently: `1.10` is not 1.1, and `NO` is not false. A duplicate field is an error.
+# `010` is not 8, `12:30` is not 750, and `2024-01-31` is not a date. A duplicate field is an error.
 
 _NOT_DECIMAL: Final = re.compile(r"[-+]?0[0-9_]+|.*:.*")
-_KEEPS_TYPE: Final = re.compile(
-    r"true|false|-?[0-9]+(\.0|\.[0-9]*[1-9]|\.[0-9]+e[-+][0-9]+)?|[-+]?\.(inf|nan)", re.IGNORECASE
-)
-"""The numbers and booleans that do not stay strings. Infinity and NaN are rejected later."""
 
 
 class _Loader(yaml.SafeLoader):
-    def resolve(self, kind: Any, value: Any, implicit: Any) -> str:
-        """Return the tag of a node that has no explicit tag."""
-        tag: str = super().resolve(kind, value, implicit)
-        if tag.endswith((":bool", ":int", ":float")) and not _KEEPS_TYPE.fullmatch(value):
-            return self.DEFAULT_SCALAR_TAG
-        return tag
-
     def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
         kind = node.tag.removeprefix("tag:yaml.org,2002:")
         if isinstance(node, yaml.ScalarNode) and (
