@@ -11,6 +11,8 @@ Example:
 The names that this module exports, `petcd.errors` and `petcd.results` are the stable public API,
 along with the python-etcd3 drop-in `petcd.compat.etcd3` and the pytest fixtures. Other modules may
 change in any release. Each name is imported on first use, so `import petcd` is fast.
+
+PYTEST_DONT_REWRITE: pytest must not warn if this package is imported before its plugin is loaded.
 """
 
 from petcd.version import PETCD_VERSION as __version__

@@ -118,3 +118,12 @@ def test_the_plugin_affects_only_its_users(versions: str, tmp_path: Path) -> Non
         assert f"{passed} passed" in run_pytest(versions, tmp_path, "test_using.py", *mode)
         unrelated = (versions, tmp_path, "test_unrelated.py", "--assert=plain", *mode)
         assert run_pytest(*unrelated) == run_pytest(*unrelated, "-pno:petcd")
+
+
+def test_a_program_may_import_petcd_before_it_runs_pytest(tmp_path: Path) -> None:
+    (tmp_path / "test_unrelated.py").write_text("def test_nothing(): pass")
+    # As for an installed wheel, pytest is asked to rewrite the assertions of the whole package.
+    (tmp_path / "conftest.py").write_text("import pytest; pytest.register_assert_rewrite('petcd')")
+    command = [sys.executable, "-c", "import petcd, pytest; pytest.main()"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert "1 passed" in done.stdout and "rewritten" not in done.stdout + done.stderr, done
