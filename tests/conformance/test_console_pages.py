@@ -145,6 +145,7 @@ def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(
     put_many(petcd_client, [f"idle/jobs/100/{number}" for number in range(450)])
     put_many(petcd_client, [f"services/a/{number}" for number in range(1001)])
     petcd_client["failed/dead/100/1"] = "job"
+    petcd_client["services/go/unix:///a"] = '{"Op":0,"Addr":"unix:///a"}'
     petcd_client["team/services/web/a:1"] = '{"Op":0,"Addr":"a:1"}'
     registry, queue = petcd_client.registry(), petcd_client.queue("mails", ttl=600)
     with registry.register("web", "10.0.0.7:80", ttl=600, metadata={"weight": 2}), queue:
@@ -156,6 +157,7 @@ def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(
         with (
             petcd_client.topic("news", ttl=600, max_messages=3) as topic,
             topic.group("g") as group,
+            topic.group("groups/x"),
         ):
             for number in range(5):
                 topic.publish(str(number))
@@ -167,8 +169,10 @@ def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(
             "idle 450 0 0 0 - -",
             "mails 2 1 1 0 - -",
             "news/groups/g 3 0 0 0 3 2",
+            "news/groups/groups/x 3 0 0 0 3 2",
         ]
         assert texts(page, f"{SERVICES} tbody tr") == [
+            "go 1 unix:///a",
             "team/services/web 1 a:1",
             'web 1 10.0.0.7:80 {"weight":2}',
         ]
@@ -257,6 +261,19 @@ def test_a_user_without_roles_is_told_so(page: Browser, petcd_server: petcd.Serv
     visit(page, petcd_server, "watch", "ann")
     page.see("no readable keys", ".state")
     page.see("Ask an administrator for a role", "main")
+
+
+@with_users
+def test_a_role_with_only_the_keys_of_a_group_sees_its_lag(
+    page: Browser, petcd_server: petcd.Server
+) -> None:
+    grant(petcd_server, read="t/groups/g/", readwrite="t/messages/")
+    with petcd_server.client() as root, root.topic("t") as topic, topic.group("g"):
+        root.roles.grant("app", "read", prefix="t/writers/")
+        topic.publish("unread")
+        visit(page, petcd_server, "recipes", "ann")
+        page.see("t/groups/g", f"{QUEUES} tr")
+        assert texts(page, f"{QUEUES} tbody tr") == ["t/groups/g 1 0 0 0 1 0"]
 
 
 @with_users

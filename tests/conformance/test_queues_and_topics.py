@@ -3,7 +3,9 @@
 import asyncio
 import contextlib
 import math
+import threading
 from collections.abc import Iterator
+from functools import partial
 from itertools import islice
 from types import SimpleNamespace
 
@@ -118,6 +120,30 @@ def test_inexact_arguments_are_rejected(client: petcd.Client) -> None:
     assert not client.range(prefix="")
     client.queue(b"q").push("x", priority=7.0)
     assert client.range(prefix="b'q'/jobs/007/")  # where earlier releases stored such jobs
+
+
+def test_a_name_of_bytes_is_reported(client: petcd.Client, caplog) -> None:
+    barrier = partial(client.double_barrier, count=2)
+    for create in (client.queue, client.topic, client.topic("t").group, barrier):
+        create(b"name")
+    assert caplog.text.count("is not a str, so its keys are under \"b'name'\"") == 4
+
+
+def test_a_queue_that_has_pushed_is_running(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as queue:
+        assert queue.state == "starting"
+        queue.push("job")
+        assert queue.state == "running"
+
+
+def test_a_position_from_before_a_reset_skips_no_message(client: petcd.Client) -> None:
+    with client.topic("t", ttl=LONG) as topic:
+        last = [topic.publish(value) for value in "ab"][-1]
+        ending = threading.Timer(60, topic.close)
+        ending.start()
+        messages = islice(topic.subscribe(after=last + 1000), 2)
+        assert [each.value for each in messages] == ["a", "b"]
+        ending.cancel()
 
 
 def test_a_recipe_has_its_own_codec(client: petcd.Client) -> None:

@@ -271,6 +271,13 @@ def test_a_group_that_does_not_exist_is_an_error_but_an_empty_queue_is_not(comma
     assert "waiting 1" in command("queue", "status", "t/groups/plain")[1]
 
 
+@pytest.mark.parametrize(("topic", "group"), [("t", "groups/x"), ("t/groups/a", "b")])
+def test_a_name_with_several_groups_has_its_true_lag(command: Run, topic: str, group: str) -> None:
+    command("topic", "pull", "--wait=1ms", topic, group)
+    command("topic", "publish", topic, "a", "b")
+    assert "waiting 2" in command("queue", "status", f"{topic}/groups/{group}")[1]
+
+
 @pytest.mark.parametrize("words", [("queue", "push"), ("topic", "publish")])
 def test_the_help_says_that_empty_lines_are_skipped(command: Run, words: tuple[str, str]) -> None:
     assert "Empty lines are skipped" in " ".join(command(*words, "--help")[1].split())

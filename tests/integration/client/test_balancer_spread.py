@@ -89,7 +89,7 @@ def test_applications_with_the_same_seed_pick_different_instances(petcd_client, 
 
 
 def test_a_balancer_reports_invalid_weights_and_an_empty_service(petcd_client, caplog) -> None:
-    register(petcd_client, "admin/another-service")
+    petcd_client["services/web/admin/a:1"] = '{"Addr": "a:1"}'  # another service
     with petcd_client.registry().balancer("web", "weighted") as balancer:
         assert isinstance(balancer.error, petcd.errors.NotFound)
         register(petcd_client, "b", "heavy")

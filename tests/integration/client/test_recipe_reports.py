@@ -138,6 +138,22 @@ def test_discovery_lists_the_keys_that_it_skips(petcd_client) -> None:
     assert registry.discover("a") and registry.skipped == ["services/b/1"]
 
 
+def test_an_address_may_have_a_slash_but_may_not_be_empty(petcd_client) -> None:
+    registry, addresses = petcd_client.registry(), ["a:1", "http://a:1", "unix:///run/a"]
+    for address in ("", *addresses):
+        petcd_client[f"services/web/{address}"] = f'{{"Addr": "{address}"}}'
+    assert [each.address for each in registry.discover("web")] == addresses
+    assert registry.skipped == ["services/web/"]
+
+
+def test_a_fractional_release_releases_nothing(petcd_client) -> None:
+    semaphore = petcd_client.semaphore("s", 3)
+    assert semaphore.acquire() and semaphore.acquire()
+    with pytest.raises(errors.InvalidArgument):
+        semaphore.release(1.5)
+    semaphore.release(2)
+
+
 def test_a_singleton_reports_a_task_that_fails_or_outlasts_its_term(petcd_client) -> None:
     tasks, resumed = [lambda: 1 / 0], threading.Event()
     with petcd_client.singleton("a", lambda _: tasks[-1](), ttl=300) as singleton:

@@ -68,8 +68,23 @@ def _open_queue(session: Session, *, checks_group: bool = True) -> Iterator[Queu
         is_group = topic and client.get(f"{name}/position") is not None
         if checks_group and topic and not is_group and _is_unknown_group(client, topic, name):
             raise CommandError(ERROR, f"the topic {topic!r} has no consumer group {group!r}")
-        with closing(client.topic(topic).group(group) if is_group else client.queue(name)) as queue:
+        with closing(_group(client, name) if is_group else client.queue(name)) as queue:
             yield queue
+
+
+def _group(client: Client[bytes], name: str) -> Group[bytes]:
+    """If "/groups/" occurs repeatedly, the topic is the longest prefix that has had messages."""
+    topic = name.rpartition("/groups/")[0]
+    while (shorter := f"{topic}/".rpartition("/groups/")[0]) and not _has_published(client, topic):
+        topic = shorter
+    return client.topic(topic).group(name.removeprefix(f"{topic}/groups/"))
+
+
+def _has_published(client: Client[bytes], topic: str) -> bool:
+    with suppress(PermissionDenied):
+        prefixes = (f"{topic}/messages/", f"{topic}/writers/published")
+        return any(client.range(prefix=prefix, limit=1, keys_only=True) for prefix in prefixes)
+    return False
 
 
 def _is_unknown_group(client: Client[bytes], topic: str, name: str) -> bool:
@@ -77,9 +92,8 @@ def _is_unknown_group(client: Client[bytes], topic: str, name: str) -> bool:
         return [pair.key for pair in client.range(prefix=prefix, limit=most, keys_only=True)]
 
     with suppress(PermissionDenied):  # The user of a plain queue may read only that queue.
-        return not keys(f"{name}/") and bool(
-            keys(f"{topic}/messages/")
-            or keys(f"{topic}/writers/published")
+        return not keys(f"{name}/") and (
+            _has_published(client, topic)
             or any(key.endswith("/position") for key in keys(f"{topic}/groups/", GROUP_KEYS_MAX))
         )
     return False

@@ -76,6 +76,15 @@ async def call_back(callback: Callable[..., object], *arguments: object) -> None
         await result
 
 
+def is_failure(error: BaseException) -> bool:
+    """Return whether a function of the application has failed with `error`, which need not end the
+    caller. A function raises CancelledError if it awaits another task that was cancelled."""
+    if isinstance(error, asyncio.CancelledError):
+        task = asyncio.current_task()
+        return task is not None and not task.cancelling()
+    return isinstance(error, Exception)
+
+
 def run_now(function: Callable[..., object], *arguments: object) -> None:
     """Do nothing: only the blocking client can send requests from a regular method."""
 

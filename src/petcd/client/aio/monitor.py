@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable
 
 from petcd.client.aio.io import Io
-from petcd.client.aio.items import call_back
+from petcd.client.aio.items import call_back, is_failure
 from petcd.client.errors import ClientError
 from petcd.client.logger import LOGGER
 from petcd.client.reports import ConnectionState
@@ -88,5 +88,7 @@ class Monitor:
 async def _notify(listener: Listener, state: ConnectionState) -> None:
     try:
         await call_back(listener, state)
-    except Exception:
+    except BaseException as error:
+        if not is_failure(error):
+            raise
         LOGGER.exception("the connection listener %r failed", listener)

@@ -110,6 +110,16 @@ def call_back(callback: Callable[..., object], *arguments: object) -> None:
 run_now = run_task = call_back
 
 
+def is_failure(error: BaseException) -> bool:
+    """Return whether a function of the application has failed with `error`, which need not end the
+    caller. Outside the main thread, `sys.exit` would end only the thread, without a message."""
+    if isinstance(error, SystemExit):
+        import threading  # Most programs that make only requests do not need this module.
+
+        return threading.current_thread() is not threading.main_thread()
+    return isinstance(error, Exception)
+
+
 class Moment:
     """Lasts long enough to pass an object to a new thread."""
 

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 
 from petcd.client.blocking.io import Io
-from petcd.client.blocking.items import call_back
+from petcd.client.blocking.items import call_back, is_failure
 from petcd.client.errors import ClientError
 from petcd.client.logger import LOGGER
 from petcd.client.reports import ConnectionState
@@ -87,5 +87,7 @@ class Monitor:
 def _notify(listener: Listener, state: ConnectionState) -> None:
     try:
         call_back(listener, state)
-    except Exception:
+    except BaseException as error:
+        if not is_failure(error):
+            raise
         LOGGER.exception("the connection listener %r failed", listener)

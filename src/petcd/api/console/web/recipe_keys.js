@@ -148,9 +148,18 @@ export async function queueState(name) {
   return { waiting: unfinished - held.delayed - held.running, ...held, dead, lag: group && unfinished, skipped: group?.skipped };
 }
 
+/** Return the topic that feeds a group. If "/groups/" occurs repeatedly, it is the longest prefix that has had messages. */
+async function sourceOf(name, revision) {
+  for (let topic = topicOf(name); topic; topic = topicOf(`${topic}/`)) {
+    if (!topicOf(`${topic}/`)) return topic;
+    const prefixes = [`${topic}/messages/`, `${topic}/writers/published`].filter((prefix) => may.read(prefix, endOf(prefix)));
+    for (const prefix of prefixes) if ((await under(prefix, { count_only: true, revision })).count) return topic;
+  }
+}
+
 /** Return the numbers of a consumer group's `unread` and `skipped` messages, or null for another queue. */
 async function groupState(name, revision) {
-  const topic = topicOf(name);
+  const topic = await sourceOf(name, revision);
   const position = topic && (await get(`${name}/position`, revision))?.value;
   if (!/^\d+$/.test(position)) return null;
   // A count ignores filters. Keys sort almost by position, so list only the messages on the wrong side.
@@ -185,7 +194,8 @@ export async function findServices(signal) {
       signal.throwIfAborted();
       for (const kv of page.kvs) {
         const { Addr: address, Metadata: metadata } = recordOf(kv.value);
-        const path = kv.key.slice(0, kv.key.lastIndexOf("/"));
+        // Go programs append the address to the key unchanged, even if it has a slash.
+        const path = kv.key.slice(0, kv.key.endsWith(`/${address}`) ? -`/${address}`.length : kv.key.lastIndexOf("/"));
         if (!address || typeof address !== "string" || !path.includes(SERVICES)) continue;
         if (!found.has(path)) found.set(path, { path, name: path.startsWith(SERVICES) ? path.slice(SERVICES.length) : path, instances: [] });
         found.get(path).instances.push({ ...kv, address, metadata });

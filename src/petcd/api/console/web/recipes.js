@@ -99,7 +99,7 @@ export class RecipesPage {
 
 async function queueRow(name) {
   const topic = topicOf(name);
-  const mayReadTopic = !topic || (mayReadAll(name, ["position", "progress"]) && mayReadAll(topic, ["messages/", "published"]));
+  const mayReadTopic = !topic || (mayReadAll(name, ["position", "writers/progress"]) && mayReadAll(topic, ["messages/", "writers/published"]));
   if (!mayReadAll(name, ["jobs/", "claims/", "dead/"]) || !mayReadTopic) return denied(name, 6);
   const { waiting, delayed, running, dead, lag, skipped } = await queueState(name);
   return h("tr", {}, h("td", {}, h("b", {}, show(name))),

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from petcd.client import errors as e
-from petcd.client.aio.items import call_back
+from petcd.client.aio.items import call_back, is_failure
 from petcd.client.aio.recipes.background import Background
 from petcd.client.aio.recipes.cache_contents import Contents
 from petcd.client.aio.recipes.context import RecipeContext
@@ -93,6 +93,8 @@ class Notifier(Background, Generic[V]):
                 self._contents.unpin()  # The previous call may have iterated over the cache.
                 await call_back(self._on_change, list(batch.values()))
                 self.running()
-        except Exception as error:
+        except BaseException as error:
+            if not is_failure(error):
+                raise
             self.error = e.callback_failed(self.what, error)
             LOGGER.exception("%s failed", self.what)

@@ -25,7 +25,7 @@ from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.lifecycle import Stateful
-from petcd.client.aio.recipes.context import RecipeContext, check_limits, whole_number
+from petcd.client.aio.recipes.context import RecipeContext, check_limits, check_name, whole_number
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
 from petcd.client.durations import Duration
 from petcd.client.forks import Owner
@@ -47,6 +47,7 @@ class DoubleBarrier(Stateful):
     """
 
     def __init__(self, context: RecipeContext[Any], name: str, *, count: int, ttl: float) -> None:
+        check_name(name)
         check_limits(count=count)
         self._context = context
         self._name = name
@@ -149,7 +150,7 @@ class DoubleBarrier(Stateful):
             watch = self._context.client.watch(
                 self._ready, revision=after + 1, only="put", compacted="relist"
             )
-            event = await wait.event(watch)
+            event = await wait.event(watch, self._context.deletions(key, after=state.revision))
             if event is not None and event.kind == "put":
                 return event.revision  # Do not reread `ready`: it may be deleted by now.
             if event is not None:

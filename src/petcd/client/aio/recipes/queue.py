@@ -42,7 +42,7 @@ from petcd.client.aio.recipes import job_keys
 from petcd.client.aio.recipes.backlog import Backlog, Front
 from petcd.client.aio.recipes.batching import BATCH_CALLS
 from petcd.client.aio.recipes.candidates import BACKLOG_JOBS, SEARCH_JOBS, Candidate, Candidates
-from petcd.client.aio.recipes.context import RecipeContext, check_limits, whole_number
+from petcd.client.aio.recipes.context import RecipeContext, check_limits, check_name, whole_number
 from petcd.client.aio.recipes.idle_worker import IdleWorker
 from petcd.client.aio.recipes.inventory import Inventory
 from petcd.client.aio.recipes.job import Claims, Sent
@@ -95,6 +95,7 @@ class Queue(Stateful, Generic[V]):
     ) -> None:
         if not 0 <= retry_delay < inf:
             raise e.invalid(f"retry_delay={retry_delay}: must be 0 or more seconds")
+        check_name(name)
         check_limits(attempts=attempts, max_jobs=max_jobs, max_age=max_age)
         self._context = context
         self._name = name
@@ -128,14 +129,15 @@ class Queue(Stateful, Generic[V]):
         self._searching = context.io.lock()
         """Held while a pull finds and claims a job, so that this object's pulls do not collide."""
         self._pulls = Waits(context)
-        self._is_closed = self._is_stopped = self._is_crowded = self._has_run = False
+        self._is_closed = self._is_stopped = self._is_crowded = False
+        self._has_run = self._has_pushed = False
 
     def _status(self) -> Status:
         pulls = self._pulls.own()
         if self._is_closed or self._is_stopped:
             return "draining" if pulls or self._held.running() else "closed", None
         error = next((pull.error for pull in pulls if pull.error), self._error)
-        if not (self._has_run or any(pull.has_run for pull in pulls)):
+        if not (self._has_run or self._has_pushed or any(pull.has_run for pull in pulls)):
             return "starting", error
         return "running" if error is None else "recovering", error
 
@@ -177,6 +179,7 @@ class Queue(Stateful, Generic[V]):
         try:
             job = _Push(priority, data, timer, due)
             await self._batcher.run(self._push_all, job, until, len(data))
+            self._has_pushed = True
         except (e.ResourceExhausted, e.InvalidArgument, e.PermissionDenied):
             if timer:
                 with suppress(e.ClientError):

@@ -27,6 +27,7 @@ from petcd.client.blocking.recipes.batching import Batcher
 from petcd.client.blocking.watches import Watch
 from petcd.client.codecs import BYTES, Codec
 from petcd.client.durations import Duration, to_seconds
+from petcd.client.logger import LOGGER
 from petcd.client.requests import kv
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
@@ -235,6 +236,14 @@ def whole_number(name: str, number: float) -> int:
     if not -inf < number < inf or number != int(number):
         raise e.invalid(f"{name}={number!r}: must be a whole number")
     return int(number)
+
+
+def check_name(name: object) -> None:
+    """Report bytes, whose `repr` becomes the prefix of the recipe's keys. Programs that use such a
+    name everywhere work, and may have stored jobs under it, so the name cannot be rejected."""
+    if isinstance(name, bytes | bytearray):
+        text = "the name %r is not a str, so its keys are under %r; decode it, or pass that string"
+        LOGGER.error(text, name, str(name))
 
 
 def check_limits(**limits: float) -> None:

@@ -25,7 +25,12 @@ from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.lifecycle import Stateful
-from petcd.client.blocking.recipes.context import RecipeContext, check_limits, whole_number
+from petcd.client.blocking.recipes.context import (
+    RecipeContext,
+    check_limits,
+    check_name,
+    whole_number,
+)
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
 from petcd.client.durations import Duration
 from petcd.client.forks import Owner
@@ -47,6 +52,7 @@ class DoubleBarrier(Stateful):
     """
 
     def __init__(self, context: RecipeContext[Any], name: str, *, count: int, ttl: float) -> None:
+        check_name(name)
         check_limits(count=count)
         self._context = context
         self._name = name
@@ -149,7 +155,7 @@ class DoubleBarrier(Stateful):
             watch = self._context.client.watch(
                 self._ready, revision=after + 1, only="put", compacted="relist"
             )
-            event = wait.event(watch)
+            event = wait.event(watch, self._context.deletions(key, after=state.revision))
             if event is not None and event.kind == "put":
                 return event.revision  # Do not reread `ready`: it may be deleted by now.
             if event is not None:

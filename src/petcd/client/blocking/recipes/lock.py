@@ -17,7 +17,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, overload
 
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
-from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.context import RecipeContext, whole_number
 from petcd.client.blocking.recipes.lock_queue import Holder, LockQueue, Waiter
 from petcd.client.blocking.recipes.ownership import Ownership
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
@@ -205,9 +205,11 @@ class Lock(Holder):
         Raises:
             RuntimeError: The lock was not acquired `n` times, or was already released.
             ValueError: `n` is less than 1.
+            InvalidArgument: `n` is not a whole number.
         """
         if n < 1:
             raise ValueError(f"n={n}: must be at least 1")
+        n = whole_number("n", n)
         while n:
             acquisition = self._next_to_release(n)
             try:

@@ -13,8 +13,9 @@ from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.background import Background
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.logger import LOGGER
-from petcd.client.requests import kv
-from petcd.client.transactions import Comparison, Get, Key
+from petcd.client.requests import kv, txn
+from petcd.client.results import KeyValue
+from petcd.client.transactions import Comparison, Get, Key, Put
 
 if TYPE_CHECKING:
     from petcd.client.blocking.lifecycle import Status
@@ -28,6 +29,9 @@ class Ownership:
     """A key and its lease, from the moment the key was written at `revision`.
 
     `on_lost` is called at most once, if the lease is lost or another client deletes the key.
+
+    A put without a lease detaches the key, which would then outlive its owner, so the lease is
+    attached again. If another client overwrites the key, `correct` returns the value to keep.
     """
 
     def __init__(
@@ -38,7 +42,9 @@ class Ownership:
         *,
         revision: int,
         on_lost: Callable[[], object],
+        correct: Callable[[KeyValue[Any]], bytes] = lambda pair: pair.raw_value,
     ) -> None:
+        self.correct = correct
         self.lease = lease
         self.key = key
         self.token = revision
@@ -110,7 +116,7 @@ class Ownership:
 
 
 class _KeyWatch(Background):
-    """Ends an ownership when its key is deleted."""
+    """Ends an ownership when its key is deleted, and restores a key that was overwritten."""
 
     def __init__(self, context: RecipeContext[Any], ownership: Ownership) -> None:
         super().__init__(context, f"watching {ownership.key!r}")
@@ -133,9 +139,26 @@ class _KeyWatch(Background):
                 self._deleted()
                 return
             revision = page.revision
-        event = self.event(self._context.deletions(ownership.key, after=revision))
+            if self._needs_restore(page[0]) and not ownership.lost:
+                self._restore(page[0])
+        client = self._context.client
+        watch = client.watch(ownership.key, revision=revision + 1, compacted="relist")
+        event = self.event(
+            watch, wanted=lambda each: each.kind == "delete" or self._needs_restore(each.kv)
+        )
         if event is not None and event.kind == "delete":
             self._deleted()
+
+    def _needs_restore(self, pair: KeyValue[Any]) -> bool:
+        return not pair.lease or self._ownership.correct(pair) != pair.raw_value
+
+    def _restore(self, pair: KeyValue[bytes]) -> None:
+        """Rewrite the key with the owner's lease, unless the key has changed again."""
+        value = self._ownership.correct(pair)
+        put = Put(pair.key, value, lease=self._ownership.lease)
+        if self.send(txn.replace(self._context.raw, put, pair.revision)):
+            restored = "lease" if value == pair.raw_value else "value"
+            LOGGER.warning("%r was overwritten; restored its %s", pair.key, restored)
 
     def _deleted(self) -> None:
         if not self._ownership.lost:

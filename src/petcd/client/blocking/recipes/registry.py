@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any, Self, cast
 from warnings import warn
 
 from petcd.client import errors as e
-from petcd.client.blocking.items import check_callback, guard_block, guarded_exit
+from petcd.client.blocking.items import check_callback, guard_block, guarded_exit, is_failure
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.recipes.background import Background
@@ -227,8 +227,8 @@ class Registry:
 class Registration(Stateful):
     """A context manager that keeps one instance registered. Returned by `Registry.register`.
 
-    If the lease is lost or the key is deleted, the instance is registered again as soon as the
-    cluster is reachable. A forked child never deregisters its parent's instance.
+    If the lease is lost, or the key is deleted or made invalid, the instance is registered again as
+    soon as the cluster is reachable. A forked child never deregisters its parent's instance.
 
     Attributes:
         service (Service): The instance being registered.
@@ -372,8 +372,9 @@ class _Keeper(Background):
             lease = context.retry(grant, until)
             call = kv.put_value(context.raw, key, _value(self._service), lease)
             put = context.send(call, until)
+            correct = partial(_valid_value, self._service)
             ownership = Ownership(
-                context, lease, key, revision=put.revision, on_lost=self._wake.set
+                context, lease, key, revision=put.revision, on_lost=self._wake.set, correct=correct
             )
             self._ownership = ownership
             ownership.watch(0)
@@ -403,7 +404,9 @@ class _Keeper(Background):
             if outcome and not isawaitable(outcome):  # The blocking client cannot await.
                 return None
             return e.Aborted(f"returned {outcome!r:.60}").during(self._check_name)
-        except Exception as error:  # A check that raises counts as unhealthy.
+        except BaseException as error:  # A check that raises counts as unhealthy.
+            if not is_failure(error):
+                raise
             LOGGER.info("%s failed: %r", self._check_name, error)
             return e.callback_failed(self._check_name, error)
         finally:
@@ -435,10 +438,15 @@ def _value(service: Service) -> bytes:
     return json.dumps(known, separators=(",", ":")).encode()
 
 
+def _valid_value(service: Service, stored: KeyValue[Any]) -> bytes:
+    """Keep what another client has written for `service`, unless discovery would skip it."""
+    return stored.raw_value if _service("", stored) else _value(service)
+
+
 def services_of(prefix: str, name: str, pairs: Iterable[KeyValue[Any]]) -> list[Service]:
     """Decode the instances of service `name` (`""` for all) from keys under `prefix`.
 
-    Skip any key that has no service name, or whose value is not JSON with a string `Addr`.
+    Skip any key that has no service name, or whose value is not JSON with an address in `Addr`.
     """
     return _named(name, [_service(prefix, pair) for pair in pairs])
 
@@ -448,12 +456,16 @@ def _named(name: str, found: Iterable[Service | None]) -> list[Service]:
 
 
 def _service(prefix: str, pair: KeyValue[Any]) -> Service | None:
-    name, _, _ = pair.key.removeprefix(prefix).rpartition("/")
     try:
         known = json.loads(pair.raw_value)
         address, metadata = known["Addr"], known.get("Metadata")
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return None
-    if not name or not isinstance(address, str):
+    if not address or not isinstance(address, str):
+        return None
+    # Go programs append the address to the key unchanged, even if it has a slash.
+    path, end = pair.key.removeprefix(prefix), f"/{address}"
+    name = path.removesuffix(end) if path.endswith(end) else path.rpartition("/")[0]
+    if not name:
         return None
     return Service(name, address, metadata if isinstance(metadata, dict) else {}, pair.key)

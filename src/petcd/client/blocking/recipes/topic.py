@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Generic, Self, TypeVar
 from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.lifecycle import Stateful
-from petcd.client.blocking.recipes.context import RecipeContext, check_limits
+from petcd.client.blocking.recipes.context import RecipeContext, check_limits, check_name
 from petcd.client.blocking.recipes.group import Group as Group
 from petcd.client.blocking.recipes.message_log import MessageLog, Start, report_skipped
 from petcd.client.blocking.recipes.message_reader import MessageReader
@@ -70,6 +70,7 @@ class Topic(Stateful, Generic[V]):
     def __init__(
         self, context: RecipeContext[V], name: str, *, ttl: float, max_messages: int, max_age: float
     ) -> None:
+        check_name(name)
         check_limits(max_messages=max_messages, max_age=max_age)
         self._context = context
         self._name = name
@@ -138,7 +139,7 @@ class Topic(Stateful, Generic[V]):
             self._subscriptions.add(wait, has_cleanup=False)
             if closes != self._closes:  # The topic was closed before the first read.
                 return
-            after, reached = wait.retry(start.position), 0
+            after = reached = wait.retry(start.position)
             passed, skipped, reader = None, 0, MessageReader(self._context, self._log)
             while True:
                 try:
@@ -205,6 +206,7 @@ class Topic(Stateful, Generic[V]):
                         print(message.value)
             ```
         """
+        check_name(name)
         queue = f"{self._name}/groups/{name}"
         return Group(
             self._context,
