@@ -5,9 +5,9 @@ unless they have two different reload commands. A deleted key has no revision. W
 `reload_cmd`, a deletion that makes a resource fail therefore counts as part of each write that is
 noticed in the same update.
 
-A write to a single key that both resources read also links them, if one of them starts to fail with
-that write. A resource that was failing before, or whose template was edited, is not linked this
-way. The first update cannot tell whether a failure is new.
+A single key also links two resources if its change is the only possible cause of both one's failure
+and the other's new content. That excludes a resource that was outdated or whose template was
+edited, and the first update.
 
 The dependency lasts until one of the files is up to date. Other resources stay independent, so
 that one broken virtual host does not stop the updates of a web server's other files.
@@ -69,9 +69,10 @@ class Dependencies:
         return pair in self._pairs
 
     def _fails_on_shared_key(self, failed: Resource, other: Resource) -> bool:
-        if failed in self._outdated or failed in self._edited:
+        if {failed, other} & (self._outdated | self._edited):
             return False
-        return any(failed.reads(key) and other.reads(key) for key in self._written)
+        keys = [x for x in self._written | self._deleted if failed.reads(x) or other.reads(x)]
+        return len(keys) == 1 and failed.reads(keys[0]) and other.reads(keys[0])
 
     def _changes_of(self, resource: Resource) -> set[int]:
         if resource not in self._changes:

@@ -154,3 +154,15 @@ def test_a_shared_key_still_updates_a_file_if_another_was_broken_before(client, 
         Path("templates/key").write_text("bad")
     assert change(pair="2,2") == change(pair="3,3") == 1
     assert lines("reloads") == ["1 1", "2 1", "3 1"]
+
+
+def test_separate_writes_under_a_shared_prefix_stay_independent(client) -> None:
+    for name in ("a", "b"):
+        add(name, "true")
+        resource = Path(f"conf.d/{name}.toml")
+        resource.write_text(resource.read_text().replace(f'["/{name}"]', '["/"]'))
+    change = following(client)
+    assert change(a="1", b="1") == 0
+    put(client, a="bad")
+    assert change(b="2") == change(b="3") == 1
+    assert lines("a", "b") == ["1", "3"]
