@@ -64,8 +64,10 @@ def terminate_tree(process: subprocess.Popen[bytes], marker: str, grace_s: float
         marker: A `NAME=VALUE` entry that is only in the environment of this run of the command.
         grace_s: The time after which descendants that are still running get SIGKILL.
     """
-    tree = _Tree(process.pid if process.poll() is None else None, marker)
-    process.terminate()
+    try:
+        tree = _Tree(process.pid if process.poll() is None else None, marker)
+    finally:  # A second signal can interrupt the search.
+        process.terminate()
     while process.poll() is None:
         tree.scan()
         time.sleep(POLL_S)

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -37,6 +38,14 @@ def test_an_orphan_that_ignores_sigterm_is_killed_but_not_that_of_another_run(tm
     own, other = pid_in(tmp_path / "1"), pid_in(tmp_path / "12")
     assert (is_running(own), is_running(other)) == (False, True)
     os.kill(other, 9)
+
+
+def test_a_second_signal_does_not_leave_the_command_running() -> None:
+    with subprocess.Popen(["sleep", "20"]) as process:
+        interrupted = patch.object(process, "poll", side_effect=[KeyboardInterrupt, None])
+        with interrupted, pytest.raises(KeyboardInterrupt):
+            terminate_tree(process, "RUN=1")
+    assert process.returncode == -15
 
 
 def test_sigterm_kills_the_children_of_a_check_cmd(petcd_server, tmp_path: Path) -> None:
