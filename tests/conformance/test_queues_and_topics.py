@@ -136,7 +136,7 @@ def test_a_queue_that_has_pushed_is_running(client: petcd.Client) -> None:
         assert queue.state == "running"
 
 
-def test_a_position_from_before_a_reset_skips_no_message(client: petcd.Client) -> None:
+def test_a_position_from_before_a_reset_skips_no_message(client: petcd.Client, caplog) -> None:
     with client.topic("t", ttl=LONG) as topic:
         last = [topic.publish(value) for value in "ab"][-1]
         ending = threading.Timer(60, topic.close)
@@ -144,6 +144,7 @@ def test_a_position_from_before_a_reset_skips_no_message(client: petcd.Client) -
         messages = islice(topic.subscribe(after=last + 1000), 2)
         assert [each.value for each in messages] == ["a", "b"]
         ending.cancel()
+    assert caplog.text.count("restarts with the oldest retained message") == 1
 
 
 def test_a_recipe_has_its_own_codec(client: petcd.Client) -> None:

@@ -8,7 +8,8 @@ under the target `services/web`, and this module finds services registered from 
 A registration is attached to a lease, so it disappears `ttl` seconds after its process dies. The
 process registers again if it loses the lease, for example during a partition, or if the key is
 deleted. Several clients can therefore register one address: the key belongs to the last of them,
-and the others restore the key when that client leaves.
+and the others restore the key when that client leaves. If a put by hand removes the lease or makes
+the value invalid, any of those clients may take the key.
 
 `petcd.client.blocking.recipes.registry` is generated from this file.
 """

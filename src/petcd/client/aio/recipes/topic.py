@@ -28,6 +28,7 @@ from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.publisher import Publisher
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.durations import Duration, to_seconds
+from petcd.client.logger import LOGGER
 from petcd.client.results import KeyValue, Page
 
 if TYPE_CHECKING:
@@ -37,6 +38,10 @@ V = TypeVar("V")
 
 PAGE_MESSAGES = 500
 """Messages per page when a subscriber replays retained messages."""
+_RESTARTED = (
+    "%s restarts with the oldest retained message: position %d is after the cluster's revision %d, "
+    "as after a reset or restore"
+)
 
 
 class Message(Generic[V]):
@@ -126,7 +131,8 @@ class Topic(Stateful, Generic[V]):
 
         Args:
             after: Start after this position. 0 replays all retained messages. `None` delivers only
-                the messages published after this call.
+                the messages published after this call. A position after the cluster's current
+                revision counts as a reset.
 
         Returns:
             An iterator over the messages, each with its position.
@@ -149,6 +155,7 @@ class Topic(Stateful, Generic[V]):
                     page, passed, missed = await wait.retry(read)
                     wait.running()
                     if page.revision < reached:  # A reset or restored cluster reuses positions.
+                        LOGGER.error(_RESTARTED, wait.what, reached, page.revision)
                         after, reached, passed = 0, 0, None
                         continue
                     reached, skipped = page.revision, skipped + missed
