@@ -160,7 +160,7 @@ def test_a_console_on_the_network_needs_a_login(cluster: ProductionCluster) -> N
 def test_the_inspections_that_the_text_mentions_work(cluster: ProductionCluster) -> None:
     pattern = (
         r"`((?:etcdctl (?:endpoint \w+|\w+ list|auth status)|"
-        r"petcd (?:usage|top|tree|backup (?:list|verify|snapshot)))[a-z\d =-]*)`"
+        r"petcd (?:usage|top\b|tree|backup (?:list|verify|snapshot)))[a-z\d =-]*)`"
     )
     commands = sorted(set(re.findall(pattern, "".join(PAGES.values()))))
     assert len(commands) > 8
