@@ -75,6 +75,7 @@ HOT: dict[str, tuple[str, ...]] = {
         "messages", "streams", "stream_reader", "stream_writer", "peer", "network", "context",
         "append_stats",
     ),
+    "tools/dns_server": ("replies", "ordering", "templates", "limited_report"),
 }  # fmt: skip
 
 # The subset of `HOT` that runs for every put and range request. The C compiler optimizes only these

@@ -114,18 +114,12 @@ class Answers:
     """
 
     def __init__(self, directory: Directory, zones: Mapping[Name, int], domain: Name) -> None:
-        self._directory = directory
+        self.directory = directory
         self._zones = {labels_of(zone): (zone, ttl_s) for zone, ttl_s in zones.items()}
         self._domain = labels_of(domain)
 
-    @property
-    def changes(self) -> int:
-        """The number of updates to the directory so far. A cached response is valid only while this
-        number stays the same."""
-        return self._directory.changes
-
     def answer(self, name: Name, kind: RdataType) -> Answer:
-        """Resolve one query. The answer is valid until `changes` increases."""
+        """Resolve one query. The answer is valid until `directory.changes` increases."""
         zone = self._zone_of(name)
         if zone is None:
             pointers = self._exactly(name, PTR) if kind == PTR else []
@@ -156,18 +150,18 @@ class Answers:
 
     def _soa(self, zone: Name) -> list[ResourceRecord]:
         ttl_s = self._zones[labels_of(zone)][1]
-        serial = self._directory.revision % 2**32
+        serial = self.directory.revision % 2**32
         names, times = (SERVERS + zone, MAILBOX + zone), (REFRESH_S, RETRY_S, EXPIRE_S, ttl_s)
         data = value_of(SOA, *names, serial, *times).to_digestable()
         return [ResourceRecord(wire_of(zone), SOA, ttl_s, data)]
 
     def _find(self, name: Name) -> list[Record] | None:
-        found = self._directory.find(name)
+        found = self.directory.find(name)
         labels = name.labels
         if found is None and len(labels) > 2 and len(labels[0]) > 1 and labels[0][:1] == b"_":
             is_service = labels[1].lower() in PROTOCOLS
             if is_service and labels_of(name)[-len(self._domain) :] == self._domain:
-                return self._directory.find(Name([labels[0][1:], *labels[2:]]))
+                return self.directory.find(Name([labels[0][1:], *labels[2:]]))
         return found
 
     def _is_protocol(self, name: Name) -> bool:
@@ -188,7 +182,7 @@ class Answers:
         at a zone apex, they are the records of `apex.dns.ZONE` instead, if that name exists.
         """
         if kind != TXT and labels_of(name) in self._zones:
-            found = self._directory.find(APEX + name)
+            found = self.directory.find(APEX + name)
             if found is not None:
                 return found
         return self._find(name) or []
@@ -271,13 +265,13 @@ class Answers:
 
     def _exactly(self, name: Name, kind: RdataType) -> list[ResourceRecord]:
         values = Values(kind)
-        for record in self._directory.exactly(name):
+        for record in self.directory.exactly(name):
             if record.host is not None:
                 values.add(record.ttl_s, target=wire_of(record.host))
         return values.named(wire_of(name))
 
     def _name_servers(self, zone: Name) -> Answer:
-        found = self._directory.find(SERVERS + zone) or []
+        found = self.directory.find(SERVERS + zone) or []
         servers, targets = Values(NS), _targets([each for each in found if each.has_address])
         for each, target in targets.items():
             servers.add(each.ttl_s, target=target)

@@ -11,6 +11,7 @@ them no requests, so a truncated response with only those records would leave it
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import repeat
 from math import prod
@@ -49,7 +50,7 @@ class Ordering:
     def __init__(self, answer: Answer) -> None:
         self.answer, self.count, records = answer, answer.count, answer.records
         self.has_priorities = bool(records) and records[0].kind in (SRV, MX)
-        self.is_shuffled = self.count > 1 and not records[0].target
+        self.is_shuffled = self.count > 2 and not records[0].target
         """Whether the order after the first record varies too; see `templates.Shuffled`."""
         groups: dict[int, list[ResourceRecord]] = {}
         for each in records:
@@ -73,13 +74,14 @@ class Ordering:
         The arguments describe that response, whose answer may have changed since. The positions
         advance by one, so that a load balancer replaces one server at a time.
         """
-        previous = dict(zip(priorities, positions, strict=True))
-        return tuple(
-            (previous[priority] + 1) % len(group)
-            if priority in previous
-            else next(self._rounds[priority])
-            for priority, group in self.groups.items()
-        )
+        following = []
+        for priority, group in self.groups.items():
+            index = bisect_left(priorities, priority)
+            if index < len(priorities) and priorities[index] == priority:
+                following.append((positions[index] + 1) % len(group))
+            else:
+                following.append(next(self._rounds[priority]))
+        return tuple(following)
 
     def records(self, positions: Positions) -> list[ResourceRecord]:
         """Return the records of a complete response, in the order for `positions`."""

@@ -14,8 +14,8 @@ retry over TCP. A UDP response may be as long as the client's EDNS payload size.
 
 Answers are cached until a key changes. `Ordering` chooses the first record of each response: a few
 cached orders would send all clients of a large service to the same few instances. A
-response is cached too, for its query and its first record. If the other records are shuffled, only
-its header and question are cached.
+response is cached too, for its query and its first record. If the other records are shuffled, or
+the response is large, only its header and question are cached.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ from dns.rdataclass import ANY, IN
 from dns.rdatatype import OPT, RdataType
 
 from petcd.tools.dns_server.answers import Answer, Answers
-from petcd.tools.dns_server.encoding import ANSWER, AUTHORITY, FIELDS, HEADER_BYTES
+from petcd.tools.dns_server.encoding import FIELDS, HEADER_BYTES
 from petcd.tools.dns_server.ordering import Ordering, Positions
 from petcd.tools.dns_server.records import wire_of
-from petcd.tools.dns_server.templates import Body, Templates
+from petcd.tools.dns_server.templates import Shape, Templates
 
 QUERY_BYTES_MAX: Final = 1232
 """No real query is longer, and a longer query would be slow to parse."""
@@ -48,7 +48,7 @@ UDP_BYTES: Final = 512
 """The UDP payload size that every client can receive."""
 UDP_BYTES_MAX: Final = 65507
 """The largest UDP payload of an IPv4 packet."""
-TCP_BYTES_MAX: Final = 65535
+TCP_BYTES_MAX = 65535
 OPT_RECORD: Final = b"\0" + FIELDS.pack(OPT, QUERY_BYTES_MAX, 0, 0)
 CACHE_RECORDS_MAX: Final = 100_000
 """Limits the memory of the cached answers. Exceeding the limit clears the cache."""
@@ -63,11 +63,13 @@ RESPONSES_BYTES_MAX, ROUND_BYTES_MAX = 16 << 20, 4 << 20
 RESPONSE_ENTRY_BYTES: Final = 300
 QUERY_ENTRY_BYTES: Final = 1500
 FAILURE: Final = Answer(SERVFAIL, is_authoritative=False)
-EMPTY: Final = b"", (0, 0, 0), False
+EMPTY: Final = 0, 0, 0, False
 
 Key = tuple[bytes, RdataType, bool]
 """A name in lower case, a type, and whether the transport is UDP. A client that retries over TCP
 discards the UDP response, so each transport has its own `Ordering`."""
+Wire = tuple[bytes, bytes, str]
+"""A response's header and question, its records, and the warning about omitted records, if any."""
 
 
 class Query(NamedTuple):
@@ -89,15 +91,13 @@ class Query(NamedTuple):
 class Responses:
     """The cached responses to one query, without their IDs."""
 
-    __slots__ = ("key", "ordering", "query", "size", "space", "wires")
-
     def __init__(self, query: Query, key: Key, ordering: Ordering) -> None:
-        self.query, self.key, self.ordering = query, key, ordering
-        self.size = query.udp_bytes if key[2] else TCP_BYTES_MAX
+        self.query, self.key, self.ordering, self.is_udp = query, key, ordering, key[2]
+        self.size = query.udp_bytes if self.is_udp else TCP_BYTES_MAX
         self.space = self.size - len(query.opt)
-        self.wires: dict[Sequence[int], tuple[bytes, str]] = {}
-        """Each response by its positions, or each shuffled response's start by its record counts.
-        The text is the warning about the records that the response omits, if any."""
+        self.wires: dict[Positions, Wire] = {}
+        self.starts: dict[Shape, tuple[bytes, str]] = {}
+        """The header and question, and the warning, of the responses with each shape."""
 
 
 class Replies:
@@ -111,6 +111,7 @@ class Replies:
         self, answers: Answers, is_stale: Callable[[], bool], report: Callable[[str], None]
     ) -> None:
         self._answers = answers
+        self._directory = answers.directory
         self._is_stale = is_stale
         self._report = report
         self._cache: dict[Key, Ordering] = {}
@@ -126,7 +127,7 @@ class Replies:
         """Return the response to a query from the socket address `client`, or None if no response
         should be sent."""
         cached = self._responses.get((question[2:], is_udp))
-        if cached is None or self._cached_at != self._answers.changes or self._is_stale():
+        if cached is None or self._cached_at != self._directory.changes or self._is_stale():
             found = self._look_up(question, is_udp=is_udp)
             if not isinstance(found, Responses):
                 return found
@@ -135,27 +136,17 @@ class Replies:
             positions = cached.ordering.after(*previous)
         else:
             positions = next(cached.ordering.positions)
-        query, ordering, records, opt = cached.query, cached.ordering, b"", b""
         try:
-            if ordering.is_shuffled or (response := cached.wires.get(positions)) is None:
-                body = self._templates.body(
-                    query.question, ordering, positions, cached.space, is_udp=is_udp
-                )
-                if ordering.is_shuffled:
-                    records, opt = body[0], query.opt
-                    response = cached.wires.get(body[1]) or self._build(cached, body[1], body)
-                else:
-                    response = self._build(cached, positions, body)
+            start, records, warning = cached.wires.get(positions) or self._build(cached, positions)
         except Exception as error:  # one failed query must not stop the server
-            return question[:2] + self._failure(query, error)
-        wire, warning = response
+            return question[:2] + self._failure(cached.query, error)
         if warning:
             self._report(warning)
             if cached.ordering.has_priorities:
                 self._positions[cached.key, client] = cached.ordering.priorities, positions
                 if len(self._positions) > CLIENTS_MAX:
                     self._positions.popitem(last=False)
-        return b"".join((question[:2], wire, records, opt))
+        return b"".join((question[:2], start, records, cached.query.opt))
 
     def _look_up(self, question: bytes, *, is_udp: bool) -> Responses | bytes | None:
         """Add a query to the cache, or return the response that rejects it, if any."""
@@ -167,7 +158,7 @@ class Replies:
         if isinstance(query, bytes):
             return question[:2] + query[2:]
         if self._is_stale():
-            return question[:2] + _response(query, FAILURE, EMPTY, is_truncated=False)
+            return question[:2] + _server_failure(query)
         key = query.question[:-4].lower(), query.kind, is_udp
         try:
             cached = Responses(query, key, self._resolve(key, query))
@@ -179,28 +170,37 @@ class Replies:
 
     def _failure(self, query: Query, error: Exception) -> bytes:
         self._report(f"failed to answer {query.text}: {type(error).__name__}: {error}")
-        return _response(query, FAILURE, EMPTY, is_truncated=False)
+        return _server_failure(query)
 
-    def _build(self, cached: Responses, key: Sequence[int], body: Body) -> tuple[bytes, str]:
-        """Return the entry of `cached.wires` for `key`, and store it if it is small enough."""
-        query, ordering, size, is_udp = cached.query, cached.ordering, cached.size, cached.key[2]
-        answer = ordering.answer
-        _, counts, compresses_srv = body
-        sent = counts[ANSWER] + counts[AUTHORITY]
-        total = len(answer.chain) + ordering.count + len(answer.zone)
-        warning = ""
-        if sent < total:
-            warning = f"truncated {query.text} to {size} bytes: sent {sent} of {total} records"
-            warning += "; the client needs TCP or a larger EDNS size" if is_udp else ""
-        is_truncated = sent < total or (is_udp and compresses_srv)
-        wire = _response(query, answer, body, is_truncated=is_truncated)
-        if ordering.is_shuffled:
-            wire = wire[: len(wire) - len(body[0]) - len(query.opt)]
-        entry_bytes = len(wire) + len(warning) + RESPONSE_ENTRY_BYTES
-        if ordering.is_shuffled or ordering.orders * entry_bytes <= ROUND_BYTES_MAX:
-            cached.wires[key] = wire, warning
+    def _build(self, cached: Responses, positions: Positions) -> Wire:
+        """Return the response for `positions`, and cache it if all orders would fit."""
+        ordering = cached.ordering
+        records, shape = self._templates.body(
+            cached.query.question, ordering, positions, cached.space, is_udp=cached.is_udp
+        )
+        start, warning = cached.starts.get(shape) or self._start(cached, shape)
+        entry_bytes = len(records) + RESPONSE_ENTRY_BYTES
+        if not ordering.is_shuffled and ordering.orders * entry_bytes <= ROUND_BYTES_MAX:
+            cached.wires[positions] = start, records, warning
             self._account(entry_bytes)
-        return wire, warning
+        return start, records, warning
+
+    def _start(self, cached: Responses, shape: Shape) -> tuple[bytes, str]:
+        """Add an entry to `cached.starts`, and return the entry."""
+        query, answer, warning = cached.query, cached.ordering.answer, ""
+        answers, authority, _, compresses_srv = shape
+        sent = answers + authority
+        total = len(answer.chain) + cached.ordering.count + len(answer.zone)
+        if sent < total:
+            warning = (
+                f"truncated {query.text} to {cached.size} bytes: sent {sent} of {total} records"
+            )
+            warning += "; the client needs TCP or a larger EDNS size" if cached.is_udp else ""
+        is_truncated = sent < total or (cached.is_udp and compresses_srv)
+        start = _header(query, answer, shape, is_truncated=is_truncated) + query.question
+        cached.starts[shape] = start, warning
+        self._account(len(start) + len(warning) + RESPONSE_ENTRY_BYTES)
+        return start, warning
 
     def _account(self, added_bytes: int) -> None:
         self._responses_bytes += added_bytes
@@ -209,11 +209,11 @@ class Replies:
 
     def _resolve(self, key: Key, query: Query) -> Ordering:
         is_full = self._cached_records > CACHE_RECORDS_MAX and key not in self._cache
-        if is_full or self._cached_at != self._answers.changes:
+        if is_full or self._cached_at != self._directory.changes:
             self._cache.clear()
             self._templates.clear()
             self._responses, self._responses_bytes = {}, 0
-            self._cached_at, self._cached_records = self._answers.changes, 0
+            self._cached_at, self._cached_records = self._directory.changes, 0
         if key not in self._cache:
             answer = self._answers.answer(query.name, query.kind)
             self._cache[key] = Ordering(answer)
@@ -256,12 +256,16 @@ def _rejection(query: Message) -> Rcode | None:
     return None if query.question[0].rdclass in (IN, ANY) else REFUSED
 
 
-def _response(query: Query, answer: Answer, body: Body, *, is_truncated: bool) -> bytes:
-    """Build a response, without its ID."""
+def _header(query: Query, answer: Answer, shape: Shape, *, is_truncated: bool) -> bytes:
+    """Build the header of a response, without its ID."""
     flags = query.flags | answer.rcode | AA * answer.is_authoritative | TC * is_truncated
-    sections, (answers, authority, additional), _ = body
-    header = struct.pack("!5H", flags, 1, answers, authority, additional + bool(query.opt))
-    return b"".join((header, query.question, sections, query.opt))
+    answers, authority, additional, _ = shape
+    return struct.pack("!5H", flags, 1, answers, authority, additional + bool(query.opt))
+
+
+def _server_failure(query: Query) -> bytes:
+    """Build a SERVFAIL response, without its ID."""
+    return _header(query, FAILURE, EMPTY, is_truncated=False) + query.question + query.opt
 
 
 def _failed(question: bytes, rcode: Rcode) -> bytes:

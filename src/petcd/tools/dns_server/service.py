@@ -4,9 +4,8 @@ of records, and the UDP and TCP listeners."""
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any
 
 from dns.name import Name
 
@@ -14,36 +13,10 @@ from petcd.client.blocking.client import Client
 from petcd.client.srv import join_host_port
 from petcd.tools.dns_server.answers import Answers
 from petcd.tools.dns_server.directory import Directory
+from petcd.tools.dns_server.limited_report import LimitedReport
 from petcd.tools.dns_server.listeners import Listeners
 from petcd.tools.dns_server.mirror import Mirror, OutageTracker, Source
 from petcd.tools.dns_server.replies import Replies
-
-REPEAT_S: Final = 600.0
-SUBJECTS_MAX: Final = 100
-
-
-class LimitedReport:
-    """Limits the warnings that queries cause, so that clients cannot fill the log.
-
-    The subject of a warning is its text before the first colon. Each period of `REPEAT_S` has one
-    warning per subject, for at most `SUBJECTS_MAX` subjects.
-    """
-
-    def __init__(
-        self, report: Callable[[str], None], clock: Callable[[], float] = time.monotonic
-    ) -> None:
-        self._report = report
-        self._clock = clock
-        self._since = clock()
-        self._subjects: set[str] = set()
-
-    def __call__(self, message: str) -> None:
-        if (now := self._clock()) - self._since >= REPEAT_S:
-            self._since, self._subjects = now, set()
-        subject = message.partition(":")[0]
-        if subject not in self._subjects and len(self._subjects) < SUBJECTS_MAX:
-            self._subjects.add(subject)
-            self._report(message)
 
 
 class NameServer:

@@ -8,7 +8,7 @@ pointer refers to it, so a template is encoded without pointers to its movable r
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable
 from itertools import accumulate, pairwise
 from random import random
 from typing import Final, TypeVar
@@ -17,20 +17,24 @@ from petcd.tools.dns_server.answers import Answer
 from petcd.tools.dns_server.encoding import ANSWER, HEADER_BYTES, Sections, encode
 from petcd.tools.dns_server.ordering import Ordering, Positions
 
-BYTES_MAX: Final = 32 << 20
+BYTES_MAX = 32 << 20
 """Limits the memory of the templates. Exceeding the limit clears them."""
-SHUFFLE_USES_MIN, SHUFFLED_PER_USE = 8, 2
-"""The fewest responses between two shuffles, and the most records to shuffle per response."""
+SHUFFLE_USES_MIN: Final = 8
+"""The fewest responses between two shuffles."""
+SHUFFLED_PER_USE: Final = 2
+"""The most records to shuffle per response."""
 FEW_ORDERS, BLOCK_RECORDS = 128, 32
 """They determine the block lengths; see `Templates`."""
 # The memory of the Python objects for a cached template with its key, and for one movable record.
-_ENTRY_BYTES, _RECORD_BYTES = 1000, 200
+_ENTRY_BYTES: Final = 1000
+_RECORD_BYTES: Final = 200
 _UNLIMITED: Final = 1 << 62
 
 
-Body = tuple[bytes, Sequence[int], bool]
-"""The sections between a response's question and its OPT record, their record counts, and whether
-their SRV targets are compressed."""
+Shape = tuple[int, int, int, bool]
+"""The record counts of a response's three sections, and whether its SRV targets are compressed."""
+Body = tuple[bytes, Shape]
+"""The sections between a response's question and its OPT record."""
 
 
 class Shuffled:
@@ -46,8 +50,7 @@ class Shuffled:
         wire, offsets = bytes(sections.wire), sections.answer_offsets
         self._chain_offsets = offsets[: len(answer.chain) + 1]
         self._chain = wire[offsets[0] : self._chain_offsets[-1]]
-        self._full_size, self._counts = HEADER_BYTES + len(wire), (len(offsets) - 1, 0, 0)
-        self._records_bytes = len(wire) - self._chain_offsets[-1]
+        self._full_size = HEADER_BYTES + len(wire)
         self._records = [wire[start:end] for start, end in pairwise(offsets[len(answer.chain) :])]
         self._uses_left = 0
         self.memory_bytes = _ENTRY_BYTES + 3 * len(wire) + _RECORD_BYTES * len(self._records)
@@ -58,17 +61,16 @@ class Shuffled:
             self._shuffle()
         self._uses_left -= 1
         first = self._places[self._records[positions[0]]]
-        start = self._offsets[first]
+        chain, offsets = self._chain_offsets, self._offsets
         if size >= self._full_size:
-            wire = self._chain + self._twice[start : start + self._records_bytes]
-            return wire, self._counts, False
-        chain = self._chain_offsets
-        if (space := size - HEADER_BYTES - chain[-1]) < 0:
+            end = first + len(self._records)
+        elif (space := size - HEADER_BYTES - chain[-1]) >= 0:
+            end = bisect_right(offsets, offsets[first] + space, first) - 1
+        else:
             aliases = bisect_right(chain, size - HEADER_BYTES) - 1
-            return self._chain[: chain[aliases] - chain[0]], (aliases, 0, 0), False
-        end = bisect_right(self._offsets, start + space, first) - 1
-        wire = self._chain + self._twice[start : self._offsets[end]]
-        return wire, (len(chain) - 1 + end - first, 0, 0), False
+            return self._chain[: chain[aliases] - chain[0]], (aliases, 0, 0, False)
+        wire = self._chain + self._twice[offsets[first] : offsets[end]]
+        return wire, (len(chain) - 1 + end - first, 0, 0, False)
 
     def _shuffle(self) -> None:
         records = sorted(self._records, key=lambda _: random())  # `random.shuffle` is slower.
@@ -101,7 +103,8 @@ class Rotated:
         self.has_first_addresses = sections.resolved_targets >= len(first_targets)
         wire = bytes(sections.wire[len(question) :])
         offsets = [each - len(question) for each in sections.answer_offsets]
-        self._body = wire, sections.counts, sections.compresses_srv
+        answers, authority, additional = sections.counts
+        self._body = wire, (answers, authority, additional, sections.compresses_srv)
         self._starts = starts
         self._offsets = {each: offsets[first : end + 1] for each, (first, end) in spans.items()}
         self.memory_bytes = _ENTRY_BYTES + len(wire) + _RECORD_BYTES * (len(movable) + len(starts))
@@ -110,14 +113,14 @@ class Rotated:
         """Return the sections, with each priority starting at its position."""
         if not self._offsets:
             return self._body
-        wire, counts, compresses_srv = self._body
+        wire = memoryview(self._body[0])
         parts, copied = [], 0
         for index, offsets in self._offsets.items():
             start, end = offsets[0], offsets[-1]
             first = offsets[positions[index] - self._starts[index]]
             parts += [wire[copied:start], wire[first:end], wire[start:first]]
             copied = end
-        return b"".join([*parts, wire[copied:]]), counts, compresses_srv
+        return b"".join([*parts, wire[copied:]]), self._body[1]
 
 
 Template = TypeVar("Template", Shuffled, Rotated)

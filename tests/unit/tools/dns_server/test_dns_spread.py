@@ -9,9 +9,10 @@ import pytest
 from dns.flags import TC
 from dns_keys import answers_of, registered, skydns
 
+from petcd.tools.compiling.hot_modules import are_compiled
 from petcd.tools.dns_server.encoding import Sections
+from petcd.tools.dns_server.limited_report import REPEAT_S, SUBJECTS_MAX, LimitedReport
 from petcd.tools.dns_server.replies import Replies
-from petcd.tools.dns_server.service import REPEAT_S, SUBJECTS_MAX, LimitedReport
 
 WEB = "web.services.petcd.local"
 
@@ -31,7 +32,7 @@ def values(response: dns.message.Message) -> list[str]:
     return [each[0].to_text() for each in response.answer]
 
 
-@pytest.mark.parametrize("size", [1, 5, 13, 50])
+@pytest.mark.parametrize("size", [1, 2, 5, 13, 50])
 @pytest.mark.parametrize("is_one_client", [True, False])
 @pytest.mark.parametrize(
     ("kind", "host"),
@@ -180,11 +181,15 @@ def test_the_templates_have_a_memory_limit(monkeypatch) -> None:
     assert 90_000 < max(kept) <= 100_000
 
 
-@pytest.mark.parametrize(("kind", "size"), [("A", 1), ("A", 3), ("SRV", 3), ("A", 100)])
-def test_a_repeated_query_is_served_from_cached_responses(kind, size, monkeypatch) -> None:
+@pytest.mark.skipif(are_compiled(), reason="patches a compiled class")
+@pytest.mark.parametrize(
+    ("kind", "size", "unused"),
+    [("A", 2, "_build"), ("SRV", 3, "_build"), ("A", 3, "_start"), ("A", 100, "_start")],
+)
+def test_a_repeated_query_is_served_from_the_cache(kind, size, unused, monkeypatch) -> None:
     replies = serving(size)
     first = {values(ask(replies, kind))[0] for _ in range(size)}
-    monkeypatch.delattr(Replies, "_build")
+    monkeypatch.delattr(Replies, unused)
     assert {values(ask(replies, kind))[0] for _ in range(size)} == first
 
 
