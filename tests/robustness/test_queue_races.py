@@ -79,6 +79,16 @@ def test_the_cost_of_long_and_urgent_jobs(endpoint: str, race: Race, cost_max: f
     assert new["rate"] >= 0.98 * old["rate"] and not new["skipped_urgent"]
 
 
+@pytest.mark.parametrize("is_group", [False, True])
+@pytest.mark.parametrize(("workers", "jobs"), [(1, 1), (5, 20), (20, 20), (20, 40), (20, 100)])
+def test_a_small_backlog_costs_no_more_requests(endpoint, workers, jobs, is_group) -> None:
+    races = [Race(workers, jobs, batch=1, is_group=is_group, seed=seed) for seed in range(4)]
+    new, old = ([run(endpoint, race) for race in races] for run in (measure, measure_release))
+    ratios = {x: sum(y[x] for y in new) / sum(y[x] for y in old) for x in ("requests", "rate")}
+    print(ratios)
+    assert ratios["requests"] < 1.08 and ratios["rate"] > 0.9
+
+
 @pytest.mark.parametrize("priorities", [1, 6, 60])
 def test_concurrent_claims_make_no_job_wait_longer(endpoint: str, priorities: int) -> None:
     """A job may start many positions late, but only the first jobs start later in time, while the

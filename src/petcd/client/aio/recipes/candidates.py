@@ -33,7 +33,10 @@ SEARCH_JOBS, RUN_JOBS = 8, 24
 UNCONTENDED_JOBS = 3
 """The number of jobs that a search reads right after an acknowledgment, if conflicts are rare."""
 BACKLOG_JOBS = 16
-"""With fewer free jobs, a plan would cost more requests than it saves."""
+"""With fewer free jobs, a worker neither joins nor renews a plan."""
+FIRST_PLAN_JOBS = 80
+"""A worker needs about six requests to join and leave a plan. Measurements with 3 to 200 workers
+show that a smaller backlog does not repay them, so no worker starts a plan for it."""
 LOSS_CLAIMS = 3
 """A worker needs a plan if it loses twice with fewer successful claims in between."""
 SEARCH_TICKETS = 100
@@ -135,8 +138,12 @@ class Candidates:
 
     def _is_contended(self, conflicts: int) -> bool:
         # On a backlog, a second lost race leads to a plan, which keeps the order.
-        expects_plan = self.may_compete() and not self._tickets.joins_to_skip
+        expects_plan = self._may_start_plan() and not self._tickets.joins_to_skip
         return conflicts > (1 if expects_plan else 0)
+
+    def _may_start_plan(self) -> bool:
+        backlog = self._front.available + self._front.upcoming
+        return self.may_compete() and backlog >= FIRST_PLAN_JOBS
 
     def may_compete(self) -> bool:
         """Return whether the claim should read the ticket counter, and pass it to `saw_counter`.
@@ -169,7 +176,7 @@ class Candidates:
         elif ticket:
             tickets.failed()
         elif not candidate.when:
-            if self._wins < LOSS_CLAIMS and self.may_compete():
+            if self._wins < LOSS_CLAIMS and self._may_start_plan():
                 tickets.join()
             self._wins = 0
 

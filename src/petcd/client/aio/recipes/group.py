@@ -25,6 +25,7 @@ from typing import Any, NamedTuple, Protocol, Self, TypeVar
 from petcd.client import errors as e
 from petcd.client.aio.recipes.backlog import Front
 from petcd.client.aio.recipes.batching import BATCH_BYTES, BATCH_CALLS
+from petcd.client.aio.recipes.candidates import FIRST_PLAN_JOBS
 from petcd.client.aio.recipes.inventory import PAGE_KEYS
 from petcd.client.aio.recipes.job_keys import PRIORITY
 from petcd.client.aio.recipes.message_log import MessageLog, Start, report_skipped
@@ -34,7 +35,7 @@ from petcd.client.aio.recipes.queue import Queue
 from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.logger import LOGGER
 from petcd.client.requests import txn
-from petcd.client.results import Event, KeyValue, Page
+from petcd.client.results import Event, KeyValue, Page, TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
 from petcd.client.unused import Unused
 
@@ -53,6 +54,17 @@ class _Progress(NamedTuple):
     skipped: int = 0
     revision: int = 0
     """The revision of the position key, or 0 if the group does not exist yet."""
+    has_moved: bool = False
+    """Whether the position key was written again after its creation, which copies no messages."""
+
+
+def _decode(stored: KeyValue[bytes], counted: KeyValue[bytes] | None) -> _Progress:
+    """Return the progress that the keys `position` and `writers/progress` describe."""
+    position, has_moved = max(int(stored.raw_value), 0), stored.version > 1
+    if not (found := counted and _PROGRESS.fullmatch(counted.raw_value)):
+        return _Progress(position, None, 0, stored.revision, has_moved)
+    passed = int(found[2]) if int(found[1]) == position else None
+    return _Progress(position, passed, int(found[3]), stored.revision, has_moved)
 
 
 class Group(Queue[V]):
@@ -67,6 +79,8 @@ class Group(Queue[V]):
     _unused: Unused
     _copied_max = BATCH_CALLS
     """The most messages that one transaction copies."""
+    _upcoming = 0
+    """The number of messages that remained when this consumer last tried to copy some."""
 
     def feed_from(self, topic: _Topic, after: int | None) -> Self:
         """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
@@ -96,7 +110,7 @@ class Group(Queue[V]):
         while True:
             front = await super()._front(limit, until)
             if front.free or not await self._feed(front.revision, until):
-                return front
+                return front._replace(upcoming=self._upcoming)
 
     async def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]:
         """Return the jobs for a plan, after copying a few messages per consumer into the queue.
@@ -118,12 +132,15 @@ class Group(Queue[V]):
         position key lets only one of them succeed.
         """
         old = await self._join(until)
-        if old.revision > searched:
+        if old.has_moved and old.revision > searched:
             return True
         position, passed = old.position, old.passed
         if passed is None:
             passed = await self._log.passed(position, self._reader, until)
         page, passed, skipped = await self._messages.read(position, passed, self._copied_max, until)
+        self._upcoming = self._messages.published - passed - len(page) if page.more else 0
+        if page.more and self._upcoming <= 0:  # Publishers before 0.6.0 do not count messages.
+            self._upcoming = FIRST_PLAN_JOBS
         if not page and not skipped and old.passed is not None:
             return False
         if skipped and not page:
@@ -161,35 +178,40 @@ class Group(Queue[V]):
 
     async def _join(self, until: float) -> _Progress:
         """Return the group's progress, and create the group if it is new."""
-        while not (progress := await self._progress(0, until)).revision:
+        progress = await self._progress(0, until)
+        while not progress.revision:
             passed = await self._log.passed(progress.position, self._reader, until)
             creating = self._advance(progress, progress.position, passed, 0)
             try:
-                await self._context.send(txn.transaction(self._context.raw, creating), until)
+                result = await self._send(Txn(creating.when, creating.then, self._reads(0)), until)
             except e.PermissionDenied:  # A role that only creates groups needs only their position.
-                creating = Txn(creating.when, creating.then[:1])
-                await self._context.send(txn.transaction(self._context.raw, creating), until)
+                await self._send(Txn(creating.when, creating.then[:1]), until)
+                progress = await self._progress(0, until)
+            else:
+                created = _Progress(progress.position, passed, 0, result.revision)
+                progress = created if result.succeeded else _decode(*result.responses)
         return progress
+
+    def _reads(self, revision: int) -> list[Get]:
+        keys = "position", "writers/progress"
+        return [Get(f"{self._name}/{key}", revision=revision) for key in keys]
+
+    async def _send(self, wanted: Txn, until: float) -> TransactionResult[bytes]:
+        return await self._context.send(txn.transaction(self._context.raw, wanted), until)
 
     async def _progress(self, revision: int, until: float) -> _Progress:
         self._unused.dismiss()
-        raw, keys = self._context.raw, ("position", "writers/progress")
-        reads = [Get(f"{self._name}/{key}", revision=revision) for key in keys]
+        reads = self._reads(revision)
         try:
-            result = await self._context.send(txn.transaction(raw, Txn([], reads)), until)
-            stored, counted = result.responses
+            stored, counted = (await self._send(Txn([], reads), until)).responses
         except e.PermissionDenied:
             stored, counted = next(iter(await self._page(reads[0], until)), None), None
-        if stored is None:
-            after = await self._start.position(until)
-            if after and after > await self._context.revision(f"{self._name}/position", until):
-                after = 0  # The position is from before a reset of the cluster.
-            return _Progress(after)
-        position = max(int(stored.raw_value), 0)
-        if not (found := counted and _PROGRESS.fullmatch(counted.raw_value)):
-            return _Progress(position, None, 0, stored.revision)
-        passed = int(found[2]) if int(found[1]) == position else None
-        return _Progress(position, passed, int(found[3]), stored.revision)
+        if stored is not None:
+            return _decode(stored, counted)
+        after = await self._start.position(until)
+        if after and after > await self._context.revision(f"{self._name}/position", until):
+            after = 0  # The position is from before a reset of the cluster.
+        return _Progress(after)
 
     async def _unread(self, revision: int) -> tuple[_Progress, int, int]:
         """Return the progress, and the numbers of retained and deleted messages after it."""

@@ -93,6 +93,8 @@ class Front(NamedTuple):
     """Whether the search relied on counts to skip jobs."""
     listed_before: str = ""
     """`free` omits no unclaimed job between its first job and this place."""
+    upcoming: int = 0
+    """About how many messages a consumer group has not copied into its queue yet."""
 
 
 class Backlog:

@@ -377,6 +377,7 @@ class Queue(Stateful, Generic[V]):
         while True:
             self._held.revoke_lost()
             self._context.revoke_abandoned(until)
+            started = self._context.io.now()
             self._tally.check_if_due(until, with_next_read=self._candidates.must_search())
             candidate = self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
@@ -392,7 +393,7 @@ class Queue(Stateful, Generic[V]):
                 conflicts += not candidate.when
                 if self._candidates.needs_backoff(conflicts):
                     # The unit is a search and a claim, without any wait for a plan.
-                    started = self._context.io.now() - 2 * self._tickets.round_trip_s
+                    started = max(started, self._context.io.now() - 2 * self._tickets.round_trip_s)
                     self._context.back_off(conflicts // 2, started, until)
             else:
                 self._candidates.won(candidate)
