@@ -15,7 +15,7 @@ from watched_client import WatchedClient
 
 import petcd
 from petcd import JobCounts, errors
-from petcd.client.requests import kv
+from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.results import Page
 
 pytestmark = pytest.mark.real_etcd
@@ -368,22 +368,22 @@ def test_readers_learn_of_uncounted_messages_that_all_expired(
 
 
 def test_a_group_scans_a_backlog_only_a_few_times(client: petcd.Client, monkeypatch) -> None:
-    scans, page = [], kv.page
+    scans, read = [], MessageLog.with_published
 
-    def recording(view, wanted):
-        if wanted.prefix == "t/messages/" and wanted.min_create_revision:
+    def recording(log, wanted, until):
+        if wanted.min_create_revision:
             scans.append(wanted.keys_only)
-        return page(view, wanted)
+        return read(log, wanted, until)
 
-    monkeypatch.setattr("petcd.client.blocking.recipes.group.BATCH_CALLS", 2)
-    monkeypatch.setattr(kv, "page", recording)
+    monkeypatch.setattr("petcd.client.blocking.recipes.group.Group._copied_max", 2)
+    monkeypatch.setattr(MessageLog, "with_published", recording)
     with client.topic("t", ttl=LONG) as topic, topic.group("g", after=0) as group:
         for number in range(30):
             topic.publish(str(number))
         assert all(group.pull(0).done() for _ in range(5))
         client.put(f"t/messages/{1:016x}-slow-publisher", "30")
         assert drain(group) == [str(number) for number in range(5, 31)]
-    assert 0 < len(scans) <= 4 and all(scans)
+    assert 2 < len(scans) <= 4 and scans[:3] == [False, True, True]
 
 
 @pytest.mark.parametrize("is_compacted", [False, True])

@@ -53,7 +53,11 @@ def measure_release(endpoint: str, race: Race) -> dict:
 
 
 @pytest.mark.parametrize(
-    "race", [*map(generate, range(18)), Race(10, 100, delayed=9), Race(10, 50, delayed=39)]
+    "race",
+    [
+        *map(generate, range(18)),
+        *(Race(10, jobs, delayed=n, batch=10) for jobs, n in ((100, 9), (50, 39), (40, 1))),
+    ],
 )
 def test_competing_workers_keep_the_order_and_the_rate(endpoint: str, race: Race) -> None:
     new, old = measure(endpoint, race), measure_release(endpoint, race)

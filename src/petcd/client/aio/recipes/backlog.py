@@ -93,6 +93,8 @@ class Front(NamedTuple):
     """Whether the search relied on counts to skip jobs."""
     listed_before: str = ""
     """`free` omits no unclaimed job between its first job and this place."""
+    later_claims: int = 0
+    """The number of claimed jobs in the window that follow those of `free`."""
     upcoming: int = 0
     """About how many messages a consumer group has not copied into its queue yet."""
 
@@ -133,7 +135,8 @@ class Backlog:
                 if span.free:
                     self._found(span, passed)
                     available = sum(each.jobs - each.claims for each in (span, *spans))
-                    return Front(span.free, since, head, available, has_skipped, span.rest)
+                    later = span.claims_left + sum(each.claims for each in spans)
+                    return Front(span.free, since, head, available, has_skipped, span.rest, later)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
                 if span.jobs_left and (span.end == end or not span.is_balanced):

@@ -36,7 +36,7 @@ BACKLOG_JOBS = 16
 """With fewer free jobs, a worker neither joins nor renews a plan."""
 FIRST_PLAN_JOBS = 80
 """A worker needs about six requests to join and leave a plan. Measurements with 3 to 200 workers
-show that a smaller backlog does not repay them, so no worker starts a plan for it."""
+show that a smaller backlog does not repay them."""
 LOSS_CLAIMS = 3
 """A worker needs a plan if it loses twice with fewer successful claims in between."""
 SEARCH_TICKETS = 100
@@ -142,8 +142,11 @@ class Candidates:
         return conflicts > (1 if expects_plan else 0)
 
     def _may_start_plan(self) -> bool:
-        backlog = self._front.available + self._front.upcoming
-        return self.may_compete() and backlog >= FIRST_PLAN_JOBS
+        front = self._front
+        is_large = front.available + front.upcoming >= FIRST_PLAN_JOBS
+        # Among delayed jobs, a search finds too few free jobs to spread the workers without a plan.
+        is_scattered = 2 * front.later_claims >= front.available
+        return self.may_compete() and (is_large or is_scattered)
 
     def may_compete(self) -> bool:
         """Return whether the claim should read the ticket counter, and pass it to `saw_counter`.
