@@ -383,7 +383,7 @@ def test_a_group_scans_a_backlog_only_a_few_times(client: petcd.Client, monkeypa
         assert all(group.pull(0).done() for _ in range(5))
         client.put(f"t/messages/{1:016x}-slow-publisher", "30")
         assert drain(group) == [str(number) for number in range(5, 31)]
-    assert 2 < len(scans) <= 4 and scans[:3] == [False, True, True]
+    assert 1 < len(scans) <= 4 and all(scans)
 
 
 @pytest.mark.parametrize("is_compacted", [False, True])

@@ -34,7 +34,7 @@ _UNLIMITED: Final = 1 << 62
 Shape = tuple[int, int, int, bool]
 """The record counts of a response's three sections, and whether its SRV targets are compressed."""
 Body = tuple[bytes, Shape]
-"""The sections between a response's question and its OPT record."""
+"""The sections between a response's question and its OPT record, and their shape."""
 
 
 class Shuffled:

@@ -35,8 +35,8 @@ UNCONTENDED_JOBS = 3
 BACKLOG_JOBS = 16
 """With fewer free jobs, a worker neither joins nor renews a plan."""
 FIRST_PLAN_JOBS = 80
-"""A worker needs about six requests to join and leave a plan. Measurements with 3 to 200 workers
-show that a smaller backlog does not repay them."""
+"""The smallest backlog for which a worker starts a plan. Each worker needs about six requests to
+join and leave a plan. Measured with 3 to 200 workers, a plan saves that many from this size on."""
 LOSS_CLAIMS = 3
 """A worker needs a plan if it loses twice with fewer successful claims in between."""
 SEARCH_TICKETS = 100

@@ -73,7 +73,7 @@ class MessageLog:
         )
 
     async def with_published(self, wanted: Get, until: float | None) -> tuple[Page[bytes], int]:
-        """Send one read. Also return the number of messages published up to the read's revision.
+        """Return the page for `wanted`, and the number of messages published up to its revision.
 
         The read may be permitted although a transaction is not: the role may cover only the
         messages, `--max-txn-ops` may be 1, and old etcd rejects transactions during NOSPACE.

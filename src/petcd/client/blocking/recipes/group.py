@@ -55,7 +55,7 @@ class _Progress(NamedTuple):
     revision: int = 0
     """The revision of the position key, or 0 if the group does not exist yet."""
     has_moved: bool = False
-    """Whether the position key was written again after its creation, which copies no messages."""
+    """Whether the position has been updated. Creating the group copies no messages."""
 
 
 def _decode(stored: KeyValue[bytes], counted: KeyValue[bytes] | None) -> _Progress:
@@ -139,7 +139,7 @@ class Group(Queue[V]):
             passed = self._log.passed(position, self._reader, until)
         page, passed, skipped = self._messages.read(position, passed, self._copied_max, until)
         self._upcoming = self._messages.published - passed - len(page) if page.more else 0
-        if page.more and self._upcoming <= 0:  # Publishers before 0.6.0 do not count messages.
+        if self._upcoming < 0:  # Publishers before 0.6.0 do not count their messages.
             self._upcoming = FIRST_PLAN_JOBS
         if not page and not skipped and old.passed is not None:
             return False

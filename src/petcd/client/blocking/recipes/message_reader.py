@@ -4,9 +4,9 @@
 
 A key has the revision at which its publish began, and a publisher before 0.6.0 can commit it at any
 later time without leaving another trace. Only a scan of all retained keys is sure to find such a
-message. On a backlog, a reader therefore scans keys without their values, and remembers more of
-them with each scan, so that it needs only a few scans. It reads the values from a narrow range of
-keys. A reader's first scan, and the scans of a reader that keeps up, include the values.
+message. A reader therefore scans keys without their values, and remembers more of them with each
+scan, so a backlog takes a few scans in total. It reads the values from a narrow range of keys.
+That costs a second request, but etcd would load every retained value for a scan with values.
 
 The counter of `message_log` omits the messages of such publishers, and a reader's role may not
 cover it. A reader whose position is no longer retained therefore also counts in the history.
@@ -78,13 +78,10 @@ class MessageReader:
     def _scan(self, position: int, passed: int, limit: int, until: float) -> Unread:
         # A scan that times out is retried with the smallest size.
         log, size, self._scan_keys = self._log, max(self._scan_keys, limit), 0
-        wanted = log.following(position, limit)
-        if size > limit:
-            wanted = replace(log.following(position - 1, size + 1), keys_only=True)
+        wanted = replace(log.following(position - 1, size + 1), keys_only=True)
         scan, published = log.with_published(wanted, until)
-        values = keys = [pair for pair in scan if pair.create_revision > position]
-        if keys and wanted.keys_only:
-            values = list(self._values(keys[:limit], scan.revision, until))
+        keys = [pair for pair in scan if pair.create_revision > position]
+        values = list(self._values(keys[:limit], scan.revision, until)) if keys else []
         # `count` includes earlier messages. They are deleted first, so it is exact when the reader
         # has fallen behind the retention. The last page reveals any other deletions.
         now_passed = max(published - scan.count, passed) if scan.more else published - len(keys)
@@ -97,10 +94,8 @@ class MessageReader:
             if not is_complete and not is_counted:
                 text = "a reader of %r may have skipped uncounted messages after position %d"
                 LOGGER.error(f"{text}; {ADVICE}", log.name, position)
-        self._ahead = keys if wanted.keys_only else []
-        self.published = published
-        is_backlog = scan.more and not 0 < published - now_passed - len(keys) <= limit
-        self._scan_keys = min(size * SCAN_GROWTH, SCAN_KEYS_MAX) if is_backlog else 0
+        self._ahead, self.published = keys, published
+        self._scan_keys = min(size * SCAN_GROWTH, SCAN_KEYS_MAX) if scan.more else 0
         more = scan.more or len(keys) > limit
         page = Page(values, revision=scan.revision, count=scan.count, more=more)
         return Unread(page, now_passed, skipped)
@@ -127,10 +122,8 @@ class MessageReader:
             return earlier + 1, is_complete
         if scan.more:
             first = Get(prefix=self._log.prefix, keys_only=True, limit=1, revision=scan.revision)
-            # The second read scans all keys. It is needed if the first key was committed late.
-            for wanted in first, replace(first, max_create_revision=position):
-                if any(x.create_revision <= position for x in self._log.page(wanted, until)):
-                    return 0, True  # Older messages are deleted first.
+            if any(x.create_revision <= position for x in self._log.page(first, until)):
+                return 0, True  # Older messages are deleted first.
         return self._replay(position + 1, scan[0].create_revision, until)
 
     def _last_deleted(self, position: int, revision: int, until: float) -> int:
