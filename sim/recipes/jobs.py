@@ -6,13 +6,14 @@ from contextlib import suppress
 from functools import partial
 
 from petcd.client import errors as e
+from petcd.client.aio.recipes.candidates import FIRST_PLAN_JOBS
 from petcd.client.aio.recipes.queue import Queue
 from sim.client_io import SimClient
 from sim.recipes.state import TTL_S, WORKERS, RecipeSimulation
 from sim.simulation import LIVENESS_S, Failed
 
 JOBS = 60
-BURSTS, BURST_JOBS = 3, 40
+BURSTS, BURST_JOBS = 2, FIRST_PLAN_JOBS + 40
 ATTEMPTS = 1000
 """High enough that no job is dead-lettered, however often its worker is paused."""
 FAILS = 0.2

@@ -191,7 +191,8 @@ PETCD_TOKEN, a fencing token that increases with each delivery. PETCD_RUN_ID ide
 command's child processes.
 
 On Ctrl-C or SIGTERM, the command gets SIGTERM. On Linux, the child processes that outlive the
-command then get SIGTERM, and SIGKILL after 10 seconds. The job is requeued after they exit.""",
+command then get SIGTERM, and SIGKILL after 10 seconds. The job is requeued after they exit.
+A second signal ends this wait, and leaves the remaining processes running.""",
     (
         ("% queue pull mails", "print one job and remove it from the queue"),
         ("% queue pull --each mails -- ./send-mail", "process jobs until Ctrl-C or SIGTERM"),

@@ -5,9 +5,9 @@ unless they have two different reload commands. A deleted key has no revision. W
 `reload_cmd`, a deletion that makes a resource fail therefore counts as part of each write that is
 noticed in the same update.
 
-A single key also links two resources if its change is the only possible cause of both one's failure
-and the other's new content. That excludes a resource that was outdated or whose template was
-edited, and the first update.
+A single key also links two resources if one resource fails, the other gets new content, and the
+key's change is the only possible cause of both. That excludes a resource that was outdated or whose
+template was edited, and the first update.
 
 The dependency lasts until one of the files is up to date. Other resources stay independent, so
 that one broken virtual host does not stop the updates of a web server's other files.
