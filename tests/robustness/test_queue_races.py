@@ -91,9 +91,9 @@ def test_a_small_backlog_costs_no_more_requests(endpoint, workers, jobs, is_grou
     new, old = ([run(endpoint, race) for race in races] for run in (measure, measure_release))
     ratios = {x: sum(y[x] for y in new) / sum(y[x] for y in old) for x in ("requests", "rate")}
     print(ratios)
-    # A consumer reads the keys and the values of new messages in separate requests.
-    extra = workers / jobs / mean(each["requests"] for each in old) if is_group else 0
-    assert ratios["requests"] < 1.08 + extra and ratios["rate"] > 0.9
+    # Consumers that race to copy messages each read their keys and their values separately.
+    extra = (workers - 1) / jobs / mean(each["requests"] for each in old) if is_group else 0
+    assert ratios["requests"] < 1.05 + extra and ratios["rate"] > 0.95
 
 
 @pytest.mark.parametrize("priorities", [1, 6, 60])

@@ -32,6 +32,7 @@ from petcd.client.aio.recipes.message_log import MessageLog, Start, report_skipp
 from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.plan import WAIT_MAX_S
 from petcd.client.aio.recipes.queue import Queue
+from petcd.client.codecs import to_bytes
 from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.logger import LOGGER
 from petcd.client.requests import txn
@@ -109,7 +110,10 @@ class Group(Queue[V]):
         self._unused.dismiss()
         while True:
             front = await super()._front(limit, until)
-            if front.free or not await self._feed(front.revision, until):
+            copied = None if front.free else await self._feed(front.revision, until)
+            if copied:  # The claim's transaction checks that these jobs are still free.
+                front = Front(copied[:limit], copied[0].revision, available=len(copied))
+            if front.free or copied is None:
                 return front._replace(upcoming=self._upcoming)
 
     async def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]:
@@ -120,20 +124,21 @@ class Group(Queue[V]):
         wanted = min(COPIED_PER_CONSUMER * self._tickets.workers, COPIED_MAX)
         with suppress(e.ResourceExhausted):
             for _ in range((await self._backlog.front(1, until)).available, wanted, BATCH_CALLS):
-                if now() > stop_at or not await self._feed(inf, until):
+                if now() > stop_at or await self._feed(inf, until) is None:
                     break
         return await super()._plan_jobs(max(limit, wanted + BATCH_CALLS), until)
 
-    async def _feed(self, searched: float, until: float) -> bool:
+    async def _feed(self, searched: float, until: float) -> list[KeyValue[bytes]] | None:
         """Copy the topic's next messages to the queue, which had no free job at the revision
-        `searched`. Return whether the queue is worth searching again.
+        `searched`. Return the new jobs without their values, or None if there are no messages.
+        After an empty list, the queue is worth searching again.
 
         Several consumers of the group may call this concurrently. A compare-and-swap on the group's
         position key lets only one of them succeed.
         """
         old = await self._join(until)
         if old.has_moved and old.revision > searched:
-            return True
+            return []
         position, passed = old.position, old.passed
         if passed is None:
             passed = await self._log.passed(position, self._reader, until)
@@ -142,7 +147,7 @@ class Group(Queue[V]):
         if self._upcoming < 0:  # Publishers before 0.6.0 do not count their messages.
             self._upcoming = FIRST_PLAN_JOBS
         if not page and not skipped and old.passed is not None:
-            return False
+            return None
         if skipped and not page:
             position = page.revision
         age = await self.writer.expiry_lease(self._age_s, until) if page else 0
@@ -159,17 +164,20 @@ class Group(Queue[V]):
         counting = self._keys.counting(age, len(jobs))
         moving = Txn(moving.when, [*jobs, *counting, *moving.then, self.writer.headroom()])
         try:
-            if await self.writer.write(moving, until) is None:
-                return True  # The consumer that was faster reports the skipped messages.
+            if (written := await self.writer.write(moving, until)) is None:
+                return []  # The consumer that was faster reports the skipped messages.
         except (e.OutcomeUnknown, e.NotFound):
-            pass  # The next call reads the group's position again, and replaces a missing lease.
+            # The next call reads the group's position again, and replaces a missing lease.
+            report_skipped(self._reader, skipped)
+            return []
         except e.InvalidArgument:  # The server has lower limits than by default.
             if len(jobs) <= 1:
                 raise
             self._copied_max = len(jobs) // 2
-            return True
+            return []
         report_skipped(self._reader, skipped)
-        return True
+        created, codec = written.revision, self._context.raw.codec
+        return [KeyValue((to_bytes(x.key), created, created, 1, b"", age), codec) for x in jobs]
 
     def _advance(self, old: _Progress, position: int, passed: int, skipped: int) -> Txn:
         key, progress = f"{self._name}/position", f"{position} {passed} {old.skipped + skipped}"
