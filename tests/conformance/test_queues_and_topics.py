@@ -375,7 +375,7 @@ def test_a_consumer_estimates_the_messages_to_copy(client, monkeypatch, is_count
         for number in range(8):
             topic.publish("") if is_counted else client.put(f"t/messages/{number:016x}-a-1", "")
         upcoming = [group._upcoming for _ in range(8) if group.pull(0).done()][::2]
-    assert upcoming == [6, 4, 2, 0] if is_counted else min(upcoming[:3]) >= FIRST_PLAN_JOBS
+    assert upcoming == [6 if is_counted else FIRST_PLAN_JOBS, 4, 2, 0]
 
 
 def test_a_group_scans_a_backlog_only_a_few_times(client: petcd.Client, monkeypatch) -> None:

@@ -94,7 +94,8 @@ class MessageReader:
             if not is_complete and not is_counted:
                 text = "a reader of %r may have skipped uncounted messages after position %d"
                 LOGGER.error(f"{text}; {ADVICE}", log.name, position)
-        self._ahead, self.published = keys, published
+        # The key beyond `size` would later make a page of its own.
+        self._ahead, self.published = keys[:size] if scan.more else keys, published
         self._scan_keys = min(size * SCAN_GROWTH, SCAN_KEYS_MAX) if scan.more else 0
         more = scan.more or len(keys) > limit
         page = Page(values, revision=scan.revision, count=scan.count, more=more)
