@@ -16,7 +16,7 @@ from watched_client import WatchedClient
 import petcd
 from petcd import JobCounts, errors
 from petcd.client.blocking.recipes.candidates import FIRST_PLAN_JOBS
-from petcd.client.blocking.recipes.message_log import MessageLog
+from petcd.client.requests import kv
 from petcd.client.results import Page
 
 pytestmark = pytest.mark.real_etcd
@@ -379,15 +379,15 @@ def test_a_consumer_estimates_the_messages_to_copy(client, monkeypatch, is_count
 
 
 def test_a_group_scans_a_backlog_only_a_few_times(client: petcd.Client, monkeypatch) -> None:
-    scans, read = [], MessageLog.with_published
+    scans, page = [], kv.page
 
-    def recording(log, wanted, until):
-        if wanted.min_create_revision:
+    def recording(view, wanted):
+        if wanted.prefix == "t/messages/" and wanted.min_create_revision:
             scans.append(wanted.keys_only)
-        return read(log, wanted, until)
+        return page(view, wanted)
 
     monkeypatch.setattr("petcd.client.blocking.recipes.group.Group._copied_max", 2)
-    monkeypatch.setattr(MessageLog, "with_published", recording)
+    monkeypatch.setattr(kv, "page", recording)
     with client.topic("t", ttl=LONG) as topic, topic.group("g", after=0) as group:
         for number in range(30):
             topic.publish(str(number))

@@ -112,7 +112,8 @@ class Group(Queue[V]):
             front = await super()._front(limit, until)
             copied = None if front.free else await self._feed(front.revision, until)
             if copied:  # The claim's transaction checks that these jobs are still free.
-                front = Front(copied[:limit], copied[0].revision, available=len(copied))
+                head = front.head or copied[0].key
+                front = Front(copied[:limit], copied[0].revision, head, len(copied))
             if front.free or copied is None:
                 return front._replace(upcoming=self._upcoming)
 

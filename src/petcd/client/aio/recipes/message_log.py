@@ -57,7 +57,6 @@ class MessageLog:
         self.prefix = f"{name}/messages/"
         self.counter = f"{name}/writers/published"
         self._context = context
-        self._combines_reads = True
 
     async def after(self, position: int, limit: int, until: float | None) -> Page[bytes]:
         """Read up to `limit` messages after `position`."""
@@ -71,21 +70,6 @@ class MessageLog:
             sort="create_revision",
             limit=limit,
         )
-
-    async def with_published(self, wanted: Get, until: float | None) -> tuple[Page[bytes], int]:
-        """Return the page for `wanted`, and the number of messages published up to its revision.
-
-        The read may be permitted although a transaction is not: the role may cover only the
-        messages, `--max-txn-ops` may be 1, and old etcd rejects transactions during NOSPACE.
-        """
-        if self._combines_reads:
-            call = txn.transaction(self._context.raw, Txn([], [wanted, Get(self.counter)]))
-            with suppress(e.PermissionDenied, e.InvalidArgument, e.ResourceExhausted):
-                page, counter = (await self._context.send(call, until)).responses
-                return page, 0 if counter is None else counter.version
-        page = await self.page(wanted, until)
-        self._combines_reads = False
-        return page, await self.published(page.revision, until)
 
     async def published(self, revision: int, until: float | None) -> int:
         """Return the number of messages published up to `revision`. Raises Compacted."""
@@ -105,15 +89,14 @@ class MessageLog:
         if position:
             with suppress(e.Compacted):
                 return await self.published(position, until)
-        counting = Get(prefix=self.prefix, count_only=True)
         while True:
+            retained = await self.page(Get(prefix=self.prefix, count_only=True), until)
             with suppress(e.Compacted):
-                retained, published = await self.with_published(counting, until)
                 unread = retained.count
                 if position:
                     unread = await self.count_after(position, retained.revision, until)
+                passed = await self.published(retained.revision, until) - unread
                 break
-        passed = published - unread
         if position and passed > 0 and unread == retained.count:
             text = "%s may have skipped up to %d message(s): position %d is no longer retained; %s"
             LOGGER.error(text, reader, passed, position, ADVICE)

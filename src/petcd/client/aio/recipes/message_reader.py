@@ -79,9 +79,11 @@ class MessageReader:
         # A scan that times out is retried with the smallest size.
         log, size, self._scan_keys = self._log, max(self._scan_keys, limit), 0
         wanted = replace(log.following(position - 1, size + 1), keys_only=True)
-        scan, published = await log.with_published(wanted, until)
+        # Not in a transaction with the counter: etcd 3.5.1 crashes if that read is cancelled.
+        scan = await log.page(wanted, until)
         keys = [pair for pair in scan if pair.create_revision > position]
         values = list(await self._values(keys[:limit], scan.revision, until)) if keys else []
+        published = await log.published(scan.revision, until)
         # `count` includes earlier messages. They are deleted first, so it is exact when the reader
         # has fallen behind the retention. The last page reveals any other deletions.
         now_passed = max(published - scan.count, passed) if scan.more else published - len(keys)

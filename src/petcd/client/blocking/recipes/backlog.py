@@ -145,7 +145,7 @@ class Backlog:
                     passed += span.jobs_left
                     has_skipped = has_skipped or span.jobs_left > 0
             if end == END:
-                return Front([], since, has_skipped=has_skipped)
+                return Front([], since, head, has_skipped=has_skipped)
             start, self._window_end = end, END
 
     def before(self, end: str, until: float) -> Front:
