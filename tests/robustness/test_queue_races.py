@@ -86,14 +86,15 @@ def test_the_cost_of_long_and_urgent_jobs(endpoint: str, race: Race, cost_max: f
 
 @pytest.mark.parametrize("is_group", [False, True])
 @pytest.mark.parametrize(("workers", "jobs"), [(1, 1), (5, 20), (20, 20), (20, 40), (20, 100)])
-def test_a_small_backlog_costs_no_more_requests(endpoint, workers, jobs, is_group) -> None:
+def test_a_small_backlog_pays_for_no_plan(endpoint, workers, jobs, is_group) -> None:
     races = [Race(workers, jobs, batch=1, is_group=is_group, seed=seed) for seed in range(4)]
     new, old = ([run(endpoint, race) for race in races] for run in (measure, measure_release))
     ratios = {x: sum(y[x] for y in new) / sum(y[x] for y in old) for x in ("requests", "rate")}
     print(ratios)
-    # Consumers that race to copy messages each read their keys and their values separately.
-    extra = (workers - 1) / jobs / mean(each["requests"] for each in old) if is_group else 0
-    assert ratios["requests"] < 1.05 + extra and ratios["rate"] > 0.95
+    # To count skipped messages, a consumer reads the topic's counter when it creates the group and
+    # after each of its two scans. It also reads the values separately.
+    extra = 4 * workers / jobs / mean(each["requests"] for each in old) if is_group else 0
+    assert ratios["requests"] < 1.05 + extra and ratios["rate"] > 0.95 - extra
 
 
 @pytest.mark.parametrize("priorities", [1, 6, 60])

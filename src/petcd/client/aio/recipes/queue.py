@@ -367,8 +367,9 @@ class Queue(Stateful, Generic[V]):
         while True:
             self._held.revoke_lost()
             await self._context.revoke_abandoned(until)
-            started = self._context.io.now()
-            await self._tally.check_if_due(until, with_next_read=self._candidates.must_search())
+            must_search = self._candidates.must_search()
+            searched_at = self._context.io.now() if must_search else -inf
+            await self._tally.check_if_due(until, with_next_read=must_search)
             candidate = await self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
                 return candidate
@@ -383,8 +384,9 @@ class Queue(Stateful, Generic[V]):
                 conflicts += not candidate.when
                 if self._candidates.needs_backoff(conflicts):
                     # The unit is a search and a claim, without any wait for a plan.
-                    started = max(started, self._context.io.now() - 2 * self._tickets.round_trip_s)
-                    await self._context.back_off(conflicts // 2, started, until)
+                    # A first claim also grants a lease, so twice its duration would be too long.
+                    started = self._context.io.now() - 2 * self._tickets.round_trip_s
+                    await self._context.back_off(conflicts // 2, max(started, searched_at), until)
             else:
                 self._candidates.won(candidate)
                 if job.attempts <= self._attempts_max:
