@@ -9,7 +9,6 @@ import pytest
 from dns.flags import TC
 from dns_keys import answers_of, registered, skydns
 
-from petcd.tools.compiling.hot_modules import are_compiled
 from petcd.tools.dns_server.encoding import Sections
 from petcd.tools.dns_server.limited_report import REPEAT_S, SUBJECTS_MAX, LimitedReport
 from petcd.tools.dns_server.replies import Replies
@@ -181,16 +180,16 @@ def test_the_templates_have_a_memory_limit(monkeypatch) -> None:
     assert 90_000 < max(kept) <= 100_000
 
 
-@pytest.mark.skipif(are_compiled(), reason="patches a compiled class")
 @pytest.mark.parametrize(
-    ("kind", "size", "unused"),
-    [("A", 2, "_build"), ("SRV", 3, "_build"), ("A", 3, "_start"), ("A", 100, "_start")],
+    ("kind", "size", "whole"), [("A", 2, 2), ("SRV", 3, 3), ("A", 3, 0), ("A", 100, 0)]
 )
-def test_a_repeated_query_is_served_from_the_cache(kind, size, unused, monkeypatch) -> None:
+def test_a_repeated_query_is_served_from_the_cache(kind: str, size: int, whole: int) -> None:
     replies = serving(size)
     first = {values(ask(replies, kind))[0] for _ in range(size)}
-    monkeypatch.delattr(Replies, unused)
+    (cached,), stored_bytes = replies._responses.values(), replies._responses_bytes
+    assert (len(cached.wires), len(cached.starts)) == (whole, 1)
     assert {values(ask(replies, kind))[0] for _ in range(size)} == first
+    assert replies._responses_bytes == stored_bytes
 
 
 def test_the_cached_responses_have_a_memory_limit(monkeypatch) -> None:
