@@ -3,6 +3,11 @@
 Every `until` argument is an absolute deadline in seconds, on the clock of `Io.now()`. `math.inf`
 means no deadline.
 
+etcd before 3.5.7 can crash if a read-only transaction is cancelled or times out while it loads keys
+(etcd issues 14110 and 14891). A count loads no key, and a transaction that contains a write cannot
+be cancelled. Only a queue's workers and the double barrier load keys in read-only transactions. All
+other callers send separate reads, at one revision if necessary.
+
 `petcd.client.blocking.recipes.context` is generated from this file.
 """
 

@@ -44,6 +44,10 @@ class KeyCount:
             keys += (revision - known_at) * self._per_revision
             if known_at <= revision and keys <= limit:  # A restore can lower the revision.
                 return Bound(keys, revision)
+        return await self.exact(until)
+
+    async def exact(self, until: float) -> Bound:
+        """Count the keys at the current revision."""
         call = kv.page(self._context.raw, Get(prefix=self._prefix, count_only=True))
         page = await self._context.send(call, until)
         if len(self._bounds) >= PREFIXES_MAX:

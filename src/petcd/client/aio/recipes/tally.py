@@ -29,6 +29,7 @@ from typing import Any, NamedTuple
 from petcd.client import errors as e
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import END, QueueKeys
+from petcd.client.aio.recipes.key_count import Bound
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue, Page, TransactionResult
@@ -108,10 +109,14 @@ class Tally:
                 lost = lost.plus(await self._outcome(pairs, revision, inf, None) or Losses())
         return lost
 
-    async def check_if_due(self, until: float, *, with_next_read: bool = False) -> None:
+    def is_due(self) -> bool:
+        """Return whether the pause after this object's last check has ended."""
+        return self._context.io.now() >= self._check_at
+
+    async def check_if_due(self, until: float, *, with_next_read: bool) -> None:
         """Call `check`, unless this object has done so recently. If the caller is about to `read`,
         the check can share that request."""
-        if self._context.io.now() >= self._check_at:
+        if self.is_due():
             self._checks_with_read = with_next_read
             if not with_next_read:
                 await self.check(self._rest, until)
@@ -143,20 +148,35 @@ class Tally:
         with suppress(e.PermissionDenied, e.ResourceExhausted, e.Compacted):
             jobs = Get(prefix=self._keys.jobs, count_only=True)
             read = await self._send([*reads, self._page(start), jobs], until)
-            # If older workers have drained the queue, its tallies still count jobs.
-            is_drained = not read.responses.pop().count
-            page = _split(read.responses.pop())
-            for pairs in page.tallies:
-                self._rest = _prefix(pairs[0])
-                lost = await self._outcome(pairs, read.revision, stop_at, until)
-                if self._context.io.now() > stop_at:
-                    return read
-                if lost is not None or is_drained:
-                    await self._delete(pairs, lost or Losses(), read.revision, until)
-                    if page.rest:
-                        self._check_at = -inf
-            self._rest = page.rest
+            counted = Bound(read.responses.pop().count, read.revision)
+            await self._settle(_split(read.responses.pop()), counted, stop_at, until)
         return read
+
+    async def check_counted(self, jobs: Bound, until: float, *, restart: bool = False) -> None:
+        """Like `check`, but without a read-only transaction (see `context`), for a caller that has
+        the exact number of `jobs`. Check the next page, or the first page with `restart`."""
+        self._check_at = self._context.io.now() + self._pause_s
+        stop_at, wanted = (
+            self._share(until),
+            self._page("" if restart else self._rest, jobs.revision),
+        )
+        with suppress(e.PermissionDenied, e.ResourceExhausted, e.Compacted):
+            page = await self._context.send(kv.page(self._context.raw, wanted), until)
+            await self._settle(_split(page), jobs, stop_at, until)
+
+    async def _settle(self, page: _Page, jobs: Bound, stop_at: float, until: float) -> None:
+        """Delete the tallies that have no jobs. `page` must be from the revision of `jobs`."""
+        for pairs in page.tallies:
+            self._rest = _prefix(pairs[0])
+            lost = await self._outcome(pairs, jobs.revision, stop_at, until)
+            if self._context.io.now() > stop_at:
+                return
+            # If older workers have drained the queue, its tallies still count jobs.
+            if lost is not None or not jobs.keys:
+                await self._delete(pairs, lost or Losses(), jobs.revision, until)
+                if page.rest:
+                    self._check_at = -inf
+        self._rest = page.rest
 
     async def _send(self, reads: list[Get], until: float) -> TransactionResult[bytes]:
         return await self._context.send(txn.transaction(self._context.raw, Txn([], reads)), until)

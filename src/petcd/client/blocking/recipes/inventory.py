@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import replace
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes import job_keys
@@ -20,7 +20,7 @@ from petcd.client.blocking.recipes.backlog import READ_JOBS_MAX
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import QueueKeys
 from petcd.client.blocking.recipes.writer import TOO_MANY_OPERATIONS, Writer
-from petcd.client.codecs import to_text
+from petcd.client.codecs import to_bytes, to_text
 from petcd.client.job_reports import JobCounts, JobInfo, JobState
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue, Page
@@ -51,27 +51,26 @@ class Inventory(Generic[V]):
     def counts(self, revision: int) -> JobCounts:
         """Count the jobs at `revision`. Raises Compacted."""
         keys, states = self._keys, Counter[JobState]()
-        count = Get(count_only=True, revision=revision)
-        jobs, dead = self._read([replace(count, prefix=x) for x in (keys.jobs, keys.dead)])
+        jobs, dead = self._count([Get(prefix=keys.jobs), Get(prefix=keys.dead)], revision)
         for claims in self._pages(keys.claims, Get(revision=revision, limit=PAGE_KEYS)):
             wanted = [keys.jobs + each.key.removeprefix(keys.claims) for each in claims]
-            found = self._read([Get(x, keys_only=True, revision=revision) for x in wanted])
+            found = self._count([Get(start=x, end=x + "\0") for x in wanted], revision)
             states.update(_state(claim) for claim, job in zip(claims, found, strict=True) if job)
         delayed, running = states["delayed"], states["running"]
-        return JobCounts(jobs.count - delayed - running, delayed, running, dead.count)
+        return JobCounts(jobs - delayed - running, delayed, running, dead)
 
     def jobs(self, *, dead: bool) -> Iterator[JobInfo[V]]:
         """Yield either the dead jobs or the others, in the order of their keys."""
         keys = self._keys
         for page in self._pages(keys.dead if dead else keys.jobs, Get(limit=PAGE_KEYS)):
-            errors = self._read([Get(keys.error(each.key)) for each in page])
-            claims = self._read([Get(keys.claim(each.key)) for each in page])
+            errors = self._read([keys.error(each.key) for each in page])
+            claims = self._read([keys.claim(each.key) for each in page])
             for pair, claim, error in zip(page, claims, errors, strict=True):
                 yield JobInfo(
                     self._context.with_codec(pair),
                     "dead" if dead else _state(claim),
                     job_keys.priority(keys.place(pair.key)),
-                    error and to_text(error.raw_value),
+                    None if error is None else to_text(error.raw_value),
                 )
 
     def revive(self, writer: Writer, dead: Page[bytes]) -> int:
@@ -123,11 +122,12 @@ class Inventory(Generic[V]):
         keys = self._keys
         if jobs[0].key.startswith(keys.dead):
             return jobs
-        reads = [(Get(x.key, keys_only=True), Get(keys.claim(x.key))) for x in jobs]
-        found = self._read([read for both in reads for read in both])
+        # A claim changes its job, so a job that is unchanged afterwards has no newer claim.
+        claims = self._read([keys.claim(job.key) for job in jobs])
+        found = self._read([job.key for job in jobs], keys_only=True)
         return [
             job
-            for job, stored, claim in zip(jobs, found[::2], found[1::2], strict=True)
+            for job, stored, claim in zip(jobs, found, claims, strict=True)
             if stored and stored.revision == job.revision and _state(claim) in states
         ]
 
@@ -153,7 +153,7 @@ class Inventory(Generic[V]):
     def _leases(self, jobs: list[KeyValue[bytes]]) -> Counter[int]:
         """Count the jobs by lease. etcd 3.7 returns a key's lease only with its value."""
         if not all(job.lease for job in jobs):
-            jobs = [job for job in self._read([Get(x.key) for x in jobs]) if job]
+            jobs = [job for job in self._read([x.key for x in jobs]) if job]
         return Counter(job.lease for job in jobs)
 
     def _pages(self, prefix: str, options: Get) -> Iterator[Page[bytes]]:
@@ -166,11 +166,26 @@ class Inventory(Generic[V]):
                 return
             start = page[-1].key + "\0"
 
-    def _read(self, reads: list[Get]) -> list[Any]:
-        call = txn.transaction(self._context.raw, Txn([], reads))
+    def _read(self, keys: list[str], *, keys_only: bool = False) -> list[KeyValue[bytes] | None]:
+        """Read `keys`, which are usually adjacent, as ranges (see `context`)."""
+        found: dict[str, KeyValue[bytes]] = {}
+        unread = sorted(keys, key=to_bytes)
+        while unread:
+            wanted = Get(
+                start=unread[0], end=unread[-1] + "\0", keys_only=keys_only, limit=len(keys)
+            )
+            page = self._context.send(kv.page(self._context.raw, wanted))
+            found |= {pair.key: pair for pair in page if pair.key in unread}
+            unread = [key for key in unread if page.more and to_bytes(key) > page[-1].raw_key]
+        return [found.get(key) for key in keys]
+
+    def _count(self, ranges: list[Get], revision: int) -> list[int]:
+        counting = Txn([], [replace(x, count_only=True, revision=revision) for x in ranges])
         try:
-            return (self._context.send(call)).responses
+            result = self._context.send(txn.transaction(self._context.raw, counting))
         except e.InvalidArgument:  # The server allows fewer operations than by default.
-            if not (half := len(reads) // 2):
+            if not (half := len(ranges) // 2):
                 raise
-            return self._read(reads[:half]) + self._read(reads[half:])
+            first = self._count(ranges[:half], revision)
+            return first + self._count(ranges[half:], revision)
+        return [page.count for page in result.responses]

@@ -198,8 +198,11 @@ class Queue(Stateful, Generic[V]):
 
     def _push_all(self, jobs: list[_Push], until: float) -> list[e.ClientError | None]:
         """Push as many of `jobs` as fit, in one write. Return an error for each of the others."""
-        self._tally.check_if_due(until)
-        before = self._count.read(self._jobs_max - len(jobs), until)
+        if self._tally.is_due():
+            before = self._count.exact(until)
+            self._tally.check_counted(before, until)
+        else:
+            before = self._count.read(self._jobs_max - len(jobs), until)
         fitting = jobs[: int(min(max(self._jobs_max - before.keys, 0), len(jobs)))]
         if fitting:
 
@@ -279,8 +282,11 @@ class Queue(Stateful, Generic[V]):
         for state in states:
             if state not in ("waiting", "delayed", "dead"):
                 raise e.invalid(f"cannot purge {state!r} jobs: choose waiting, delayed or dead")
-        self._held.first_tally = self._keys.tallies
-        return self._purge(states)
+        purged = self._purge(states)
+        until = self._context.deadline(None)
+        with suppress(e.ClientError):  # This deletes the last keys of an empty queue.
+            self._tally.check_counted(self._count.exact(until), until, restart=True)
+        return purged
 
     def _purge(self, states: list[str]) -> int:
         return self._inventory.purge(self.writer, states)
