@@ -271,9 +271,11 @@ def test_a_role_with_only_the_keys_of_a_group_sees_its_lag(
     with petcd_server.client() as root, root.topic("t") as topic, topic.group("g"):
         root.roles.grant("app", "read", prefix="t/writers/")
         topic.publish("unread")
+        # A consumer without permission for the topic's counter stores this progress.
+        root["t/groups/g/writers/progress"] = f"{root['t/groups/g/position']} ? 2"
         visit(page, petcd_server, "recipes", "ann")
         page.see("t/groups/g", f"{QUEUES} tr")
-        assert texts(page, f"{QUEUES} tbody tr") == ["t/groups/g 1 0 0 0 1 0"]
+        assert texts(page, f"{QUEUES} tbody tr") == ["t/groups/g 1 0 0 0 1 2"]
 
 
 @with_users

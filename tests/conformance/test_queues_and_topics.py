@@ -511,7 +511,7 @@ def test_the_roles_of_earlier_releases_suffice(server: str) -> None:
             for prefix in prefixes:
                 admin.roles.grant(name, "readwrite", prefix=prefix)
         admin.users.enable()
-        producer, worker, creator, monitor, _ = (
+        producer, worker, creator, monitor, root = (
             stack.enter_context(petcd.Client(endpoint, user=name, password="secret", timeout=60))
             for name in roles
         )
@@ -523,3 +523,8 @@ def test_the_roles_of_earlier_releases_suffice(server: str) -> None:
                 job = queue.pull(0)
                 assert job.last_error == "why" and job.done() and queue.pull(0) is None
         assert monitor.topic("t").group("g").size() == 0
+        # The worker cannot read the topic's counter. Other clients must not infer a loss from that.
+        for consumer in (worker, worker, root, worker, root):
+            producer.topic("t").publish("job")
+            assert drain(consumer.topic("t", ttl=LONG).group("g")) == ["job"]
+            assert root.topic("t").group("g").counts() == JobCounts(0, 0, 0, 0)

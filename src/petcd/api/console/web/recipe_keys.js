@@ -168,8 +168,8 @@ async function groupState(name, revision) {
   const late = await read(messages, middle, { keys_only: true, revision, min_create_revision: after + 1n });
   const early = await read(middle, endOf(messages), { keys_only: true, revision, max_create_revision: after || 1n });
   const unread = early.count - early.kvs.length + late.kvs.length;
-  const [, counted, passed, skipped = 0] = /^(\d+) (-?\d+) (\d+)$/.exec((await get(`${name}/writers/progress`, revision))?.value) ?? [];
-  const published = counted === position && (await get(`${topic}/writers/published`, revision));
+  const [, counted, passed, skipped = 0] = /^(\d+) (-?\d+|\?) (\d+)$/.exec((await get(`${name}/writers/progress`, revision))?.value) ?? [];
+  const published = counted === position && passed !== "?" && (await get(`${topic}/writers/published`, revision));
   return { unread, skipped: Number(skipped) + (published ? Math.max(Number(published.version) - Number(passed) - unread, 0) : 0) };
 }
 

@@ -2,7 +2,7 @@
 
 Each publish rewrites the key `NAME/writers/published`, whose version therefore counts the messages.
 A reader knows how many of them it has passed. The others are either retained after its position, or
-were deleted unread.
+were deleted unread. A role from before 0.6.0 may not cover the counter. Both numbers are then None.
 
 `petcd.client.blocking.recipes.message_log` is generated from this file.
 """
@@ -11,16 +11,23 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.aio.recipes.context import RecipeContext, whole_number
 from petcd.client.logger import LOGGER
-from petcd.client.requests import kv, txn
-from petcd.client.results import KeyValue, Page
-from petcd.client.transactions import Get, Txn
+from petcd.client.requests import kv
+from petcd.client.results import Page
+from petcd.client.transactions import Get
 
 ADVICE = "raise max_messages or max_age, or consume faster"
+
+
+class Published(NamedTuple):
+    """The number of messages that were published up to a revision."""
+
+    messages: int | None
+    revision: int
 
 
 class Start:
@@ -71,31 +78,37 @@ class MessageLog:
             limit=limit,
         )
 
-    async def published(self, revision: int, until: float | None) -> int:
+    async def published(self, revision: int, until: float | None) -> int | None:
         """Return the number of messages published up to `revision`. Raises Compacted."""
-        counter = await self._counter(0, until)
-        if counter is not None and counter.revision > revision:
-            is_newer = counter.create_revision > revision
-            counter = None if is_newer else await self._counter(revision, until)
-        return 0 if counter is None else counter.version
-
-    async def _counter(self, revision: int, until: float | None) -> KeyValue[bytes] | None:
-        with suppress(e.PermissionDenied):  # A subscriber's role may cover only the messages.
-            return next(iter(await self.page(Get(self.counter, revision=revision), until)), None)
+        with suppress(e.PermissionDenied):
+            return await self._published(revision, until)
         return None
 
-    async def passed(self, position: int, reader: str, until: float) -> int:
+    async def _published(self, revision: int, until: float | None) -> int:
+        counter = await self.page(Get(self.counter), until)
+        if not counter or counter[0].create_revision > revision:
+            return 0
+        if counter[0].revision > revision:
+            counter = await self.page(Get(self.counter, revision=revision), until)
+        return counter[0].version if counter else 0
+
+    async def passed(self, position: int, reader: str, until: float) -> int | None:
         """Return the number of messages that a reader who starts after `position` does not want."""
+        with suppress(e.PermissionDenied):
+            return await self._passed(position, reader, until)
+        return None
+
+    async def _passed(self, position: int, reader: str, until: float) -> int:
         if position:
             with suppress(e.Compacted):
-                return await self.published(position, until)
+                return await self._published(position, until)
         while True:
             retained = await self.page(Get(prefix=self.prefix, count_only=True), until)
             with suppress(e.Compacted):
                 unread = retained.count
                 if position:
                     unread = await self.count_after(position, retained.revision, until)
-                passed = await self.published(retained.revision, until) - unread
+                passed = await self._published(retained.revision, until) - unread
                 break
         if position and passed > 0 and unread == retained.count:
             text = "%s may have skipped up to %d message(s): position %d is no longer retained; %s"
@@ -109,19 +122,20 @@ class MessageLog:
         messages on the wrong side.
         """
         middle, keys = f"{self.prefix}{position:016x}", Get(keys_only=True, revision=revision)
-        reads = [
-            replace(keys, start=self.prefix, end=middle, min_create_revision=position + 1),
-            replace(
-                keys, start=middle, end=self.prefix[:-1] + "0", max_create_revision=position or 1
-            ),
-        ]
-        call = txn.transaction(self._context.raw, Txn([], reads))
-        late, early = (await self._context.send(call, until)).responses
-        return int(early.count) - len(early) + len(late)
+        before = replace(keys, start=self.prefix, end=middle)
+        after = replace(keys, start=middle, end=self.prefix[:-1] + "0")
+        late = await self.page(replace(before, min_create_revision=position + 1), until)
+        early = await self.page(replace(after, max_create_revision=position or 1), until)
+        return early.count - len(early) + len(late)
 
     async def page(self, wanted: Get, until: float | None) -> Page[bytes]:
         """Send one read."""
         return await self._context.send(kv.page(self._context.raw, wanted), until)
+
+
+def advanced(passed: int | None, messages: int) -> int | None:
+    """Return the number of messages that a reader has passed after it has read `messages` more."""
+    return None if passed is None else passed + messages
 
 
 def report_skipped(reader: str, count: int) -> None:

@@ -23,7 +23,7 @@ from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes.context import RecipeContext, check_limits, check_name
 from petcd.client.aio.recipes.group import Group as Group
-from petcd.client.aio.recipes.message_log import MessageLog, Start, report_skipped
+from petcd.client.aio.recipes.message_log import MessageLog, Start, advanced, report_skipped
 from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.publisher import Publisher
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
@@ -165,7 +165,7 @@ class Topic(Stateful, Generic[V]):
                     for pair in page:
                         wait.check()
                         yield Message(self._context.with_codec(pair), skipped)
-                        after, passed, skipped = pair.create_revision, passed + 1, 0
+                        after, passed, skipped = pair.create_revision, advanced(passed, 1), 0
                     if page.more:
                         continue
                     watch = self._context.client.watch(
@@ -176,7 +176,7 @@ class Topic(Stateful, Generic[V]):
                         async for event in watch:
                             after = reached = event.revision
                             yield Message(self._context.with_codec(event.kv), skipped)
-                            passed, skipped = passed + 1, 0
+                            passed, skipped = advanced(passed, 1), 0
                 except e.ClientError as error:
                     await wait.recover(error)
         except (e.ClientClosed, WaitOver):

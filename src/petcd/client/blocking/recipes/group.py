@@ -9,7 +9,8 @@
 
 When a consumer finds no unclaimed job, it copies the next messages into the queue and advances both
 keys in one transaction. A group without consumers therefore uses almost no space. Releases before
-0.6.0 advance only `position`, so PASSED is valid only if the two positions are equal.
+0.6.0 advance only `position`, so PASSED is valid only if the two positions are equal. PASSED is
+`?` if the consumer's role does not cover the topic's counter.
 """
 
 from __future__ import annotations
@@ -19,7 +20,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from logging import DEBUG
-from math import inf
 from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
 from petcd.client import errors as e
@@ -28,9 +28,15 @@ from petcd.client.blocking.recipes.batching import BATCH_BYTES, BATCH_CALLS
 from petcd.client.blocking.recipes.candidates import FIRST_PLAN_JOBS
 from petcd.client.blocking.recipes.inventory import PAGE_KEYS
 from petcd.client.blocking.recipes.job_keys import PRIORITY
-from petcd.client.blocking.recipes.message_log import MessageLog, Start, report_skipped
+from petcd.client.blocking.recipes.message_log import (
+    MessageLog,
+    Published,
+    Start,
+    advanced,
+    report_skipped,
+)
 from petcd.client.blocking.recipes.message_reader import MessageReader
-from petcd.client.blocking.recipes.plan import WAIT_MAX_S
+from petcd.client.blocking.recipes.plan import wait_max_s
 from petcd.client.blocking.recipes.queue import Queue
 from petcd.client.codecs import to_bytes
 from petcd.client.job_reports import JobCounts, JobInfo
@@ -42,7 +48,7 @@ from petcd.client.unused import Unused
 
 V = TypeVar("V")
 COPIED_PER_CONSUMER, COPIED_MAX = 10, 400
-_PROGRESS = re.compile(rb"(\d+) (-?\d+) (\d+)")
+_PROGRESS = re.compile(rb"(\d+) (-?\d+|\?) (\d+)")
 
 
 class _Topic(Protocol):
@@ -59,12 +65,19 @@ class _Progress(NamedTuple):
     """Whether the position has been updated. Creating the group copies no messages."""
 
 
+class _Copied(NamedTuple):
+    jobs: list[KeyValue[bytes]]
+    """The new jobs, without their values."""
+    progress: _Progress | None = None
+    """The group's new progress, or None if it has to be read again."""
+
+
 def _decode(stored: KeyValue[bytes], counted: KeyValue[bytes] | None) -> _Progress:
     """Return the progress that the keys `position` and `writers/progress` describe."""
     position, has_moved = max(int(stored.raw_value), 0), stored.version > 1
     if not (found := counted and _PROGRESS.fullmatch(counted.raw_value)):
         return _Progress(position, None, 0, stored.revision, has_moved)
-    passed = int(found[2]) if int(found[1]) == position else None
+    passed = int(found[2]) if int(found[1]) == position and found[2] != b"?" else None
     return _Progress(position, passed, int(found[3]), stored.revision, has_moved)
 
 
@@ -98,8 +111,10 @@ class Group(Queue[V]):
 
     def __enter__(self) -> Self:
         # Create the group now, so that it keeps its position even if this consumer never pulls.
+        until = self._context.deadline(None)
         with suppress(*e.TRANSIENT):
-            self._join(self._context.deadline(None))
+            if not (progress := self._position(0, until)).revision:
+                self._create(progress, until)
         return super().__enter__()
 
     @property
@@ -121,33 +136,46 @@ class Group(Queue[V]):
         """Return the jobs for a plan, after copying a few messages per consumer into the queue.
         Each consumer has to read the plan, so a shorter plan would cost more than it saves."""
         now = self._context.io.now
-        stop_at = now() + min((until - now()) / 4, WAIT_MAX_S / 2)
+        stop_at = now() + min((until - now()) / 4, wait_max_s(self._tickets.round_trip_s) / 2)
         wanted = min(COPIED_PER_CONSUMER * self._tickets.workers, COPIED_MAX)
+        progress = None
         with suppress(e.ResourceExhausted):
             for _ in range((self._backlog.front(1, until)).available, wanted, BATCH_CALLS):
-                if now() > stop_at or self._feed(inf, until) is None:
+                if now() > stop_at:
                     break
+                if progress is None:
+                    progress, published = self._join(until)
+                if (copied := self._copy(progress, published, until)) is None:
+                    break
+                progress = copied.progress
         return super()._plan_jobs(max(limit, wanted + BATCH_CALLS), until)
 
-    def _feed(self, searched: float, until: float) -> list[KeyValue[bytes]] | None:
-        """Copy the topic's next messages to the queue, which had no free job at the revision
-        `searched`. Return the new jobs without their values, or None if there are no messages.
-        After an empty list, the queue is worth searching again.
+    def _feed(self, searched: int, until: float) -> list[KeyValue[bytes]] | None:
+        """Refill the queue, which had no free job at the revision `searched`. Return the new jobs,
+        or None if there are no messages. After an empty list, the queue is worth searching again.
+        """
+        old, published = self._join(until)
+        if old.has_moved and old.revision > searched:
+            return []
+        copied = self._copy(old, published, until)
+        return None if copied is None else copied.jobs
+
+    def _copy(self, old: _Progress, published: Published, until: float) -> _Copied | None:
+        """Copy the topic's next messages to the queue. Return None if there are no messages.
 
         Several consumers of the group may call this concurrently. A compare-and-swap on the group's
         position key lets only one of them succeed.
         """
-        old = self._join(until)
-        if old.has_moved and old.revision > searched:
-            return []
         position, passed = old.position, old.passed
-        if passed is None:
+        if passed is None and published.messages is not None:
             passed = self._log.passed(position, self._reader, until)
-        page, passed, skipped = self._messages.read(position, passed, self._copied_max, until)
-        self._upcoming = self._messages.published - passed - len(page) if page.more else 0
+        reader = self._messages
+        page, passed, skipped = reader.read(position, passed, self._copied_max, until, published)
+        self._upcoming = reader.published - (passed or 0) - len(page) if page.more else 0
         if self._upcoming < 0:  # Publishers before 0.6.0 do not count their messages.
             self._upcoming = FIRST_PLAN_JOBS
-        if not page and not skipped and old.passed is not None:
+        has_recounted = old.passed is None and passed is not None
+        if not (page or skipped or has_recounted):
             return None
         if skipped and not page:
             position = page.revision
@@ -161,45 +189,65 @@ class Group(Queue[V]):
             position = pair.create_revision
             key = f"{self._jobs}{PRIORITY:03}/{position:016x}"
             jobs.append(Put(key, pair.raw_value, lease=age))
-        moving = self._advance(old, position, passed + len(jobs), skipped)
+        passed = advanced(passed, len(jobs))
+        moving = self._advance(old, position, passed, skipped)
         counting = self._keys.counting(age, len(jobs))
         moving = Txn(moving.when, [*jobs, *counting, *moving.then, self.writer.headroom()])
         try:
             if (written := self.writer.write(moving, until)) is None:
-                return []  # The consumer that was faster reports the skipped messages.
+                return _Copied([])  # The faster consumer reports the skipped messages.
         except (e.OutcomeUnknown, e.NotFound):
             # The next call reads the group's position again, and replaces a missing lease.
             report_skipped(self._reader, skipped)
-            return []
+            return _Copied([])
         except e.InvalidArgument:  # The server has lower limits than by default.
             if len(jobs) <= 1:
                 raise
             self._copied_max = len(jobs) // 2
-            return []
+            return _Copied([])
         report_skipped(self._reader, skipped)
         created, codec = written.revision, self._context.raw.codec
-        return [KeyValue((to_bytes(x.key), created, created, 1, b"", age), codec) for x in jobs]
+        pairs = [KeyValue((to_bytes(x.key), created, created, 1, b"", age), codec) for x in jobs]
+        return _Copied(pairs, _Progress(position, passed, old.skipped + skipped, created, True))
 
-    def _advance(self, old: _Progress, position: int, passed: int, skipped: int) -> Txn:
-        key, progress = f"{self._name}/position", f"{position} {passed} {old.skipped + skipped}"
+    def _advance(self, old: _Progress, position: int, passed: int | None, skipped: int) -> Txn:
+        key = f"{self._name}/position"
+        progress = f"{position} {'?' if passed is None else passed} {old.skipped + skipped}"
         puts = [Put(key, b"%d" % position), Put(f"{self._name}/writers/progress", progress)]
         return Txn([Key(key).revision == old.revision], puts)
 
-    def _join(self, until: float) -> _Progress:
-        """Return the group's progress, and create the group if it is new."""
-        progress = self._progress(0, until)
-        while not progress.revision:
-            passed = self._log.passed(progress.position, self._reader, until)
-            creating = self._advance(progress, progress.position, passed, 0)
-            try:
-                result = self._send(Txn(creating.when, creating.then, self._reads(0)), until)
-            except e.PermissionDenied:  # A role that only creates groups needs only their position.
-                self._send(Txn(creating.when, creating.then[:1]), until)
-                progress = self._progress(0, until)
-            else:
-                created = _Progress(progress.position, passed, 0, result.revision)
-                progress = created if result.succeeded else _decode(*result.responses)
-        return progress
+    def _join(self, until: float) -> tuple[_Progress, Published]:
+        """Read the group's progress and the topic's counter, and create the group if it is new."""
+        exists, counter = [Key(f"{self._name}/position").version > 0], Get(self._log.counter)
+        retained = Get(prefix=self._log.prefix, count_only=True)
+        try:
+            read = self._send(Txn(exists, [*self._reads(0), counter], [retained, counter]), until)
+            counted = read.responses.pop()
+            published = counted.version if counted else 0
+        except e.PermissionDenied:
+            read, published = self._send(Txn(exists, self._reads(0)), until), None
+        if read.succeeded:
+            progress = _decode(*read.responses)
+        else:
+            progress = self._initial(until)
+            if not progress.position and published is not None:
+                progress = progress._replace(passed=published - read.responses[0].count)
+            progress = self._create(progress, until)
+        return progress, Published(published, read.revision)
+
+    def _create(self, new: _Progress, until: float) -> _Progress:
+        """Create the group, unless another consumer is faster. Return the group's progress."""
+        if new.passed is None:
+            new = new._replace(passed=self._log.passed(new.position, self._reader, until))
+        creating = self._advance(new, new.position, new.passed, 0)
+        try:
+            result = self._send(Txn(creating.when, creating.then, self._reads(0)), until)
+        except e.PermissionDenied:  # A role that only creates groups needs only their position.
+            self._send(Txn(creating.when, creating.then[:1]), until)
+            return self._position(0, until)
+        if result.succeeded:
+            return new._replace(revision=result.revision)
+        return _decode(*result.responses)
 
     def _reads(self, revision: int) -> list[Get]:
         keys = "position", "writers/progress"
@@ -208,15 +256,15 @@ class Group(Queue[V]):
     def _send(self, wanted: Txn, until: float) -> TransactionResult[bytes]:
         return self._context.send(txn.transaction(self._context.raw, wanted), until)
 
-    def _progress(self, revision: int, until: float) -> _Progress:
-        self._unused.dismiss()
-        reads = self._reads(revision)
-        try:
-            stored, counted = (self._send(Txn([], reads), until)).responses
-        except e.PermissionDenied:
-            stored, counted = next(iter(self._page(reads[0], until)), None), None
-        if stored is not None:
-            return _decode(stored, counted)
+    def _position(
+        self, revision: int, until: float, counted: KeyValue[bytes] | None = None
+    ) -> _Progress:
+        """Read the group's position. The result has counts only if `counted` is given."""
+        stored = self._page(self._reads(revision)[0], until)
+        return _decode(stored[0], counted) if stored else self._initial(until)
+
+    def _initial(self, until: float) -> _Progress:
+        """Return the progress of a group that does not exist yet."""
         after = self._start.position(until)
         if after and after > self._context.revision(f"{self._name}/position", until):
             after = 0  # The position is from before a reset of the cluster.
@@ -224,7 +272,10 @@ class Group(Queue[V]):
 
     def _unread(self, revision: int) -> tuple[_Progress, int, int]:
         """Return the progress, and the numbers of retained and deleted messages after it."""
-        progress = self._progress(revision, self._context.deadline(None))
+        counted = None
+        with suppress(e.PermissionDenied):
+            counted = next(iter(self._page(self._reads(revision)[1])), None)
+        progress = self._position(revision, self._context.deadline(None), counted)
         retained = self._log.count_after(progress.position, revision, None)
         if progress.passed is None or not (published := self._log.published(revision, None)):
             return progress, retained, 0
@@ -233,7 +284,7 @@ class Group(Queue[V]):
     def _size(self) -> int:
         jobs = self._page(Get(prefix=self._jobs, count_only=True))
         try:
-            progress = self._progress(jobs.revision, self._context.deadline(None))
+            progress = self._position(jobs.revision, self._context.deadline(None))
             return jobs.count + self._log.count_after(progress.position, jobs.revision, None)
         except e.PermissionDenied as error:  # Before 0.6.0, this call read only the jobs.
             LOGGER.error("the size of %s omits its unread messages: %s", self._reader, error)
@@ -246,7 +297,7 @@ class Group(Queue[V]):
 
     def _live_jobs(self) -> Iterator[JobInfo[V]]:
         yield from super()._live_jobs()
-        position = (self._progress(0, self._context.deadline(None))).position
+        position = (self._position(0, self._context.deadline(None))).position
         while page := self._log.after(position, PAGE_KEYS, None):
             for pair in page:
                 yield JobInfo(self._context.with_codec(pair), "waiting", PRIORITY)

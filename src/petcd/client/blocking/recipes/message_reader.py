@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext
-from petcd.client.blocking.recipes.message_log import ADVICE, MessageLog
+from petcd.client.blocking.recipes.message_log import ADVICE, MessageLog, Published
 from petcd.client.logger import LOGGER
 from petcd.client.requests import txn
 from petcd.client.results import KeyValue, Page
@@ -43,7 +43,7 @@ class Unread(NamedTuple):
     """The next messages after a position."""
 
     page: Page[bytes]
-    passed: int
+    passed: int | None
     """The number of messages published before `page`."""
     skipped: int
     """If messages were skipped and `page` is empty, continue after the revision of `page`."""
@@ -62,8 +62,19 @@ class MessageReader:
         self.published = 0
         """The number of messages that were published before the last scan."""
 
-    def read(self, position: int, passed: int, limit: int, until: float) -> Unread:
-        """Read the messages after `position`, up to which `passed` messages were published."""
+    def read(
+        self,
+        position: int,
+        passed: int | None,
+        limit: int,
+        until: float,
+        known: Published | None = None,
+    ) -> Unread:
+        """Read the messages after `position`, up to which `passed` messages were published.
+
+        A caller that has just read the counter passes it as `known`. A scan then uses the same
+        revision, which saves a request.
+        """
         index = bisect_right(self._ahead, position, key=lambda pair: pair.create_revision)
         if index and (keys := self._ahead[index : index + limit]):
             page = self._values(keys, 0, until)
@@ -71,25 +82,34 @@ class MessageReader:
                 page = Page(list(page), revision=page.revision, count=0, more=True)
                 return Unread(page, passed, 0)
             self._scan_keys = 0  # Messages are deleted faster than they are read.
+        if known and known.revision >= position:
+            with suppress(e.Compacted):
+                return self._scan(position, passed, limit, until, known)
         while True:
             with suppress(e.Compacted):
-                return self._scan(position, passed, limit, until)
+                return self._scan(position, passed, limit, until, None)
 
-    def _scan(self, position: int, passed: int, limit: int, until: float) -> Unread:
+    def _scan(
+        self, position: int, passed: int | None, limit: int, until: float, known: Published | None
+    ) -> Unread:
         # A scan that times out is retried with the smallest size.
         log, size, self._scan_keys = self._log, max(self._scan_keys, limit), 0
         wanted = replace(log.following(position - 1, size + 1), keys_only=True)
-        # Not in a transaction with the counter: etcd 3.5.1 crashes if that read is cancelled.
-        scan = log.page(wanted, until)
+        scan = log.page(replace(wanted, revision=known.revision if known else 0), until)
+        if known:  # A response has the current revision, whichever revision was read.
+            scan = Page(list(scan), revision=known.revision, count=scan.count, more=scan.more)
         keys = [pair for pair in scan if pair.create_revision > position]
         values = list(self._values(keys[:limit], scan.revision, until)) if keys else []
-        published = log.published(scan.revision, until)
-        # `count` includes earlier messages. They are deleted first, so it is exact when the reader
-        # has fallen behind the retention. The last page reveals any other deletions.
-        now_passed = max(published - scan.count, passed) if scan.more else published - len(keys)
-        skipped = max(now_passed - passed, 0) if published else 0
+        published = known.messages if known else log.published(scan.revision, until)
+        now_passed, skipped = None, 0
+        if published is not None and passed is not None:
+            # `count` includes earlier messages. They are deleted first, so it is exact when the
+            # reader has fallen behind the retention. The last page reveals any other deletions.
+            now_passed = max(published - scan.count, passed) if scan.more else published - len(keys)
+            skipped = max(now_passed - passed, 0) if published else 0
         is_retained = len(keys) < (len(scan) if scan.more else scan.count)
-        is_counted = all(published and _COUNTED.search(pair.key) for pair in keys)
+        has_counter = published and passed is not None
+        is_counted = all(has_counter and _COUNTED.search(pair.key) for pair in keys)
         if position and not is_retained and not (is_counted and skipped > REPLAY_MAX):
             found, is_complete = self._deleted_before(scan, position, until)
             skipped = max(skipped, found)
@@ -97,7 +117,7 @@ class MessageReader:
                 text = "a reader of %r may have skipped uncounted messages after position %d"
                 LOGGER.error(f"{text}; {ADVICE}", log.name, position)
         # The key beyond `size` would later make a page of its own.
-        self._ahead, self.published = keys[:size] if scan.more else keys, published
+        self._ahead, self.published = keys[:size] if scan.more else keys, published or 0
         self._scan_keys = min(size * SCAN_GROWTH, SCAN_KEYS_MAX) if scan.more else 0
         more = scan.more or len(keys) > limit
         page = Page(values, revision=scan.revision, count=scan.count, more=more)
@@ -134,19 +154,30 @@ class MessageReader:
 
         A replay needs a message at which it ends. If the probes find none, the next one serves.
         """
-        newest = replace(self._log.following(position, 1), keys_only=True, descending=True)
         start, last = max(position, self._probed), 0
         with suppress(e.Compacted, e.InvalidArgument):
             while (width := revision - start - 2) >= 0:
                 probes = sorted({start + 1 + width * n // (PROBES - 1) for n in range(PROBES)})
-                reads = Txn([], [replace(newest, revision=each) for each in probes])
-                result = self._context.send(txn.transaction(self._context.raw, reads), until)
-                found = max(page[0].create_revision if page else 0 for page in result.responses)
-                if found <= last:
+                if not (found := self._probe(max(position, last), probes, until)):
                     break
                 start = last = found
         self._probed = 0 if last else revision
         return last
+
+    def _probe(self, position: int, revisions: list[int], until: float) -> int:
+        """Return the newest position at the last of `revisions` that has a message after
+        `position`, or 0. The transaction only counts (see `context`)."""
+        log, context = self._log, self._context
+        counting = Txn([], [Get(prefix=log.prefix, count_only=True, revision=x) for x in revisions])
+        counts = (context.send(txn.transaction(context.raw, counting), until)).responses
+        newest, older = replace(log.following(position, 1), keys_only=True, descending=True), 0
+        for revision, retained in zip(reversed(revisions), reversed(counts), strict=True):
+            # The messages up to `position` that a later revision has are in this revision too.
+            if retained.count > older:
+                if page := log.page(replace(newest, revision=revision), until):
+                    return page[0].create_revision
+                older = retained.count
+        return 0
 
     def _replay(self, start: int, end: int, until: float) -> tuple[int, bool]:
         """Count the messages from the revision `start` to just before the message at `end`.

@@ -32,11 +32,20 @@ Jobs = list[KeyValue[bytes]]
 DECODED_BYTES_MAX = 1 << 20
 POLL_PAUSES = (2, 2, 5, 11, 11, 11, 11)
 """The pauses of a worker that waits for another worker's plan, in round trips. A consumer group
-needs three round trips to copy 50 messages for a plan."""
-WAIT_MAX_S = BACKOFF_MAX_S
-"""A worker that stalls while it prepares a plan delays the others no longer than a lost race."""
+needs two round trips to copy 50 messages for a plan."""
+WAIT_ROUND_TRIPS = 25
+"""The round trips that a worker may take to prepare a plan. See `wait_max_s`."""
 ROUND_TRIP_MIN_S = 0.003
 """On a faster link, the CPU time to prepare a plan determines how long the others wait."""
+
+
+def wait_max_s(round_trip_s: float) -> float:
+    """Return how long a worker that stalls while it prepares a plan can delay the other workers.
+
+    On a fast link, this is the longest pause after a lost race. On a slow link, no plan would be
+    finished in that time, and the workers would keep replacing each other's unfinished plans.
+    """
+    return max(BACKOFF_MAX_S, WAIT_ROUND_TRIPS * round_trip_s)
 
 
 class Plan(NamedTuple):
@@ -126,9 +135,14 @@ class Plans:
         result = self._send(Txn([], draw.operations(self._keys)), until)
         return draw.ticket(result.responses)
 
-    def after(self, outdated: int, free: Callable[[], Jobs], until: float) -> Plan:
+    def after(
+        self, outdated: int, free: Callable[[], Jobs], until: float, *, claim_s: float
+    ) -> Plan:
         """Return the stored plan, unless it is missing or has the revision `outdated`. Then one
-        worker stores a plan of the jobs from `free`, and the others wait briefly for that plan."""
+        worker stores a plan of the jobs from `free`, and the others wait briefly for that plan.
+
+        `claim_s` is the duration of the worker's last claim.
+        """
         keys, began = self._keys, self._context.io.now()
         lease = self._writer.share_session(None, until)
         # At a tenant limit, the plan must not take the quota headroom that a claim needs.
@@ -142,7 +156,9 @@ class Plans:
         started = self._send(if_outdated, until)
         if not started.succeeded:
             round_trip_s = max(self._context.io.now() - began, ROUND_TRIP_MIN_S)
-            return self._wait(decode(started.responses[0]), round_trip_s, until)
+            # A single slow request, as during an election, must not extend the wait.
+            wait_s = wait_max_s(min(round_trip_s, claim_s))
+            return self._wait(decode(started.responses[0]), round_trip_s, wait_s, until)
         jobs = free()
         places, versions = [keys.place(job.key) for job in jobs], [job.version for job in jobs]
         plan = Plan(0, started.revision, started.responses[-1].version, places, versions)
@@ -158,9 +174,9 @@ class Plans:
         deleting = Txn([Key(keys.plan).version > 0], [Delete(keys.plan), Delete(keys.ticket)])
         return (self._send(deleting, until)).succeeded
 
-    def _wait(self, plan: Plan, round_trip_s: float, until: float) -> Plan:
+    def _wait(self, plan: Plan, round_trip_s: float, wait_s: float, until: float) -> Plan:
         context = self._context
-        give_up_at = min((context.io.now() + until) / 2, context.until(WAIT_MAX_S))
+        give_up_at = min((context.io.now() + until) / 2, context.until(wait_s))
         for round_trips in POLL_PAUSES:
             pause_s = min(round_trips * round_trip_s, give_up_at - context.io.now())
             if plan.places or not plan.revision or pause_s <= 0:

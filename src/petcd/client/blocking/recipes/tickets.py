@@ -146,7 +146,8 @@ class Tickets:
             self.joins_to_skip = 2**FAILURES_MAX
             return None
         limit = min(max(4 * self._number, PLAN_JOBS_MIN), PLAN_JOBS_MAX)
-        plan = self._plans.after(self._outdated, partial(listing, limit, until), until)
+        free = partial(listing, limit, until)
+        plan = self._plans.after(self._outdated, free, until, claim_s=self.round_trip_s)
         # If the plan is still unfinished after the next lost claim, this worker replaces it.
         self._plan, self._outdated = (plan, 0) if plan.places else (None, plan.revision)
         self._number, self._stale_claims = -1, 0
