@@ -1,20 +1,22 @@
 """Generated loads of competing workers on etcd, judged by an ideal queue and by release 0.5.0."""
 
+import asyncio
 import contextlib
 import json
 import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from random import Random
-from statistics import mean
 
 import pytest
 import queue_races
 from peers import start
 from queue_races import Race, measure
 from released import extract_release
+
+from petcd.client.aio.recipes.queue import Queue
 
 
 @pytest.fixture(scope="module")
@@ -91,10 +93,39 @@ def test_a_small_backlog_pays_for_no_plan(endpoint, workers, jobs, is_group) -> 
     new, old = ([run(endpoint, race) for race in races] for run in (measure, measure_release))
     ratios = {x: sum(y[x] for y in new) / sum(y[x] for y in old) for x in ("requests", "rate")}
     print(ratios)
-    # To count skipped messages, a consumer reads the topic's counter when it creates the group and
-    # after each of its two scans. It also reads the values separately.
-    extra = 4 * workers / jobs / mean(each["requests"] for each in old) if is_group else 0
-    assert ratios["requests"] < 1.05 + extra and ratios["rate"] > 0.95 - extra
+    assert ratios["requests"] < 1.05 and ratios["rate"] > 0.95
+
+
+@pytest.mark.parametrize("load", ["is_outage", "is_group"])
+@pytest.mark.parametrize(("round_trip_s", "timeout_s"), [(0.1, 5), (0.3, 30)])
+def test_the_cost_stays_flat_on_a_slow_link(endpoint, load, round_trip_s, timeout_s) -> None:
+    race = Race(5, 250, round_trip_s=round_trip_s, timeout_s=timeout_s, **{load: True})
+    few, many = measure(endpoint, race), measure(endpoint, replace(race, workers=50, jobs=2500))
+    growth = {name: many[name] / few[name] for name in ("requests", "bytes")}
+    assert max(growth.values()) <= 1.5, growth
+
+
+@pytest.mark.parametrize("round_trip_s", [0.02, 0.3])
+def test_a_worker_that_stalls_with_the_plan_is_replaced(
+    endpoint, monkeypatch, round_trip_s
+) -> None:
+    plan_jobs, began = Queue._plan_jobs, []
+
+    async def stall_once(*given):
+        began.append(queue_races.now())
+        await asyncio.sleep(100 * round_trip_s if len(began) == 1 else 0)
+        return await plan_jobs(*given)
+
+    monkeypatch.setattr(Queue, "_plan_jobs", stall_once)
+    race = Race(10, 400, round_trip_s=round_trip_s)
+    assert measure(endpoint, race)["rate"] > measure_release(endpoint, race)["rate"]
+    assert began[1] - began[0] < 50 * round_trip_s
+
+
+def test_a_slow_link_delivers_jobs_among_many_delayed_jobs(endpoint: str) -> None:
+    """Reading the 10,000 claims in pages of a fixed size would outlast the timeout."""
+    race = Race(1, 200, delayed=50, round_trip_s=0.3, timeout_s=5)
+    assert measure(endpoint, race)["longest_pull_s"] < race.timeout_s
 
 
 @pytest.mark.parametrize("priorities", [1, 6, 60])

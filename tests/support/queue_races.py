@@ -37,6 +37,8 @@ class Race:
     """The mean pause between an acknowledgment and the next pull."""
     failing: float = 0
     """The share of the deliveries that requeue their job."""
+    is_outage: bool = False
+    """Whether every job fails, with a delay that outlasts the race."""
     urgent: float = 0
     """The share of the deliveries that push a more urgent job."""
     burst: int = 0
@@ -50,6 +52,8 @@ class Race:
     """The number of workers with ten times the latency."""
     tasks: int = 1
     """The number of tasks that share a worker's queue object."""
+    timeout_s: float = 600
+    """The timeout of each client."""
     is_group: bool = False
     seed: int = 0
 
@@ -104,7 +108,7 @@ class Run:
                 assert await job.again()
                 self.since[job.value] = now()
             else:
-                assert await job.done()
+                assert await (job.again(3600) if race.is_outage else job.done())
                 self.done.append(job.value)
             await asyncio.sleep(race.pause_s * chance.expovariate(1))
 
@@ -117,7 +121,8 @@ class Run:
         race = self.race
         async with contextlib.AsyncExitStack() as stack:
             made = [
-                petcd.AsyncClient(self.real.endpoints, timeout=600) for _ in range(race.workers)
+                petcd.AsyncClient(self.real.endpoints, timeout=race.timeout_s)
+                for _ in range(race.workers)
             ]
             clients = [await stack.enter_async_context(each) for each in made]
             target = (

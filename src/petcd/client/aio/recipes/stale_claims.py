@@ -9,12 +9,18 @@ Clients before 0.6.0 also change the difference, which only causes more comparis
 cancel each other, and there can be too many tallies to read, so the stored difference expires. Only
 a new worker assumes that a queue without a difference needs no comparison.
 
+A comparison of many claims takes many round trips. A busy worker, which has a job to claim,
+therefore announces its comparison in the same key, and other busy workers do not start one. An idle
+worker ignores the announcement, because nothing would wake it if the comparing worker died. A
+comparison that does not fit into one search continues in a later search.
+
 `petcd.client.blocking.recipes.stale_claims` is generated from this file.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import dataclass, field
 from math import inf
 from typing import Any
 
@@ -32,10 +38,28 @@ BUSY_S, BUSY_SEARCHES = 1.0, 8
 """A worker that finds other jobs looks for hidden jobs only after both this time and this number
 of searches, or after VERIFIED_S."""
 VERIFIED_S = 60
-PAGE_CLAIMS, DELETED_CLAIMS = READ_JOBS_MAX, 10
-"""The claims per read, and the most that one comparison deletes."""
+TIME_SHARE = 0.25
+"""A busy worker reads no further page after this share of the search's time."""
+PAGE_CLAIMS, PAGE_CLAIMS_MAX = READ_JOBS_MAX, 8 * READ_JOBS_MAX
+"""The claims in the first read. Each further read doubles them, to save round trips."""
+DELETED_CLAIMS = 10
+"""The most claims that one comparison deletes."""
 TXN_CLAIMS = 5
 """The claims per deletion. They fit the `--max-txn-ops=5` that a push needs."""
+_REJECTED = (e.ResourceExhausted, e.NotFound, e.InvalidArgument)
+
+
+@dataclass
+class _Comparison:
+    """The first free jobs and the stale claims before the place `rest`."""
+
+    difference: bytes
+    began_busy: bool
+    announced_at: int = 0
+    """The revision of this worker's announcement, or 0."""
+    rest: str = ""
+    free: list[KeyValue[bytes]] = field(default_factory=list)
+    stale: list[KeyValue[bytes]] = field(default_factory=list)
 
 
 class StaleClaims:
@@ -48,31 +72,62 @@ class StaleClaims:
         self._check_at = -inf
         self._searches = 0
         self._new_until = context.io.now() + VERIFIED_S
+        self._unfinished: _Comparison | None = None
 
     async def correct(self, front: Front, until: float, *, is_busy: bool = False) -> Front:
         """Return `front`, or the free jobs that its search has missed.
 
         `is_busy` says that the worker has a job to claim even if `front` has none.
         """
-        now = self._context.io.now()
+        now, is_busy = self._context.io.now(), is_busy or bool(front.free)
         self._searches += 1
         check_at = self._check_at + (VERIFIED_S if self._searches < BUSY_SEARCHES else 0)
-        if not front.has_skipped or ((is_busy or front.free) and now < check_at):
+        if not front.has_skipped or (is_busy and now < check_at):
             return front
         self._searches = 0
         free, stale = front.free, list[KeyValue[bytes]]()
-        if difference := await self._new_difference(until):
-            free, stale = await self._compare(until)
-            with suppress(e.ResourceExhausted, e.NotFound, e.InvalidArgument):
-                await self._record(difference, stale, until)
+        self._unfinished = await self._due_comparison(until, is_busy=is_busy)
+        if comparison := self._unfinished:
+            stop_at = now + (until - now) * TIME_SHARE if is_busy else inf
+            if not await self._compare(comparison, stop_at, until):
+                self._check_at, self._searches = self._context.until(BUSY_S), BUSY_SEARCHES
+                return front
+            self._unfinished, free, stale = None, comparison.free, comparison.stale
+            with suppress(*_REJECTED):
+                await self._record(comparison, until)
         if not free or (front.free and front.free[0].key <= free[0].key):
             self._check_at = now + BUSY_S
             return front
         self._check_at = -inf if stale else now + BUSY_S
         return Front(free[:1], front.revision)
 
-    async def _new_difference(self, until: float) -> bytes | None:
-        """Describe how the tallies differ from the jobs. Return None if that is already known."""
+    async def _due_comparison(self, until: float, *, is_busy: bool) -> _Comparison | None:
+        """Return the comparison that this worker has to start or continue, if any."""
+        difference, verified = await self._difference(until)
+        assumed = b"0" if self._context.io.now() < self._new_until else None
+        known = verified.raw_value if verified and verified.lease else assumed
+        if known == difference:
+            return None
+        # A worker that has become idle starts again, because it would not search a second time for
+        # a job that has become free in the compared part.
+        earlier = self._unfinished
+        if earlier and earlier.difference == difference and (is_busy or not earlier.began_busy):
+            return earlier
+        if is_busy:
+            key, announcement = self._keys.verified, b"comparing " + difference
+            if known == announcement:
+                return None
+            with suppress(*_REJECTED):
+                lease = await self._writer.expiry_lease(VERIFIED_S, until)
+                unchanged = [Key(key).revision == (verified.revision if verified else 0)]
+                done = await self._send(
+                    Txn(unchanged, [Put(key, announcement, lease=lease)]), until
+                )
+                return _Comparison(difference, is_busy, done[0].revision) if done else None
+        return _Comparison(difference, is_busy)
+
+    async def _difference(self, until: float) -> tuple[bytes, KeyValue[bytes] | None]:
+        """Describe how the tallies differ from the jobs. Also return the stored description."""
         keys = self._keys
         reads = [
             Get(prefix=keys.tallies, limit=tally.PAGE_KEYS),
@@ -86,33 +141,37 @@ class StaleClaims:
         difference = b"over %d" % settled if page.more else b"%d" % missing
         if any(pair.key.endswith("/timer") and not pair.lease for pair in page):
             difference += b" in a copy"
-        assumed = b"0" if self._context.io.now() < self._new_until else None
-        known = verified.raw_value if verified and verified.lease else assumed
-        return None if difference == known else difference
+        return difference, verified
 
-    async def _compare(self, until: float) -> tuple[list[KeyValue[bytes]], list[KeyValue[bytes]]]:
-        """Read all claims. Return the first free jobs and the stale claims."""
-        keys, start = self._keys, ""
-        free: list[KeyValue[bytes]] = []
-        stale: list[KeyValue[bytes]] = []
+    async def _compare(self, comparison: _Comparison, stop_at: float, until: float) -> bool:
+        """Read the remaining claims. Return False if `stop_at` passed first."""
+        keys, size = self._keys, PAGE_CLAIMS
         while True:
-            reads = keys.pages(start, END, jobs=PAGE_CLAIMS, claims=PAGE_CLAIMS)
+            reads = keys.pages(comparison.rest, END, jobs=size, claims=size)
             jobs, claims = await self._send(Txn([], reads), until)
-            span = Span(keys, start, END, jobs=jobs, claims=claims)
+            span = Span(keys, comparison.rest, END, jobs=jobs, claims=claims)
             places = {each.key.removeprefix(keys.claims): each for each in claims}
-            free, start = free or span.free, span.rest
-            stale += [places[place] for place in span.stale]
-            if start == END or (free and not span.claims_left):
-                return free, stale
-            if free:
-                start = next((place for place in places if place >= start), start)
+            comparison.free = comparison.free or span.free
+            comparison.stale += [places[place] for place in span.stale]
+            if span.rest == END or (comparison.free and not span.claims_left):
+                return True
+            next_claim = next((place for place in places if place >= span.rest), span.rest)
+            comparison.rest = next_claim if comparison.free else span.rest
+            if self._context.io.now() > stop_at:
+                return False
+            size = max(min(2 * size, span.claims_left + 1, PAGE_CLAIMS_MAX), PAGE_CLAIMS)
 
-    async def _record(self, difference: bytes, stale: list[KeyValue[bytes]], until: float) -> None:
+    async def _record(self, comparison: _Comparison, until: float) -> None:
         """Delete stale claims, or record that there are none. A worker whose job expired while it
         ran keeps its claim, because `Job.guard` depends on it."""
+        key, stale = self._keys.verified, comparison.stale
         if not stale:
             lease = await self._writer.expiry_lease(VERIFIED_S, until)
-            await self._send(Txn([], [Put(self._keys.verified, difference, lease=lease)]), until)
+            await self._send(Txn([], [Put(key, comparison.difference, lease=lease)]), until)
+        elif comparison.announced_at:  # Any worker may look for further hidden jobs.
+            await self._send(
+                Txn([Key(key).revision == comparison.announced_at], [Delete(key)]), until
+            )
         unused = [x for x in stale if not (x.lease and x.raw_value)][:DELETED_CLAIMS]
         for start in range(0, len(unused), TXN_CLAIMS):
             batch = unused[start : start + TXN_CLAIMS]

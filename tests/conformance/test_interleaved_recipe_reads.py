@@ -1,0 +1,138 @@
+"""Other clients change a queue or a topic between the requests of one call, on petcd and etcd."""
+
+import contextlib
+from collections.abc import Iterator
+from itertools import count
+from unittest.mock import patch
+
+import pytest
+from peers import start
+
+import petcd
+from petcd import errors
+from petcd.client.blocking.recipes import stale_claims
+from petcd.client.blocking.recipes.context import RecipeContext
+
+pytestmark = pytest.mark.real_etcd
+LONG = 600
+VERIFIED = "q/writers/verified"
+
+
+@pytest.fixture(scope="module", params=["petcd", "etcd"])
+def endpoint(request) -> Iterator[str]:
+    with contextlib.closing(start(request.param, "--unsafe-no-fsync")) as peer:
+        yield f"127.0.0.1:{peer.server.port}"
+
+
+@pytest.fixture
+def client(endpoint: str) -> Iterator[petcd.Client[str]]:
+    with petcd.Client(endpoint, timeout=60) as opened:
+        opened.delete(prefix="")
+        yield opened
+
+
+def drain(queue: petcd.Queue) -> list[str]:
+    return [job.value for job in iter(lambda: queue.pull(0), None) if job.done()]
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+@pytest.mark.parametrize("unread", [0, 2])
+@pytest.mark.parametrize("retained", [0, 1])
+def test_each_message_is_either_delivered_or_counted_once(
+    client, unread, retained, is_compacted
+) -> None:
+    once = RecipeContext.once
+
+    def interfere(*given):
+        if next(requests) == paused_at:
+            for _ in range(3):
+                topic.publish("deleted")
+            client.delete(prefix=topic.messages)
+            for _ in range(retained):
+                topic.publish("retained")
+            if is_compacted:
+                client.compact(client.put("other", "").revision)
+        return once(*given)
+
+    for paused_at in range(6):
+        with client.topic(f"t{paused_at}", ttl=LONG) as topic, topic.group("g") as group:
+            for _ in range(unread):
+                topic.publish("unread")
+            requests = count()
+            with patch.object(RecipeContext, "once", interfere):
+                values = drain(group) + drain(group)
+            values += drain(group)
+            assert len(values) + group.counts().skipped == unread + 3 + retained, paused_at
+            assert values.count("retained") == retained
+
+
+def test_uncounted_messages_are_reported_if_an_older_message_outlasts_them(client) -> None:
+    with client.topic("t", ttl=LONG) as topic, topic.group("g") as group:
+        position = topic.publish("read")
+        assert drain(group) == ["read"]
+        keys = [f"t/messages/{position:016x}-a-{number}" for number in range(3)]
+        for key in keys:
+            client.put(key, "")
+        for key in keys:
+            client.delete(key)
+        client.delete(prefix="t/messages/")
+        assert not drain(group) and group.counts().skipped == 3
+
+
+def test_a_listing_finds_the_errors_of_scattered_jobs(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as queue, client.queue("q", ttl=LONG, attempts=1) as strict:
+        for number in range(21):
+            queue.push(str(number))
+            assert (queue if number % 10 else strict).pull(0).again(LONG, error=str(number))
+        jobs = list(queue.jobs())
+    assert len(jobs) == 21 and all(job.last_error == job.value for job in jobs)
+    assert [job.value for job in jobs if job.state != "delayed"] == ["0", "10", "20"]
+
+
+@pytest.fixture
+def hidden_job(client: petcd.Client, monkeypatch) -> None:
+    """A stale claim hides the job 16. A busy worker compares four claims per search."""
+    limits = {"PAGE_CLAIMS": 4, "PAGE_CLAIMS_MAX": 4, "TIME_SHARE": -1, "BUSY_S": 0}
+    for name, value in limits.items():
+        monkeypatch.setattr(stale_claims, name, value)
+    with client.queue("q", ttl=LONG) as queue:
+        for number in range(24):
+            queue.push(str(number), delay=0 if number == 16 else LONG)
+    client.delete(client.range(prefix="q/jobs/")[15].key)
+
+
+def pull_beside_new_job(queue: petcd.Queue) -> str:
+    queue.push("new")
+    with queue.pull(0) as job:
+        return job.value
+
+
+@pytest.mark.usefixtures("hidden_job")
+def test_one_busy_worker_compares_the_claims_during_several_pulls(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as ann, client.queue("q", ttl=LONG) as bob:
+        assert pull_beside_new_job(ann) == "new"
+        with patch.object(bob._stale, "_compare", side_effect=AssertionError):
+            assert pull_beside_new_job(bob) == "new"
+        assert "16" in (pull_beside_new_job(ann) for _ in range(8))
+        assert client.get(VERIFIED) is None
+
+
+@pytest.mark.usefixtures("hidden_job")
+def test_an_idle_worker_does_not_rely_on_a_stalled_comparison(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as stalled, client.queue("q", ttl=LONG) as idle:
+        assert pull_beside_new_job(stalled) == "new"
+        assert client[VERIFIED].startswith("comparing") and drain(idle) == ["16"]
+
+
+@pytest.mark.usefixtures("hidden_job")
+def test_a_comparison_continues_after_a_timeout(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as queue:
+        send, requests = queue._stale._send, count(1)
+
+        def time_out(*given):
+            if next(requests) % 6 == 0:
+                raise errors.DeadlineExceeded("slow link", local=True)
+            return send(*given)
+
+        with patch.object(queue._stale, "_send", time_out):
+            assert queue.pull(30).value == "16"
