@@ -12,6 +12,7 @@ import petcd
 from petcd import errors
 from petcd.client.blocking.recipes import stale_claims
 from petcd.client.blocking.recipes.context import RecipeContext
+from testkit.polling import wait_until
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600
@@ -93,6 +94,7 @@ def test_a_listing_finds_the_errors_of_scattered_jobs(client: petcd.Client) -> N
 def hidden_job(client: petcd.Client, monkeypatch) -> None:
     """A stale claim hides the job 16. A busy worker compares four claims per search."""
     limits = {"PAGE_CLAIMS": 4, "PAGE_CLAIMS_MAX": 4, "TIME_SHARE": -1, "BUSY_S": 0}
+    limits["ANNOUNCED_S"] = LONG
     for name, value in limits.items():
         monkeypatch.setattr(stale_claims, name, value)
     with client.queue("q", ttl=LONG) as queue:
@@ -113,8 +115,7 @@ def test_one_busy_worker_compares_the_claims_during_several_pulls(client: petcd.
         assert pull_beside_new_job(ann) == "new"
         with patch.object(bob._stale, "_compare", side_effect=AssertionError):
             assert pull_beside_new_job(bob) == "new"
-        assert "16" in (pull_beside_new_job(ann) for _ in range(8))
-        assert client.get(VERIFIED) is None
+        assert "16" in [pull_beside_new_job(ann) for _ in range(5)]
 
 
 @pytest.mark.usefixtures("hidden_job")
@@ -136,3 +137,49 @@ def test_a_comparison_continues_after_a_timeout(client: petcd.Client) -> None:
 
         with patch.object(queue._stale, "_send", time_out):
             assert queue.pull(30).value == "16"
+
+
+@pytest.mark.usefixtures("hidden_job")
+def test_a_comparison_continues_although_jobs_keep_disappearing(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as queue:
+        values = []
+        for _ in range(8):
+            queue.push("deleted", priority=9)
+            client.delete(prefix="q/jobs/009/")
+            values.append(pull_beside_new_job(queue))
+        assert "16" in values
+
+
+@pytest.mark.usefixtures("hidden_job")
+def test_a_brief_worker_uses_what_its_first_page_shows(client: petcd.Client, monkeypatch) -> None:
+    monkeypatch.setattr(stale_claims, "PAGE_CLAIMS", 18)
+    with client.queue("q", ttl=LONG) as queue:
+        assert pull_beside_new_job(queue) == "16"
+    assert len(client.range(prefix="q/claims/")) == 22 and client.get(VERIFIED) is None
+
+
+@pytest.mark.usefixtures("hidden_job")
+def test_an_abandoned_announcement_expires(client: petcd.Client, monkeypatch) -> None:
+    monkeypatch.setattr(stale_claims, "ANNOUNCED_S", 1)
+    with client.queue("q", ttl=LONG) as queue:
+        assert pull_beside_new_job(queue) == "new"
+        wait_until(lambda: client.get(VERIFIED) is None, timeout_s=30)
+
+
+@pytest.mark.parametrize("page_claims", [4, 512])
+def test_a_comparison_takes_no_quota_from_claims(monkeypatch, page_claims: int) -> None:
+    monkeypatch.setattr(stale_claims, "PAGE_CLAIMS", page_claims)
+    monkeypatch.setattr(stale_claims, "TIME_SHARE", -1)
+    with (
+        contextlib.closing(start("petcd", "--prefix-keys-limits=q=60")) as peer,
+        petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,
+    ):
+        producer = client.queue("q", ttl=LONG)
+        producer.push("deleted")
+        client.delete(prefix="q/jobs/")
+        for _ in range(24):
+            producer.push("delayed", delay=LONG)
+        with pytest.raises(errors.ResourceExhausted):
+            for _ in range(60):
+                producer.push("job")
+        assert drain(client.queue("q", ttl=LONG)) and producer.size() == 24

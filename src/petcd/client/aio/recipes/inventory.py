@@ -64,11 +64,11 @@ class Inventory(Generic[V]):
         keys = self._keys
         async for page in self._pages(keys.dead if dead else keys.jobs, Get(limit=PAGE_KEYS)):
             errors = await self._read([keys.error(each.key) for each in page])
-            claims = await self._read([keys.claim(each.key) for each in page])
-            for pair, claim, error in zip(page, claims, errors, strict=True):
+            claims = [] if dead else await self._read([keys.claim(each.key) for each in page])
+            for index, (pair, error) in enumerate(zip(page, errors, strict=True)):
                 yield JobInfo(
                     self._context.with_codec(pair),
-                    "dead" if dead else _state(claim),
+                    "dead" if dead else _state(claims[index]),
                     job_keys.priority(keys.place(pair.key)),
                     None if error is None else to_text(error.raw_value),
                 )
@@ -171,11 +171,10 @@ class Inventory(Generic[V]):
     ) -> list[KeyValue[bytes] | None]:
         """Read `keys`, which are usually adjacent, as ranges (see `context`)."""
         found: dict[str, KeyValue[bytes]] = {}
-        unread = sorted(keys, key=to_bytes)
+        unread, limit = sorted(keys, key=to_bytes), len(keys)
         while unread:
-            wanted = Get(
-                start=unread[0], end=unread[-1] + "\0", keys_only=keys_only, limit=len(keys)
-            )
+            limit = min(2 * limit, READ_JOBS_MAX)
+            wanted = Get(start=unread[0], end=unread[-1] + "\0", keys_only=keys_only, limit=limit)
             page = await self._context.send(kv.page(self._context.raw, wanted))
             found |= {pair.key: pair for pair in page if pair.key in unread}
             unread = [key for key in unread if page.more and to_bytes(key) > page[-1].raw_key]

@@ -4,7 +4,8 @@
 
 Each publish rewrites the key `NAME/writers/published`, whose version therefore counts the messages.
 A reader knows how many of them it has passed. The others are either retained after its position, or
-were deleted unread. A role from before 0.6.0 may not cover the counter. Both numbers are then None.
+were deleted unread. A role from before 0.6.0 may not cover the counter. The published and passed
+counts are then None.
 """
 
 from __future__ import annotations

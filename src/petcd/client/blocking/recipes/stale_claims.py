@@ -32,12 +32,14 @@ from petcd.client.blocking.recipes.job_keys import END, QueueKeys
 from petcd.client.blocking.recipes.writer import Writer
 from petcd.client.requests import txn
 from petcd.client.results import KeyValue
-from petcd.client.transactions import Delete, Get, Key, Put, Txn
+from petcd.client.transactions import Comparison, Delete, Get, Key, Put, Txn
 
 BUSY_S, BUSY_SEARCHES = 1.0, 8
 """A worker that finds other jobs looks for hidden jobs only after both this time and this number
 of searches, or after VERIFIED_S."""
 VERIFIED_S = 60
+ANNOUNCED_S = 5
+"""How long an abandoned comparison can keep other busy workers from starting their own."""
 TIME_SHARE = 0.25
 """A busy worker reads no further page after this share of the search's time."""
 PAGE_CLAIMS, PAGE_CLAIMS_MAX = READ_JOBS_MAX, 8 * READ_JOBS_MAX
@@ -54,9 +56,11 @@ class _Comparison:
     """The first free jobs and the stale claims before the place `rest`."""
 
     difference: bytes
-    began_busy: bool
     announced_at: int = 0
     """The revision of this worker's announcement, or 0."""
+    recent_until: float = -inf
+    """Until this time, an idle worker may continue the comparison after a failed request. Otherwise
+    it starts again, because a job may have become free in the compared part."""
     rest: str = ""
     free: list[KeyValue[bytes]] = field(default_factory=list)
     stale: list[KeyValue[bytes]] = field(default_factory=list)
@@ -89,12 +93,15 @@ class StaleClaims:
         self._unfinished = self._due_comparison(until, is_busy=is_busy)
         if comparison := self._unfinished:
             stop_at = now + (until - now) * TIME_SHARE if is_busy else inf
-            if not self._compare(comparison, stop_at, until):
-                self._check_at, self._searches = self._context.until(BUSY_S), BUSY_SEARCHES
-                return front
-            self._unfinished, free, stale = None, comparison.free, comparison.stale
-            with suppress(*_REJECTED):
-                self._record(comparison, until)
+            is_complete = self._compare(comparison, stop_at, until)
+            free, stale = comparison.free, comparison.stale
+            if is_complete or stale:
+                self._unfinished = None
+                with suppress(*_REJECTED):
+                    self._record(comparison, until)
+            else:
+                comparison.free, comparison.recent_until = [], -inf
+                self._searches, now = BUSY_SEARCHES, self._context.io.now()
         if not free or (front.free and front.free[0].key <= free[0].key):
             self._check_at = now + BUSY_S
             return front
@@ -108,21 +115,19 @@ class StaleClaims:
         known = verified.raw_value if verified and verified.lease else assumed
         if known == difference:
             return None
-        # A worker that has become idle starts again, because it would not search a second time for
-        # a job that has become free in the compared part.
-        earlier = self._unfinished
-        if earlier and earlier.difference == difference and (is_busy or not earlier.began_busy):
-            return earlier
+        if earlier := self._unfinished:
+            # If the difference has changed, recording the old one causes the next comparison.
+            is_recent = self._context.io.now() < earlier.recent_until
+            if is_busy or (is_recent and earlier.difference == difference):
+                return earlier
         if is_busy:
-            key, announcement = self._keys.verified, b"comparing " + difference
-            if known == announcement:
+            if known == (announcement := b"comparing " + difference):
                 return None
+            unchanged = Key(self._keys.verified).revision == (verified.revision if verified else 0)
             with suppress(*_REJECTED):
-                lease = self._writer.expiry_lease(VERIFIED_S, until)
-                unchanged = [Key(key).revision == (verified.revision if verified else 0)]
-                done = self._send(Txn(unchanged, [Put(key, announcement, lease=lease)]), until)
-                return _Comparison(difference, is_busy, done[0].revision) if done else None
-        return _Comparison(difference, is_busy)
+                revision = self._store(announcement, ANNOUNCED_S, [unchanged], until)
+                return _Comparison(difference, revision) if revision else None
+        return _Comparison(difference)
 
     def _difference(self, until: float) -> tuple[bytes, KeyValue[bytes] | None]:
         """Describe how the tallies differ from the jobs. Also return the stored description."""
@@ -155,6 +160,7 @@ class StaleClaims:
                 return True
             next_claim = next((place for place in places if place >= span.rest), span.rest)
             comparison.rest = next_claim if comparison.free else span.rest
+            comparison.recent_until = self._context.until(VERIFIED_S)
             if self._context.io.now() > stop_at:
                 return False
             size = max(min(2 * size, span.claims_left + 1, PAGE_CLAIMS_MAX), PAGE_CLAIMS)
@@ -164,8 +170,7 @@ class StaleClaims:
         ran keeps its claim, because `Job.guard` depends on it."""
         key, stale = self._keys.verified, comparison.stale
         if not stale:
-            lease = self._writer.expiry_lease(VERIFIED_S, until)
-            self._send(Txn([], [Put(key, comparison.difference, lease=lease)]), until)
+            self._store(comparison.difference, VERIFIED_S, [], until)
         elif comparison.announced_at:  # Any worker may look for further hidden jobs.
             self._send(Txn([Key(key).revision == comparison.announced_at], [Delete(key)]), until)
         unused = [x for x in stale if not (x.lease and x.raw_value)][:DELETED_CLAIMS]
@@ -173,6 +178,13 @@ class StaleClaims:
             batch = unused[start : start + TXN_CLAIMS]
             unchanged = [Key(claim.key).revision == claim.revision for claim in batch]
             self._send(Txn(unchanged, [Delete(claim.key) for claim in batch]), until)
+
+    def _store(self, value: bytes, ttl: float, when: list[Comparison], until: float) -> int:
+        """Write the key `verified`. Return its revision, or 0 if a condition failed."""
+        put = Put(self._keys.verified, value, lease=self._writer.expiry_lease(ttl, until))
+        # At a tenant limit, the key must not take the quota headroom that a claim needs.
+        responses = self._send(Txn(when, [put, self._writer.headroom()]), until)
+        return int(responses[0].revision) if responses else 0
 
     def _send(self, wanted: Txn, until: float) -> list[Any]:
         call = txn.transaction(self._context.raw, wanted)
