@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from math import inf, isnan
 from traceback import format_exception_only
@@ -390,16 +391,22 @@ class Claims:
         if reason is not None:
             failing = [Put(self.keys.error(pair.key), reason, lease=pair.lease)]
             if job.attempts >= self._attempts_max:
-                failing, delay = [*failing, *self.dead_lettering(job), *self._uncounting(job)], 0
+                failing, delay = [*failing, *self._dead_lettering(job), *self._uncounting(job)], 0
         try:
             ending: Delete | Put = Delete(claim)
             if delay > 0:
                 ending = Put(claim, b"", lease=await self._timer(pair, delay, until))
             # A job that has expired meanwhile needs neither an error nor a delay.
             if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
-            requeueing = Txn([job.guard], [if_stored])
-            with suppress(_Rejected):
+            # At a tenant limit, an error text must not take the quota headroom that a claim needs.
+            # With a copy of `headroom`, the writer does not nest the operations of the lookahead.
+            headroom = [replace(self.writer.headroom())] if failing else []
+            requeueing = Txn([job.guard], [if_stored, *headroom])
+            try:
                 return await self._write_ahead(requeueing, requeued, until)
+            except _Rejected as rejected:
+                if failing and isinstance(rejected.__cause__, e.ResourceExhausted):
+                    raise rejected.__cause__ from None
             return await self.writer.write(requeueing, until) is not None
         except (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument) as error:
             if reason is None and isinstance(error, e.PermissionDenied | e.InvalidArgument):
@@ -420,7 +427,12 @@ class Claims:
         timer, _ = await context.send(leases.grant(delay), until)
         return timer
 
-    def dead_lettering(self, job: Job[V]) -> list[Delete | Put]:
+    async def dead_letter(self, job: Job[V], until: float) -> None:
+        """Try once to move a claimed job to the dead-letter queue."""
+        moving = [*self._dead_lettering(job), Delete(self.claim_of(job.pair.key))]
+        await self.writer.move(Txn([job.guard], moving), self._uncounting(job), until)
+
+    def _dead_lettering(self, job: Job[V]) -> list[Delete | Put]:
         """Return the operations that move a job to the dead-letter queue."""
         pair = job.pair
         dead = Put(self.dead_letter_key(pair.key), pair.raw_value, lease=pair.lease)

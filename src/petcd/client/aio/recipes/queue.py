@@ -397,7 +397,7 @@ class Queue(Stateful, Generic[V]):
                 self._candidates.won(candidate)
                 if job.attempts <= self._attempts_max:
                     return job
-                await self._held.end(job, self._held.dead_lettering(job), until)
+                await self._held.dead_letter(job, until)
             sent.clear()
 
     async def _front(self, limit: int, until: float) -> Front:

@@ -81,14 +81,14 @@ class Inventory(Generic[V]):
             unchanged = [Key(pair.key).revision == pair.revision]
             resetting = Delete(keys.error(key))
             back = Put(key, pair.raw_value, lease=pair.lease)
-            moving: list[Delete | Put] = [Delete(pair.key), back, *keys.counting(pair.lease, 1)]
-            until = self._context.deadline(None)
+            moving: list[Delete | Put] = [Delete(pair.key), back]
+            counting, until = keys.counting(pair.lease, 1), self._context.deadline(None)
             try:
-                written = writer.write(Txn(unchanged, [resetting, *moving]), until)
+                written = writer.move(Txn(unchanged, [*moving, resetting]), counting, until)
             except e.InvalidArgument as error:
                 if TOO_MANY_OPERATIONS not in str(error):
                     raise
-                if written := writer.write(Txn(unchanged, moving), until):
+                if written := writer.move(Txn(unchanged, moving), counting, until):
                     is_old = Key(keys.error(key)).revision < written.revision
                     writer.write(Txn([is_old], [resetting]), until)
             revived += written is not None

@@ -407,7 +407,7 @@ class Queue(Stateful, Generic[V]):
                 self._candidates.won(candidate)
                 if job.attempts <= self._attempts_max:
                     return job
-                self._held.end(job, self._held.dead_lettering(job), until)
+                self._held.dead_letter(job, until)
             sent.clear()
 
     def _front(self, limit: int, until: float) -> Front:

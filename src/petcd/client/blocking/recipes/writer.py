@@ -169,6 +169,18 @@ class Writer:
         except e.ResourceExhausted:
             return self.delete_unmarked(wanted, until)
 
+    def move(self, wanted: Txn, counting: Sequence[Put], until: float) -> Written | None:
+        """Like `write`, for a transaction whose first two operations move a job.
+
+        A move frees no space, so the writes in `counting` are omitted if they would take the
+        `headroom`. Otherwise, no worker could claim a job again.
+        """
+        moving = Txn([], wanted.then[:2])  # Nesting saves an operation at a low `--max-txn-ops`.
+        counted = Txn(wanted.when, [moving, *wanted.then[2:], *counting, self._headroom])
+        with suppress(e.ResourceExhausted):
+            return self.write(counted, until)
+        return self.write(wanted, until)
+
     def delete_unmarked(self, wanted: Txn, until: float) -> bool:
         """Send `wanted` once, without the marker, because a full store accepts only deletions."""
         call = txn.transaction(self._context.raw, wanted)
