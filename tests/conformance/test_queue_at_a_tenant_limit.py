@@ -58,3 +58,16 @@ def test_errors_and_counters_leave_room_for_a_claim(client, unit: str, seed: int
             while work(failing):
                 pass
     assert pushed and sorted(done) == sorted(pushed)
+
+
+@pytest.mark.parametrize("limit", [14, 59])
+def test_a_group_copies_as_many_messages_as_fit(limit: int) -> None:
+    with (
+        contextlib.closing(start("petcd", f"--prefix-keys-limits=t/groups/={limit}")) as peer,
+        petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,
+    ):
+        topic, values = client.topic("t", ttl=600), [str(number) for number in range(110)]
+        for value in values:
+            topic.publish(value)
+        with topic.group("g", after=0) as group:
+            assert [job.value for job in iter(lambda: group.pull(0), None) if job.done()] == values

@@ -38,6 +38,7 @@ from petcd.client.aio.recipes.message_log import (
 from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.plan import wait_max_s
 from petcd.client.aio.recipes.queue import Queue
+from petcd.client.aio.recipes.writer import NO_SPACE
 from petcd.client.codecs import to_bytes
 from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.logger import LOGGER
@@ -93,6 +94,8 @@ class Group(Queue[V]):
     _unused: Unused
     _copied_max = BATCH_CALLS
     """The most messages that one transaction copies."""
+    _fitting = BATCH_CALLS
+    """About how many messages fit into a tenant limit. A rejection halves this number."""
     _upcoming = 0
     """The number of messages that remained when this consumer last tried to copy some."""
 
@@ -169,10 +172,8 @@ class Group(Queue[V]):
         position, passed = old.position, old.passed
         if passed is None and published.messages is not None:
             passed = await self._log.passed(position, self._reader, until)
-        reader = self._messages
-        page, passed, skipped = await reader.read(
-            position, passed, self._copied_max, until, published
-        )
+        reader, limit = self._messages, min(self._copied_max, self._fitting)
+        page, passed, skipped = await reader.read(position, passed, limit, until, published)
         self._upcoming = reader.published - (passed or 0) - len(page) if page.more else 0
         if self._upcoming < 0:  # Publishers before 0.6.0 do not count their messages.
             self._upcoming = FIRST_PLAN_JOBS
@@ -207,6 +208,12 @@ class Group(Queue[V]):
                 raise
             self._copied_max = len(jobs) // 2
             return _Copied([])
+        except e.ResourceExhausted as error:
+            if len(jobs) <= 1 or NO_SPACE in str(error):
+                raise
+            self._fitting = len(jobs) // 2
+            return _Copied([])
+        self._fitting = min(self._fitting + 1, BATCH_CALLS)
         report_skipped(self._reader, skipped)
         created, codec = written.revision, self._context.raw.codec
         pairs = [KeyValue((to_bytes(x.key), created, created, 1, b"", age), codec) for x in jobs]
