@@ -151,6 +151,13 @@ def test_a_comparison_continues_although_jobs_keep_disappearing(client: petcd.Cl
 
 
 @pytest.mark.usefixtures("hidden_job")
+def test_a_comparison_continues_after_the_claim_of_a_running_job(client: petcd.Client) -> None:
+    client.put("q/claims/000/of-an-expired-job", "running", ttl=LONG)
+    with client.queue("q", ttl=LONG) as queue:
+        assert "16" in [pull_beside_new_job(queue) for _ in range(8)]
+
+
+@pytest.mark.usefixtures("hidden_job")
 def test_a_brief_worker_uses_what_its_first_page_shows(client: petcd.Client, monkeypatch) -> None:
     monkeypatch.setattr(stale_claims, "PAGE_CLAIMS", 18)
     with client.queue("q", ttl=LONG) as queue:

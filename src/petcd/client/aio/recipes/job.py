@@ -399,7 +399,7 @@ class Claims:
             # A job that has expired meanwhile needs neither an error nor a delay.
             if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
             # At a tenant limit, an error text must not take the quota headroom that a claim needs.
-            # With a copy of `headroom`, the writer does not nest the operations of the lookahead.
+            # `Writer._must_nest` ignores a copy, so the responses to the lookahead stay in place.
             headroom = [replace(self.writer.headroom())] if failing else []
             requeueing = Txn([job.guard], [if_stored, *headroom])
             try:

@@ -58,12 +58,18 @@ class _Comparison:
     difference: bytes
     announced_at: int = 0
     """The revision of this worker's announcement, or 0."""
-    recent_until: float = -inf
-    """Until this time, an idle worker may continue the comparison after a failed request. Otherwise
-    it starts again, because a job may have become free in the compared part."""
+    recent_until: float = inf
+    """Until this time, an idle worker may continue the comparison after a failed request. Later,
+    the worker restarts the comparison, because a job may have become free in the compared part."""
     rest: str = ""
     free: list[KeyValue[bytes]] = field(default_factory=list)
     stale: list[KeyValue[bytes]] = field(default_factory=list)
+
+
+def _unused(stale: list[KeyValue[bytes]]) -> list[KeyValue[bytes]]:
+    """Return the stale claims that may be deleted. A worker whose job expired while it ran keeps
+    its claim, because `Job.guard` depends on the claim."""
+    return [claim for claim in stale if not (claim.lease and claim.raw_value)]
 
 
 class StaleClaims:
@@ -75,7 +81,8 @@ class StaleClaims:
         self._writer = writer
         self._check_at = -inf
         self._searches = 0
-        self._new_until = context.io.now() + VERIFIED_S
+        self._assumed, self._assumed_until = b"0", context.until(VERIFIED_S)
+        """A difference that needs no comparison for now, although it is not stored."""
         self._unfinished: _Comparison | None = None
 
     async def correct(self, front: Front, until: float, *, is_busy: bool = False) -> Front:
@@ -95,7 +102,7 @@ class StaleClaims:
             stop_at = now + (until - now) * TIME_SHARE if is_busy else inf
             is_complete = await self._compare(comparison, stop_at, until)
             free, stale = comparison.free, comparison.stale
-            if is_complete or stale:
+            if is_complete or _unused(stale):
                 self._unfinished = None
                 with suppress(*_REJECTED):
                     await self._record(comparison, until)
@@ -111,7 +118,7 @@ class StaleClaims:
     async def _due_comparison(self, until: float, *, is_busy: bool) -> _Comparison | None:
         """Return the comparison that this worker has to start or continue, if any."""
         difference, verified = await self._difference(until)
-        assumed = b"0" if self._context.io.now() < self._new_until else None
+        assumed = self._assumed if self._context.io.now() < self._assumed_until else None
         known = verified.raw_value if verified and verified.lease else assumed
         if known == difference:
             return None
@@ -160,22 +167,25 @@ class StaleClaims:
                 return True
             next_claim = next((place for place in places if place >= span.rest), span.rest)
             comparison.rest = next_claim if comparison.free else span.rest
-            comparison.recent_until = self._context.until(VERIFIED_S)
+            if self._context.io.now() < comparison.recent_until:
+                comparison.recent_until = self._context.until(VERIFIED_S)
             if self._context.io.now() > stop_at:
                 return False
             size = max(min(2 * size, span.claims_left + 1, PAGE_CLAIMS_MAX), PAGE_CLAIMS)
 
     async def _record(self, comparison: _Comparison, until: float) -> None:
-        """Delete stale claims, or record that there are none. A worker whose job expired while it
-        ran keeps its claim, because `Job.guard` depends on it."""
+        """Delete stale claims, or record that there are none."""
         key, stale = self._keys.verified, comparison.stale
         if not stale:
+            # A full store or a tenant limit can reject the write.
+            self._assumed = comparison.difference
+            self._assumed_until = self._context.until(VERIFIED_S)
             await self._store(comparison.difference, VERIFIED_S, [], until)
         elif comparison.announced_at:  # Any worker may look for further hidden jobs.
             await self._send(
                 Txn([Key(key).revision == comparison.announced_at], [Delete(key)]), until
             )
-        unused = [x for x in stale if not (x.lease and x.raw_value)][:DELETED_CLAIMS]
+        unused = _unused(stale)[:DELETED_CLAIMS]
         for start in range(0, len(unused), TXN_CLAIMS):
             batch = unused[start : start + TXN_CLAIMS]
             unchanged = [Key(claim.key).revision == claim.revision for claim in batch]

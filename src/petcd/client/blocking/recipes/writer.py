@@ -32,6 +32,7 @@ from petcd.client.backoff import Backoff
 from petcd.client.blocking.calls import ATTEMPT_MIN_S
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, leases, txn
 from petcd.client.results import KeyValue, TransactionResult
 from petcd.client.transactions import Get, Key, Operation, Put, Txn
@@ -173,13 +174,17 @@ class Writer:
         """Like `write`, for a transaction whose first two operations move a job.
 
         A move frees no space, so the writes in `counting` are omitted if they would take the
-        `headroom`. Otherwise, no worker could claim a job again.
+        `headroom`. Without that headroom, no worker could claim a job.
         """
         moving = Txn([], wanted.then[:2])  # Nesting saves an operation at a low `--max-txn-ops`.
         counted = Txn(wanted.when, [moving, *wanted.then[2:], *counting, self._headroom])
-        with suppress(e.ResourceExhausted):
+        try:
             return self.write(counted, until)
-        return self.write(wanted, until)
+        except e.ResourceExhausted as error:
+            if written := self.write(wanted, until):
+                text = "cannot count a job in %r, so the number of expired jobs can be wrong: %s"
+                LOGGER.error(text, self._below, error)
+            return written
 
     def delete_unmarked(self, wanted: Txn, until: float) -> bool:
         """Send `wanted` once, without the marker, because a full store accepts only deletions."""
