@@ -8,6 +8,7 @@ from browser import Browser
 
 import petcd
 from petcd.tools.keys import lines
+from testkit.polling import wait_until
 
 VALUE, PASSWORD = "textarea.value", "input[type=password]"
 # Markup, quotes, a value that turns text around, bytes that are no text, and a long name.
@@ -339,6 +340,7 @@ def test_the_audit_page_shows_which_client_requested_a_key(
     log = str(tmp_path / "log")
     with petcd.Server(port=port, audit_log=log) as server, server.client() as client:
         client[HOSTILE[0]] = client["other"] = "1"
+        wait_until(lambda: '"other"' in Path(log).read_text())  # The member buffers the lines.
         browser.click("Refresh")
         browser.see("put other", "td")
         browser.type("input[placeholder=Key]", HOSTILE[0])
