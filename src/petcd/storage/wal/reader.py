@@ -55,9 +55,10 @@ from petcd.storage.wal.tail import corruption_at
 from petcd.wire.fast.hot import DecodeError, parse_raft_entry
 from petcd.wire.stamp import stamp_field
 
-# The reader treats an entry as corrupt if its term exceeds the term of the last hard state by more
-# than this. Real terms grow by one per election. Such a jump occurs when a hard state record is
-# misread as an entry: its vote, a 64-bit member ID, is then taken for the term.
+# The reader treats an entry as corrupt if its term exceeds the terms of all earlier hard states and
+# snapshot records by more than this. Real terms grow by one per election. Such a jump occurs when a
+# hard state record is misread as an entry: its vote, a 64-bit member ID, is then taken for the
+# term. Snapshot records count because a rewritten segment has its hard state after its entries.
 _TERM_JUMP: Final = 1 << 32
 # A start index greater than any real index, so that the reader retains no entries.
 _BEYOND: Final = 1 << 64
@@ -103,6 +104,7 @@ class WalReader:
     __slots__ = (
         "_file",
         "_has_metadata",
+        "_known_term",
         "_term_at_start",
         "batch_start",
         "crc",
@@ -132,6 +134,7 @@ class WalReader:
         self.matched = start is None
         self._file = ""
         self._has_metadata = False
+        self._known_term = 0
         self._term_at_start = 0  # Term of the WAL's entry at the start index, or 0 if none.
 
     def read(self, segments: list[Segment]) -> None:
@@ -189,7 +192,7 @@ class WalReader:
                     if closed:
                         self.batch_start, closed = offset, False
                     entry_type, term, index, payload = parse_raft_entry(data)
-                    limit = self.replay.hard_state.term + _TERM_JUMP
+                    limit = self._known_term + _TERM_JUMP
                     if entry_type > EntryType.CONF_CHANGE_V2 or not 0 < term <= limit:
                         raise self._corrupt(offset, f"an entry of type {entry_type}, term {term}")
                     if index > start:
@@ -239,9 +242,11 @@ class WalReader:
         if encode_hard_state(state) != data:
             raise self._corrupt(offset, "a hard state has unexpected fields")
         self.replay.hard_state = state
+        self._known_term = max(self._known_term, state.term)
 
     def _take_snapshot(self, snapshot: SnapshotRecord, stamp: bytes) -> None:
         self.replay.snapshots.append(snapshot)
+        self._known_term = max(self._known_term, snapshot.term)
         self.last_index = max(self.last_index, snapshot.index)
         if snapshot.index == self.start_index:
             if snapshot.term != self.start_term:

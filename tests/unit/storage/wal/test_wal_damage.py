@@ -178,6 +178,20 @@ def test_a_hard_state_that_became_an_entry_before_the_start_is_corruption(
         read_wal(directory, (2, 1))
 
 
+@pytest.mark.parametrize("is_rewritten", [False, True])
+def test_a_large_term_before_the_first_hard_state_is_no_corruption(
+    tmp_path: Path, is_rewritten: bool
+) -> None:
+    directory, term = str(tmp_path / "wal"), 1 << 40
+    wal, entries = Wal.create(directory, b"m", background=False), [Entry(0, term + 1, 3, b"x")]
+    wal.save_snapshot(2, term, ConfState([1]))
+    wal.save(HardState(term + 1, VOTE, 3), entries)
+    if is_rewritten:
+        assert not wal.rewrite(2, term, ConfState([1]), entries)
+    wal.close()
+    assert read_wal(directory, (2, term)).entries == entries
+
+
 @pytest.mark.parametrize("kinds", [(4, 5), (1, 4), (4,), ()])
 def test_a_segment_without_its_header_is_corruption(tmp_path: Path, kinds: tuple[int, ...]) -> None:
     data = b"".join(encode_record(kind, 0, None if kind == 4 else b"") for kind in kinds)
