@@ -3,9 +3,13 @@
 Rates are token buckets that hold one second of requests. A client that retries immediately would
 keep the member busy with rejections, so only a few rejections per second are sent immediately. The
 others are delayed, which slows such a client down.
+
+A client that sends a smaller write after a rejection, as a queue's worker does, must not be slowed
+down. Each admitted write therefore earns its connection one immediate rejection by a storage limit.
+Those rejections cannot keep the member busy, because each costs less than the admitted write.
 """
 
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
@@ -17,6 +21,7 @@ from petcd.api.tenants.admission import Admission
 from petcd.api.tenants.usage import BYTES, KEYS, Usage
 from petcd.base.errors import Overloaded
 from petcd.base.frozen import Frozen
+from petcd.base.memory_budget import holder_of
 from petcd.core.member.apply import PUT, TXN, V2, Outcome
 from petcd.core.member.errors import Stopped, TimedOut
 from petcd.wire.fast.hot import parse_put, parse_signed
@@ -28,6 +33,9 @@ PROMPT_REJECTIONS_PER_S: Final = 20
 REJECTION_DELAY_S: Final = 0.5
 # Each delayed rejection holds a call. Further rejections are sent immediately.
 DELAYED_MAX: Final = 20_000
+# A connection saves enough rejections for its concurrent writes, but not for a long retry loop.
+CREDIT_MAX: Final = 256
+CREDITED_CONNECTIONS_MAX: Final = 10_000
 RATE: Final = "rate"
 
 
@@ -67,6 +75,28 @@ class _Bucket:
         return True
 
 
+class _Credits:
+    """The immediate rejections that the most recently writing connections have earned."""
+
+    def __init__(self) -> None:
+        # The keys are IDs, so that no closed connection stays in memory. A new connection can
+        # inherit an ID, but each credit is still spent only once.
+        self._counts: OrderedDict[int, int] = OrderedDict()
+
+    def earn(self, caller: object) -> None:
+        key = id(holder_of(caller))
+        self._counts[key] = min(self._counts.pop(key, 0) + 1, CREDIT_MAX)
+        if len(self._counts) > CREDITED_CONNECTIONS_MAX:
+            self._counts.popitem(last=False)
+
+    def spend(self, caller: object) -> bool:
+        key = id(holder_of(caller))
+        if not self._counts.get(key):
+            return False
+        self._counts[key] -= 1
+        return True
+
+
 class TenantLimits:
     """The limits of one member. `rejected_total` counts the rejections by (limit, tenant)."""
 
@@ -81,6 +111,7 @@ class TenantLimits:
         self._loop = loop
         self._requests: dict[str, _Bucket] = {}
         self._rejections: dict[tuple[str, str], _Bucket] = {}
+        self._credits = _Credits()
         self._delayed_count = 0
         self._measuring = host.scheduler.job("tenant usage", self.usage.step)
         if self.usage.prefixes:
@@ -138,12 +169,14 @@ class TenantLimits:
 
         def checked(context: Any, outcome: tuple[str, bytes] | Exception | None) -> None:
             if outcome is None:
+                self._credits.earn(caller)
                 propose(request_id, data, ended, context, caller)
             elif isinstance(outcome, Exception):
                 ended(context, outcome)
             else:
                 self._release(admission, None)
-                self.reject(self._exceeded(*outcome), partial(finish, context))
+                is_earned = self._credits.spend(caller)
+                self.reject(self._exceeded(*outcome), partial(finish, context), is_earned=is_earned)
 
         steps = admission.check(kind, body, self._storage, host.max_txn_ops)
         host.scheduler.run(steps, checked, context, name="tenant limits", caller=caller)
@@ -165,14 +198,23 @@ class TenantLimits:
         text = f'{PREFIX_LIMIT}"{name}" would exceed its limit of {most} {limit}'
         return LimitExceeded(f"{text}; delete keys or raise the limit", tenant=name, limit=limit)
 
-    def reject(self, rejection: LimitExceeded, send: Callable[[Exception], None]) -> None:
-        """Count a rejection, and call `send(rejection)` immediately or after a delay."""
+    def reject(
+        self,
+        rejection: LimitExceeded,
+        send: Callable[[Exception], None],
+        *,
+        is_earned: bool = False,
+    ) -> None:
+        """Count a rejection, and call `send(rejection)` immediately or after a delay.
+
+        An earned rejection is sent immediately, and delays no other rejection of the tenant.
+        """
         name, now_s = (rejection.limit, rejection.tenant), self._loop.time()
         self.rejected_total[name] += 1
         bucket = self._rejections.get(name)
         if bucket is None:
             bucket = self._rejections[name] = _Bucket(PROMPT_REJECTIONS_PER_S, now_s)
-        if bucket.take(now_s) or self._delayed_count >= DELAYED_MAX:
+        if is_earned or bucket.take(now_s) or self._delayed_count >= DELAYED_MAX:
             send(rejection)
             return
 

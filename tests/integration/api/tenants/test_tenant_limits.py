@@ -15,6 +15,7 @@ import pytest
 
 import petcd
 from petcd.api.tenants.limits import (
+    CREDIT_MAX,
     PROMPT_REJECTIONS_PER_S,
     LimitExceeded,
     TenantLimits,
@@ -155,8 +156,9 @@ def test_a_transaction_that_takes_several_steps_is_checked_and_released():
         wait_for_usage(server, "keys", "/a/", 100)
 
 
-def test_a_write_that_timed_out_keeps_its_reservation_until_a_read_succeeds():
-    backend, due, reads, proposed, outcomes = MemoryBackend(), [], [], [], []
+def limit_of_one_key(due, reads):
+    """Return limits whose clock stands still. Timers are added to `due`, and reads to `reads`."""
+    backend = MemoryBackend()
     store = Store(backend, Lessor(backend=backend))
     applier = SimpleNamespace(users=None, v2=SimpleNamespace(store=store))
     host = SimpleNamespace(
@@ -166,11 +168,34 @@ def test_a_write_that_timed_out_keeps_its_reservation_until_a_read_succeeds():
         max_txn_ops=128,
     )
     loop = SimpleNamespace(time=lambda: 0, call_later=lambda _, callback: due.append(callback))
-    limits = TenantLimits(TenantSettings({}, {}, {b"/": 1}), host, loop)
+    return TenantLimits(TenantSettings({}, {}, {b"/": 1}), host, loop)
+
+
+def test_each_admitted_write_earns_its_connection_one_immediate_rejection():
+    limits = limit_of_one_key([], [])
+    worker, producer, other = (SimpleNamespace(share=object()) for _ in range(3))
+
+    def immediate_rejections(caller, key, writes):
+        outcomes, data = [], internal_put(1, PutRequest(key=key).encode())
+        for _ in range(writes):
+            limits.propose(lambda *_: None, 1, data, list.append, outcomes, caller)
+        return len(outcomes)
+
+    assert immediate_rejections(worker, b"/a", 30) == 0
+    assert immediate_rejections(worker, b"/b", 25) == 25
+    assert immediate_rejections(producer, b"/b", 99) == PROMPT_REJECTIONS_PER_S
+    assert immediate_rejections(worker, b"/b", 99) == 5
+    assert immediate_rejections(other, b"/a", 2 * CREDIT_MAX) == 0
+    assert immediate_rejections(other, b"/b", 2 * CREDIT_MAX) == CREDIT_MAX
+
+
+def test_a_write_that_timed_out_keeps_its_reservation_until_a_read_succeeds():
+    due, reads, proposed, outcomes = [], [], [], []
+    limits = limit_of_one_key(due, reads)
 
     def put(key):
         data = internal_put(1, PutRequest(key=key).encode())
-        limits.propose(lambda *what: proposed.append(what[2]), 1, data, list.append, outcomes, host)
+        limits.propose(lambda *what: proposed.append(what[2]), 1, data, list.append, outcomes, None)
 
     put(b"/a")
     proposed.pop()(outcomes, TimedOut())
