@@ -2,13 +2,18 @@
 
 import contextlib
 from collections.abc import Iterator
+from math import inf
 from random import Random
+from unittest.mock import patch
 
 import pytest
 from peers import start
 
 import petcd
 from petcd import errors
+from petcd.api.tenants import limits
+from petcd.client.blocking.recipes import writer
+from testkit.polling import wait_until
 
 SEEDS = range(8)
 LIMITS = {"keys": (9, 1), "bytes": (900, 37)}
@@ -71,3 +76,61 @@ def test_a_group_copies_as_many_messages_as_fit(limit: int) -> None:
             topic.publish(value)
         with topic.group("g", after=0) as group:
             assert [job.value for job in iter(lambda: group.pull(0), None) if job.done()] == values
+
+
+@pytest.fixture(params=["keys", "bytes"])
+def full(request, monkeypatch) -> Iterator[petcd.Client[str]]:
+    """The queue "q" has filled its limit, and a producer has used up the immediate rejections."""
+    most = {"keys": 20, "bytes": 1800}[request.param]
+    monkeypatch.setattr(limits, "PROMPT_REJECTIONS_PER_S", 0)
+    with petcd.Server(**{f"prefix_{request.param}_limits": f"q/={most}"}) as server:
+        with server.client(timeout=60) as producer, pytest.raises(errors.ResourceExhausted):
+            queue = producer.queue("q", ttl=600)
+            with contextlib.closing(queue):
+                for _ in range(50):
+                    queue.push("job")
+        with server.client(timeout=20) as worker:
+            yield worker
+
+
+def fail_a_job(client: petcd.Client, **options) -> bool:
+    with client.queue("q", ttl=600, **options) as queue:
+        if (job := queue.pull(0)) is None:
+            return False
+        return job.again(job.retry_delay, error="failed " * 50)
+
+
+@pytest.mark.parametrize(("attempts", "retry_delay"), [(1, 0), (3, 0), (3, 600)])
+def test_no_rejection_of_a_failing_worker_is_delayed(full, monkeypatch, attempts, retry_delay):
+    monkeypatch.setattr(limits, "REJECTION_DELAY_S", 3600)
+    monkeypatch.setattr(writer, "SLOW_REJECTION_S", inf)
+    queue, options = full.queue("q", ttl=600), {"attempts": attempts, "retry_delay": retry_delay}
+    assert fail_a_job(full, **options) and fail_a_job(full, **options)
+    while not retry_delay and fail_a_job(full, **options):
+        pass
+    assert retry_delay or queue.revive() == queue.size() > 5
+    queue.purge()
+    queue.push("fits")
+    assert fail_a_job(full) and next(queue.jobs()).last_error
+
+
+def test_a_delayed_rejection_is_not_requested_again_for_a_while(full, monkeypatch) -> None:
+    """Members before 0.6.0 delay every frequent rejection."""
+    monkeypatch.setattr(limits, "CREDIT_MAX", 0)
+    reject = limits.TenantLimits.reject
+    with patch.object(limits.TenantLimits, "reject", autospec=True, side_effect=reject) as spy:
+        monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
+        assert all(fail_a_job(full, attempts=3, retry_delay=0) for _ in range(10))
+        assert spy.call_count == 1
+    full.queue("other").push("job")
+    assert full.queue("other").pull(0).again(error="kept")
+    assert full.queue("other").pull(0).last_error == "kept"
+
+
+def test_errors_are_stored_again_after_a_delayed_rejection(full, monkeypatch) -> None:
+    monkeypatch.setattr(limits, "CREDIT_MAX", 0)
+    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 0.5)
+    queue, options = full.queue("q", ttl=600), {"attempts": 10**6, "retry_delay": 0}
+    assert fail_a_job(full, **options) and queue.purge()
+    queue.push("fits")
+    wait_until(lambda: fail_a_job(full, **options) and next(queue.jobs()).last_error)

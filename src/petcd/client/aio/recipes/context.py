@@ -53,6 +53,8 @@ class Shared:
         self.batchers: WeakValueDictionary[object, Batcher] = WeakValueDictionary()
         self.key_counts: dict[bytes, tuple[int, int]] = {}
         """The bounds that `KeyCount` remembers, by prefix."""
+        self.slow_rejections: dict[bytes, tuple[float, str]] = {}
+        """Until when `Writer.optional` repeats a rejection, and its message, by prefix."""
 
 
 _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()

@@ -31,6 +31,7 @@ from petcd.client import errors as e
 from petcd.client.aio.calls import ATTEMPT_MIN_S
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.key_count import PREFIXES_MAX
 from petcd.client.backoff import Backoff
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, leases, txn
@@ -49,6 +50,8 @@ get a new lease. A key can therefore outlive its maximum age by up to this fract
 NO_SPACE = "database space exceeded"
 TOO_MANY_OPERATIONS = "too many operations"
 """Part of the error for a transaction that exceeds `--max-txn-ops`."""
+SLOW_REJECTION_S, REPEATED_REJECTION_S = 0.4, 5
+"""After a rejection that took the first time, optional writes are omitted for the second time."""
 POOL_WRITERS = 256
 """The most transactions that a `WriterPool` has in flight. Each needs a marker key."""
 
@@ -181,7 +184,8 @@ class Writer:
         moving = Txn([], wanted.then[:2])  # Nesting saves an operation at a low `--max-txn-ops`.
         counted = Txn(wanted.when, [moving, *wanted.then[2:], *counting, self._headroom])
         try:
-            return await self.write(counted, until)
+            with self.optional():
+                return await self.write(counted, until)
         except e.ResourceExhausted as error:
             if written := await self.write(wanted, until):
                 text = "cannot count a job in %r, so the number of expired jobs can be wrong: %s"
@@ -350,6 +354,30 @@ class Writer:
         """Return an operation that writes nothing, but needs the space of a worker's claim and
         marker. A tenant limit admits a transaction only if all of its branches fit."""
         return self._headroom
+
+    @contextmanager
+    def optional(self) -> Iterator[None]:
+        """Surround a write that the caller omits or reduces after ResourceExhausted.
+
+        At a tenant limit, a member delays frequent rejections. It exempts a connection whose other
+        writes succeed, but not before 0.6.0, and a rejected producer can share the connection.
+        After a delayed rejection, this method therefore raises that error without a request, which
+        limits the delays to a tenth of the client's time.
+        """
+        now, rejections = self._context.io.now, self._context.shared.slow_rejections
+        began, name = now(), self._context.raw.key(self._below)
+        repeat_until, message = rejections.get(name, (began, ""))
+        if began < repeat_until:
+            raise e.ResourceExhausted(message)
+        try:
+            yield
+        except e.ResourceExhausted as error:
+            # Only a tenant limit rejects a write before the write is processed.
+            if error.unprocessed and now() - began >= SLOW_REJECTION_S:
+                if len(rejections) >= PREFIXES_MAX:
+                    rejections.clear()
+                rejections[name] = now() + REPEATED_REJECTION_S, error.message
+            raise
 
     async def write_expiring(
         self, build: Callable[[int, AsyncLease], Txn], age_s: float, until: float

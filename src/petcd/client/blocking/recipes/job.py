@@ -41,6 +41,7 @@ RETRY_DELAY_MAX_S = 300
 """The retry delay stops doubling at this value."""
 ERROR_CHARS_MAX = 1000
 """A longer error text is shortened to this length, and then ends with "..."."""
+_REJECTIONS = (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument)
 Sent = list[tuple[Lease, str, str]]
 """The claims that a pull has sent and may have to undo: lease, job key and the claim's value."""
 
@@ -381,37 +382,45 @@ class Claims:
 
     def _give_back(self, job: Job[V], delay: float, reason: bytes | None, until: float) -> bool:
         """Try once. If the store has no room, omit first the reason and then the delay."""
-        pair, claim = job.pair, self.claim_of(job.pair.key)
-        if delay <= 0 and reason is None:
-            return self.end(job, [], until)
-        failing: list[Delete | Put] = []
-        requeued = None if delay > 0 or job.attempts >= self._attempts_max else pair
+        pair, timer = job.pair, None
         if reason is not None:
-            failing = [Put(self.keys.error(pair.key), reason, lease=pair.lease)]
+            failing: list[Delete | Put] = [Put(self.keys.error(pair.key), reason, lease=pair.lease)]
             if job.attempts >= self._attempts_max:
                 failing, delay = [*failing, *self._dead_lettering(job), *self._uncounting(job)], 0
-        try:
-            ending: Delete | Put = Delete(claim)
-            if delay > 0:
-                ending = Put(claim, b"", lease=self._timer(pair, delay, until))
-            # A job that has expired meanwhile needs neither an error nor a delay.
-            if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
-            # At a tenant limit, an error text must not take the quota headroom that a claim needs.
-            # `Writer._must_nest` ignores a copy, so the responses to the lookahead stay in place.
-            headroom = [replace(self.writer.headroom())] if failing else []
-            requeueing = Txn([job.guard], [if_stored, *headroom])
             try:
-                return self._write_ahead(requeueing, requeued, until)
-            except _Rejected as rejected:
-                if failing and isinstance(rejected.__cause__, e.ResourceExhausted):
-                    raise rejected.__cause__ from None
-            return self.writer.write(requeueing, until) is not None
-        except (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument) as error:
-            if reason is None and isinstance(error, e.PermissionDenied | e.InvalidArgument):
-                raise
-            omitted = "delay" if reason is None else "error text"
-            LOGGER.warning("requeueing job %r without its %s: %s", pair.key, omitted, error)
-            return self._give_back(job, 0 if reason is None else delay, None, until)
+                timer = self._timer(pair, delay, until) if delay > 0 else None
+                with self.writer.optional():
+                    return self._requeue(job, timer, failing, until)
+            except _REJECTIONS as error:
+                LOGGER.warning("requeueing job %r without its error text: %s", pair.key, error)
+                timer = None if isinstance(error, e.NotFound) else timer
+        if delay > 0:
+            try:
+                timer = timer or self._timer(pair, delay, until)
+                return self._requeue(job, timer, [], until)
+            except (e.ResourceExhausted, e.NotFound) as error:
+                LOGGER.warning("requeueing job %r without its delay: %s", pair.key, error)
+        return self.end(job, [], until)
+
+    def _requeue(
+        self, job: Job[V], timer: int | None, failing: list[Delete | Put], until: float
+    ) -> bool:
+        """Write `failing`, and move the claim to the lease `timer`, or else delete the claim."""
+        pair, claim = job.pair, self.claim_of(job.pair.key)
+        ending = Delete(claim) if timer is None else Put(claim, b"", lease=timer)
+        # A job that has expired meanwhile needs neither an error nor a delay.
+        if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
+        # At a tenant limit, an error text must not take the quota headroom that a claim needs.
+        # `Writer._must_nest` ignores a copy, so the responses to the lookahead stay in place.
+        headroom = [replace(self.writer.headroom())] if failing else []
+        requeueing = Txn([job.guard], [if_stored, *headroom])
+        is_free = timer is None and job.attempts < self._attempts_max
+        try:
+            return self._write_ahead(requeueing, pair if is_free else None, until)
+        except _Rejected as rejected:
+            if failing and isinstance(rejected.__cause__, e.ResourceExhausted):
+                raise rejected.__cause__ from None
+        return self.writer.write(requeueing, until) is not None
 
     def _timer(self, pair: KeyValue[V], delay: float, until: float) -> int:
         """Return a lease that expires after `delay`, or with the job if that is earlier. A claim
