@@ -109,10 +109,16 @@ def pull_beside_new_job(queue: petcd.Queue) -> str:
         return job.value
 
 
+def stall(queue: petcd.Queue) -> None:
+    """Start a comparison, but store no progress."""
+    with patch.object(queue._stale, "_pause", return_value=False):
+        assert pull_beside_new_job(queue) == "new"
+
+
 @pytest.mark.usefixtures("hidden_job")
-def test_one_busy_worker_compares_the_claims_during_several_pulls(client: petcd.Client) -> None:
+def test_one_busy_worker_compares_the_claims_at_a_time(client: petcd.Client) -> None:
     with client.queue("q", ttl=LONG) as ann, client.queue("q", ttl=LONG) as bob:
-        assert pull_beside_new_job(ann) == "new"
+        stall(ann)
         with patch.object(bob._stale, "_compare", side_effect=AssertionError):
             assert pull_beside_new_job(bob) == "new"
         assert "16" in [pull_beside_new_job(ann) for _ in range(5)]
@@ -121,8 +127,36 @@ def test_one_busy_worker_compares_the_claims_during_several_pulls(client: petcd.
 @pytest.mark.usefixtures("hidden_job")
 def test_an_idle_worker_does_not_rely_on_a_stalled_comparison(client: petcd.Client) -> None:
     with client.queue("q", ttl=LONG) as stalled, client.queue("q", ttl=LONG) as idle:
-        assert pull_beside_new_job(stalled) == "new"
-        assert client[VERIFIED].startswith("comparing") and drain(idle) == ["16"]
+        stall(stalled)
+        assert client[VERIFIED] == "comparing" and drain(idle) == ["16"]
+
+
+@pytest.mark.usefixtures("hidden_job")
+@pytest.mark.parametrize("obstacle", [None, "deletions", "running"])
+def test_brief_workers_continue_each_others_comparison(client: petcd.Client, obstacle) -> None:
+    if obstacle == "running":
+        client.put("q/claims/000/of-an-expired-job", "running", ttl=LONG)
+    values = []
+    for _ in range(6):
+        with client.queue("q", ttl=LONG) as queue:
+            if obstacle == "deletions":
+                queue.push("deleted", priority=9)
+                client.delete(prefix="q/jobs/009/")
+            values.append(pull_beside_new_job(queue))
+    assert "16" in values
+
+
+@pytest.mark.usefixtures("hidden_job")
+@pytest.mark.parametrize(
+    "progress", [b"paused 7 at 006/", b"paused unknown at \xff\n", b"paused 7 at ", b"paused", b""]
+)
+def test_outdated_or_corrupt_progress_hides_no_job(client: petcd.Client, progress: bytes) -> None:
+    client.put(VERIFIED, progress)
+    values = []
+    for _ in range(7):
+        with client.queue("q", ttl=LONG) as queue:
+            values.append(pull_beside_new_job(queue))
+    assert "16" in values
 
 
 @pytest.mark.usefixtures("hidden_job")
@@ -169,7 +203,7 @@ def test_a_brief_worker_uses_what_its_first_page_shows(client: petcd.Client, mon
 def test_an_abandoned_announcement_expires(client: petcd.Client, monkeypatch) -> None:
     monkeypatch.setattr(stale_claims, "ANNOUNCED_S", 1)
     with client.queue("q", ttl=LONG) as queue:
-        assert pull_beside_new_job(queue) == "new"
+        stall(queue)
         wait_until(lambda: client.get(VERIFIED) is None, timeout_s=30)
 
 
@@ -177,6 +211,7 @@ def test_an_abandoned_announcement_expires(client: petcd.Client, monkeypatch) ->
 def test_a_comparison_takes_no_quota_from_claims(monkeypatch, page_claims: int) -> None:
     monkeypatch.setattr(stale_claims, "PAGE_CLAIMS", page_claims)
     monkeypatch.setattr(stale_claims, "TIME_SHARE", -1)
+    monkeypatch.setattr(stale_claims, "UNSHARED_TIME_SHARE", -1)
     with (
         contextlib.closing(start("petcd", "--prefix-keys-limits=q=60")) as peer,
         petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,

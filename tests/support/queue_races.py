@@ -143,6 +143,17 @@ class Run:
             self.figures["starts_s"] = [end - began for *_, end in sorted(self.deliveries)]
             self.figures["longest_pull_s"] = max(end - start for *_, start, end in self.deliveries)
 
+    def in_virtual_time(self, work) -> None:
+        """Run a coroutine, whose clients have the latency of the race."""
+        with (
+            patch.object(Channel, "unary", lambda *given: self.unary(*given)),
+            patch.object(Channel, "prepare", AsyncMock()),
+            patch.object(Leases, "_renew", AsyncMock()),
+            patch("petcd.client.aio.io.time", SimpleNamespace(monotonic=now)),
+            patch.multiple(Io, lease_time=now, random=self.chance.random),
+        ):
+            run_skipping(work)
+
     def disorder(self) -> dict[str, int]:
         """Compare the deliveries with those of an ideal queue.
 
@@ -169,14 +180,7 @@ def measure(endpoint: str, race: Race) -> dict:
     """Return the requests and bytes per delivery, the rate, each job's start and the disorder."""
     with petcd.Client(endpoint, timeout=60) as real:
         run = Run(real, race)
-        with (
-            patch.object(Channel, "unary", lambda *given: run.unary(*given)),
-            patch.object(Channel, "prepare", AsyncMock()),
-            patch.object(Leases, "_renew", AsyncMock()),
-            patch("petcd.client.aio.io.time", SimpleNamespace(monotonic=now)),
-            patch.multiple(Io, lease_time=now, random=run.chance.random),
-        ):
-            run_skipping(run.main())
+        run.in_virtual_time(run.main())
         real.delete(prefix=run.name)
     return run.figures | run.disorder()
 
