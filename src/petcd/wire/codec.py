@@ -227,6 +227,15 @@ class Message(metaclass=_MessageType):
         return walking.encode(self, self._tables or self.tables())
 
     @classmethod
+    def encode_fields(cls, fields: dict[str, Any]) -> bytes:
+        """Encode a message without creating it, which saves most of the time for nested messages.
+
+        ``fields`` maps attribute names to values, in field number order. A sub-message is another
+        such dict. No field may have the mode ALWAYS or PACKED. Raises ValueError like ``encode``.
+        """
+        return walking.encode_fields(fields, cls._tables or cls.tables())
+
+    @classmethod
     def decode(cls, data: bytes | bytearray | memoryview) -> Self:
         """Decode a complete message. Raises DecodeError if ``data`` is malformed."""
         if type(data) is not bytes:
@@ -275,6 +284,7 @@ def _tables_of(cls: type[Message]) -> Tables:
         zero = target().encode() if f.kind == MESSAGE and f.mode == ALWAYS else b""
         tables.is_flat &= f.kind != MESSAGE
         tables.rows.append((f.name, f.kind, f.mode, f.tag, zero))
+        tables.by_name[f.name] = (f.kind, f.mode, f.tag, target)
         siblings = [g.name for g in cls.FIELDS if f.oneof and g.oneof == f.oneof and g is not f]
         tag = f.number << 3 | (LENGTH if f.kind >= BYTES else VARINT)
         tables.by_tag[tag] = (f.name, f.kind, f.mode, target, tuple(siblings))

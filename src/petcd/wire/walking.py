@@ -62,7 +62,7 @@ FIXED32: Final = 5
 class Tables:
     """The tables needed to encode and decode one message class."""
 
-    __slots__ = ("by_tag", "is_flat", "lists", "numbers", "plain", "rows")
+    __slots__ = ("by_name", "by_tag", "is_flat", "lists", "numbers", "plain", "rows")
 
     def __init__(self, plain: list[tuple[str, Any]], lists: list[str], numbers: set[int]) -> None:
         self.plain = plain
@@ -79,6 +79,8 @@ class Tables:
         self.by_tag: dict[int, tuple[str, int, int, Any, tuple[str, ...]]] = {}
         """Maps a field's tag to what the decoder needs for that field: (attribute name, kind, mode,
         class of the sub-message, attribute names of the other fields in the same oneof)."""
+        self.by_name: dict[str, tuple[int, int, bytes, Any]] = {}
+        """Maps an attribute name to (kind, mode, tag, class of the sub-message)."""
 
 
 # ---------------------------------------------------------------- writing
@@ -113,6 +115,27 @@ def write_rows(
                 write_field(out, kind, tag, value)
         elif value:
             _write_length(out, tag, b"".join([_number(kind, n) for n in value]))
+
+
+def encode_fields(fields: dict[str, Any], tables: Tables) -> bytes:
+    """Encode the given fields in their given order. See ``Message.encode_fields``."""
+    out: list[bytes] = []
+    for name, value in fields.items():
+        kind, mode, tag, target = tables.by_name[name]
+        assert mode not in (ALWAYS, PACKED), name
+        if mode == REPEATED:
+            for element in value:
+                _write_given(out, kind, tag, target, element)
+        elif value is not None and (mode == OPTIONAL or kind == MESSAGE or value):
+            _write_given(out, kind, tag, target, value)
+    return b"".join(out)
+
+
+def _write_given(out: list[bytes], kind: int, tag: bytes, target: Any, value: Any) -> None:
+    if kind == MESSAGE:
+        _write_length(out, tag, encode_fields(value, target._tables or target.tables()))
+    else:
+        write_field(out, kind, tag, value)
 
 
 def _number(kind: int, value: int) -> bytes:

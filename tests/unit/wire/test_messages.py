@@ -79,6 +79,27 @@ def test_random_messages_encode_to_the_bytes_of_protobuf(twin: Any, full_name: s
     agree()
 
 
+def fields_of(value: Any) -> Any:
+    if isinstance(value, Message):
+        declared = sorted(value.FIELDS, key=lambda f: f.number)
+        return {f.name: fields_of(getattr(value, f.name)) for f in declared}
+    return [*map(fields_of, value)] if isinstance(value, list) else value
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["Range", "Put", "DeleteRange", "Txn"])
+def test_the_fields_of_a_request_encode_to_the_bytes_of_protobuf(twin: Any, name: str) -> None:
+    request = f"etcdserverpb.{name}Request"
+
+    @settings(check, max_examples=100)
+    @given(twin.values(request))
+    def agree(values: dict[str, Any]) -> None:
+        ours, theirs = twin.ours(request, values), twin.proto(request, values)
+        assert ours.encode_fields(fields_of(ours)) == theirs.SerializeToString(deterministic=True)
+
+    agree()
+
+
 @pytest.mark.slow
 def test_random_messages_of_protobuf_decode_to_the_same_values(twin: Any, full_name: str) -> None:
     cls = twin.classes[full_name]

@@ -23,6 +23,8 @@ from petcd.wire.kv import (
 )
 
 V = TypeVar("V")
+Fields = dict[str, Any]
+"""The argument of `Message.encode_fields`."""
 
 _TARGETS = {
     "key": SortTarget.KEY,
@@ -47,7 +49,7 @@ def get(
 
 def page(view: View[V], wanted: Get) -> Call[Page[V]]:
     """Read a range of keys."""
-    request = range_message(view, wanted).encode()
+    request = RangeRequest.encode_fields(range_fields(view, wanted))
     what = f"range {shown(wanted)}"
     return Call(methods.RANGE, request, partial(read_page, view), True, what, wanted.serializable)
 
@@ -60,26 +62,31 @@ def read_page(view: View[V], response: bytes) -> Page[V]:
 
 def range_message(view: View[Any], wanted: Get) -> RangeRequest:
     """Build the RangeRequest for a `Get`. Raises TypeError or InvalidArgument."""
+    return RangeRequest(**range_fields(view, wanted))
+
+
+def range_fields(view: View[Any], wanted: Get) -> Fields:
+    """Return the fields of the RangeRequest for a `Get`. Raises TypeError or InvalidArgument."""
     key, end = view.keys(wanted.key, prefix=wanted.prefix, start=wanted.start, end=wanted.end)
     target = _TARGETS.get(wanted.sort)
     if target is None:
         raise TypeError(f"sort={wanted.sort!r}: must be one of {', '.join(_TARGETS)}")
     order = SortOrder.ASCEND if target else SortOrder.NONE  # Results are in key order by default.
-    return RangeRequest(
-        key=key,
-        range_end=end,
-        limit=wanted.limit,
-        revision=wanted.revision,
-        sort_order=SortOrder.DESCEND if wanted.descending else order,
-        sort_target=target,
-        serializable=wanted.serializable,
-        keys_only=wanted.keys_only,
-        count_only=wanted.count_only,
-        min_mod_revision=wanted.min_revision,
-        max_mod_revision=wanted.max_revision,
-        min_create_revision=wanted.min_create_revision,
-        max_create_revision=wanted.max_create_revision,
-    )
+    return {
+        "key": key,
+        "range_end": end,
+        "limit": wanted.limit,
+        "revision": wanted.revision,
+        "sort_order": SortOrder.DESCEND if wanted.descending else order,
+        "sort_target": target,
+        "serializable": wanted.serializable,
+        "keys_only": wanted.keys_only,
+        "count_only": wanted.count_only,
+        "min_mod_revision": wanted.min_revision,
+        "max_mod_revision": wanted.max_revision,
+        "min_create_revision": wanted.min_create_revision,
+        "max_create_revision": wanted.max_create_revision,
+    }
 
 
 def shown(wanted: Get | Delete) -> str:
@@ -94,7 +101,7 @@ def shown(wanted: Get | Delete) -> str:
 def put(view: View[V], wanted: Put) -> Call[PutResult[V]]:
     """Build a put request. Unlike `put_value`, this function supports every option of `Put`."""
     if wanted.value is ... or wanted.keep_lease or wanted.previous:
-        request = put_message(view, wanted).encode()
+        request = PutRequest.encode_fields(put_fields(view, wanted))
         return Call(methods.PUT, request, view.has_put, False, "put", False, wanted.key)
     return put_value(view, wanted.key, wanted.value, wanted.lease)
 
@@ -108,21 +115,21 @@ def put_value(
     return Call(methods.PUT, request, view.has_put, False, "put", False, key)
 
 
-def put_message(view: View[Any], wanted: Put) -> PutRequest:
-    """Build the PutRequest for a `Put`. Raises TypeError or InvalidArgument."""
+def put_fields(view: View[Any], wanted: Put) -> Fields:
+    """Return the fields of the PutRequest for a `Put`. Raises TypeError or InvalidArgument."""
     keeps_value = wanted.value is ...
     if keeps_value and wanted.lease is None and not wanted.keep_lease:
         raise TypeError("a put needs a value, or lease=... to change only the lease")
     if wanted.keep_lease and wanted.lease is not None:
         raise TypeError("a put takes either lease=... or keep_lease=True, not both")
-    return PutRequest(
-        key=view.key(wanted.key),
-        value=b"" if keeps_value else view.codec.encode(wanted.value),
-        lease=lease_id(wanted.lease),
-        prev_kv=wanted.previous,
-        ignore_value=keeps_value,
-        ignore_lease=wanted.keep_lease,
-    )
+    return {
+        "key": view.key(wanted.key),
+        "value": b"" if keeps_value else view.codec.encode(wanted.value),
+        "lease": lease_id(wanted.lease),
+        "prev_kv": wanted.previous,
+        "ignore_value": keeps_value,
+        "ignore_lease": wanted.keep_lease,
+    }
 
 
 def lease_id(lease: HasId | int | None) -> int:
@@ -134,17 +141,17 @@ def lease_id(lease: HasId | int | None) -> int:
 
 def delete(view: View[V], wanted: Delete) -> Call[DeleteResult[V]]:
     """Delete a key, or the keys of a range."""
-    request = delete_message(view, wanted).encode()
+    request = DeleteRangeRequest.encode_fields(delete_fields(view, wanted))
     decode = partial(_delete_result, view)
     return Call(methods.DELETE_RANGE, request, decode, what=f"delete {shown(wanted)}")
 
 
-def delete_message(view: View[Any], wanted: Delete) -> DeleteRangeRequest:
-    """Build the DeleteRangeRequest for a `Delete`. Raises TypeError or InvalidArgument."""
+def delete_fields(view: View[Any], wanted: Delete) -> Fields:
+    """Return the fields of a `Delete`'s DeleteRangeRequest. Raises TypeError or InvalidArgument."""
     key, end = view.keys(wanted.key, prefix=wanted.prefix, start=wanted.start, end=wanted.end)
     if end and wanted.prefix is None and not wanted.start:  # etcd rejects an empty start too.
         raise invalid(r"a range to delete needs a start; pass start='\0' for the first key")
-    return DeleteRangeRequest(key=key, range_end=end, prev_kv=wanted.previous)
+    return {"key": key, "range_end": end, "prev_kv": wanted.previous}
 
 
 def _delete_result(view: View[V], response: bytes) -> DeleteResult[V]:

@@ -10,10 +10,11 @@ from petcd.client import methods
 from petcd.client.codecs import Codec
 from petcd.client.requests.call import Call
 from petcd.client.requests.kv import (
-    delete_message,
+    Fields,
+    delete_fields,
     lease_id,
-    put_message,
-    range_message,
+    put_fields,
+    range_fields,
     read_deletion,
 )
 from petcd.client.requests.view import View
@@ -21,11 +22,9 @@ from petcd.client.results import Page, PutResult, TransactionResult
 from petcd.client.transactions import Comparison, Delete, Get, Key, Operation, Put, Txn
 from petcd.wire.fast.hot_client import pair_of
 from petcd.wire.kv import (
-    Compare,
     CompareResult,
     CompareTarget,
     RangeResponse,
-    RequestOp,
     ResponseOp,
     TxnRequest,
     TxnResponse,
@@ -50,7 +49,7 @@ _ASPECTS: dict[str, tuple[int, str, Callable[[Codec[Any], Any], int | bytes]]] =
 
 def transaction(view: View[V], txn: Txn) -> Call[TransactionResult[V]]:
     """Run a transaction. Raises TypeError or InvalidArgument if it cannot be encoded."""
-    request = _message(view, txn).encode()
+    request = TxnRequest.encode_fields(_fields(view, txn))
     decode = partial(_decoded, view, txn)
     return Call(methods.TXN, request, decode, _only_reads(txn), _shown(txn))
 
@@ -70,7 +69,7 @@ def replace(view: View[Any], wanted: Put, revision: int) -> Call[bool]:
 
 
 def _attempt(view: View[Any], txn: Txn, what: str) -> Call[bool]:
-    return Call(methods.TXN, _message(view, txn).encode(), _succeeded, what=what)
+    return Call(methods.TXN, TxnRequest.encode_fields(_fields(view, txn)), _succeeded, what=what)
 
 
 def _succeeded(response: bytes) -> bool:
@@ -92,35 +91,34 @@ def _only_reads(txn: Txn) -> bool:
 # -- requests --------------------------------------------------------------------------------------
 
 
-def _message(view: View[Any], txn: Txn) -> TxnRequest:
-    return TxnRequest(
-        compare=[_compare(view, each) for each in txn.when],
-        success=[_operation(view, each) for each in txn.then],
-        failure=[_operation(view, each) for each in txn.otherwise],
-    )
+def _fields(view: View[Any], txn: Txn) -> Fields:
+    return {
+        "compare": [_compare(view, each) for each in txn.when],
+        "success": [_operation(view, each) for each in txn.then],
+        "failure": [_operation(view, each) for each in txn.otherwise],
+    }
 
 
-def _compare(view: View[Any], condition: Comparison) -> Compare:
+def _compare(view: View[Any], condition: Comparison) -> Fields:
     if not isinstance(condition, Comparison):
         hint = "a condition must look like Key('a').value == 'b'"
         raise TypeError(f"{hint}; got {type(condition).__name__}: {condition!r:.60}")
     key = condition.key
     first, end = view.keys(key.key, prefix=key.prefix, start=key.start, end=key.end)
     target, field, convert = _ASPECTS[condition.aspect]
-    operand: dict[str, Any] = {field: convert(view.codec, condition.operand)}
-    relation = _RELATIONS[condition.relation]
-    return Compare(key=first, range_end=end, target=target, result=relation, **operand)
+    operand, relation = convert(view.codec, condition.operand), _RELATIONS[condition.relation]
+    return {"result": relation, "target": target, "key": first, field: operand, "range_end": end}
 
 
-def _operation(view: View[Any], wanted: Operation) -> RequestOp:
+def _operation(view: View[Any], wanted: Operation) -> Fields:
     if isinstance(wanted, Get):
-        return RequestOp(request_range=range_message(view, wanted))
+        return {"request_range": range_fields(view, wanted)}
     if isinstance(wanted, Put):
-        return RequestOp(request_put=put_message(view, wanted))
+        return {"request_put": put_fields(view, wanted)}
     if isinstance(wanted, Delete):
-        return RequestOp(request_delete_range=delete_message(view, wanted))
+        return {"request_delete_range": delete_fields(view, wanted)}
     if isinstance(wanted, Txn):
-        return RequestOp(request_txn=_message(view, wanted))
+        return {"request_txn": _fields(view, wanted)}
     hint = "an operation must be a Get, Put, Delete or Txn"
     raise TypeError(f"{hint}; got {type(wanted).__name__}: {wanted!r:.60}")
 

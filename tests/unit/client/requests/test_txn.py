@@ -24,7 +24,9 @@ class Lease:
 
 
 def sent(call) -> wire.TxnRequest:
-    return wire.TxnRequest.decode(call.request)
+    request = wire.TxnRequest.decode(call.request)
+    assert request.encode() == call.request
+    return request
 
 
 @pytest.mark.parametrize(
