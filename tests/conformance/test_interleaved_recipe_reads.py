@@ -160,6 +160,13 @@ def test_outdated_or_corrupt_progress_hides_no_job(client: petcd.Client, progres
 
 
 @pytest.mark.usefixtures("hidden_job")
+def test_a_drained_queue_keeps_no_progress(client: petcd.Client) -> None:
+    with client.queue("q", ttl=LONG) as queue:
+        assert pull_beside_new_job(queue) == "new" and client[VERIFIED].startswith("paused")
+        assert queue.purge() and client.get(VERIFIED) is None
+
+
+@pytest.mark.usefixtures("hidden_job")
 def test_a_comparison_continues_after_a_timeout(client: petcd.Client) -> None:
     with client.queue("q", ttl=LONG) as queue:
         send, requests = queue._stale._send, count(1)
@@ -211,7 +218,7 @@ def test_an_abandoned_announcement_expires(client: petcd.Client, monkeypatch) ->
 def test_a_comparison_takes_no_quota_from_claims(monkeypatch, page_claims: int) -> None:
     monkeypatch.setattr(stale_claims, "PAGE_CLAIMS", page_claims)
     monkeypatch.setattr(stale_claims, "TIME_SHARE", -1)
-    monkeypatch.setattr(stale_claims, "UNSHARED_TIME_SHARE", -1)
+    monkeypatch.setattr(stale_claims, "TIME_SHARE_AT_LIMIT", -1)
     with (
         contextlib.closing(start("petcd", "--prefix-keys-limits=q=60")) as peer,
         petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,

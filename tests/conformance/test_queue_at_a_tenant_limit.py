@@ -1,6 +1,7 @@
 """Whatever its workers do, a queue that has filled its tenant limit can be drained."""
 
 import contextlib
+import time
 from collections.abc import Iterator
 from math import inf
 from random import Random
@@ -12,6 +13,7 @@ from peers import start
 import petcd
 from petcd import errors
 from petcd.api.tenants import limits
+from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.recipes import writer
 from testkit.polling import wait_until
 
@@ -117,14 +119,36 @@ def test_no_rejection_of_a_failing_worker_is_delayed(full, monkeypatch, attempts
 def test_a_delayed_rejection_is_not_requested_again_for_a_while(full, monkeypatch) -> None:
     """Members before 0.6.0 delay every frequent rejection."""
     monkeypatch.setattr(limits, "CREDIT_MAX", 0)
+    monkeypatch.setattr(limits, "REJECTION_DELAY_S", 2)  # A slow claim must not mask the delay.
     reject = limits.TenantLimits.reject
     with patch.object(limits.TenantLimits, "reject", autospec=True, side_effect=reject) as spy:
         monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
-        assert all(fail_a_job(full, attempts=3, retry_delay=0) for _ in range(10))
+        assert all(fail_a_job(full, attempts=99, retry_delay=0) for _ in range(10))
         assert spy.call_count == 1
+    queue = full.queue("q", ttl=600, attempts=1)
+    assert queue.purge()
+    queue.push("fits")
+    with patch.object(writer.LOGGER, "error", side_effect=AssertionError("uncounted")):
+        assert queue.pull(0).again() and not queue.pull(0) and queue.revive() == 1
     full.queue("other").push("job")
     assert full.queue("other").pull(0).again(error="kept")
     assert full.queue("other").pull(0).last_error == "kept"
+
+
+def test_a_slow_link_is_no_reason_to_omit_an_error(full, monkeypatch) -> None:
+    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
+    unary, io, clock = Channel.unary, full._calls.channel.io, [time.monotonic()]
+
+    def slowly(*given):
+        clock[0] += 1
+        return unary(*given)
+
+    with patch.object(Channel, "unary", slowly), patch.object(io, "now", lambda: clock[0]):
+        assert fail_a_job(full, retry_delay=0)
+    queue = full.queue("q", ttl=600)
+    assert not next(queue.jobs()).last_error and queue.purge()
+    queue.push("fits")
+    assert fail_a_job(full) and next(queue.jobs()).last_error
 
 
 def test_errors_are_stored_again_after_a_delayed_rejection(full, monkeypatch) -> None:

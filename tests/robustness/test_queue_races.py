@@ -172,6 +172,17 @@ def test_brief_workers_find_a_hidden_job_in_time(endpoint, delayed, round_trip_s
     assert "hidden" in durations_s and max(durations_s.values()) < 5, durations_s
 
 
+@pytest.mark.parametrize("round_trip_s", [0.6, 0.7, 0.78])
+def test_a_comparison_leaves_time_for_the_claim(endpoint: str, round_trip_s: float) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, round_trip_s=round_trip_s, timeout_s=5))
+        hide_a_job(real, run.name, 1000)
+        real.queue(run.name, ttl=3600).push("new")
+        durations_s = pull_with_new_clients(run, 1)
+        real.delete(prefix=run.name)
+    assert durations_s["new"] < 5
+
+
 def test_a_brief_worker_at_a_tenant_limit_finds_a_hidden_job() -> None:
     """The worker can neither announce its comparison nor store its progress."""
     with (

@@ -6,7 +6,7 @@ others are delayed, which slows such a client down.
 
 A client that sends a smaller write after a rejection, as a queue's worker does, must not be slowed
 down. Each admitted write therefore earns its connection one immediate rejection by a storage limit.
-Those rejections cannot keep the member busy, because each costs less than the admitted write.
+A loop that only retries a rejected write earns nothing, and is still slowed down.
 """
 
 from collections import Counter, OrderedDict

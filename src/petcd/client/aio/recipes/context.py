@@ -54,7 +54,7 @@ class Shared:
         self.key_counts: dict[bytes, tuple[int, int]] = {}
         """The bounds that `KeyCount` remembers, by prefix."""
         self.slow_rejections: dict[bytes, tuple[float, str]] = {}
-        """Until when `Writer.optional` repeats a rejection, and its message, by prefix."""
+        """Until when `Writer.optional` repeats a rejection, and its message, by queue and kind."""
 
 
 _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()

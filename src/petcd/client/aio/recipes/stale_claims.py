@@ -15,8 +15,10 @@ worker ignores the announcement, because nothing would wake it if the comparing 
 
 A busy worker keeps enough time to claim its job. If its comparison does not fit into one search,
 the worker stores its progress in the same key, and the next busy worker continues from there. The
-progress has no lease, so that even workers that pull once a day complete a comparison. Outdated
-progress is harmless: it ends by storing its old difference, which causes the next comparison.
+progress has no lease, so that even workers that pull once a day complete a comparison. `tally`
+deletes the key when the queue is empty. A comparison continues even if the difference has changed,
+because restarts could keep it from ever reaching the last jobs. It then stores its old difference,
+which causes the next comparison, so a newly hidden job waits for at most one pass over the claims.
 
     NAME/writers/verified   "DIFFERENCE", "comparing", or "paused DIFFERENCE at PLACE"
 
@@ -48,13 +50,18 @@ of searches, or after VERIFIED_S."""
 VERIFIED_S = 60
 ANNOUNCED_S = 5
 """How long an abandoned comparison can keep other busy workers from starting their own."""
-TIME_SHARE, UNSHARED_TIME_SHARE = 0.5, 0.8
+TIME_SHARE = 0.5
 """A busy worker reads a further page only if the read should end within this share of the search's
-time. The second share applies if a tenant limit leaves no space to store the progress."""
-ANNOUNCE_ROUND_TRIPS, PAGE_ROUND_TRIPS, RESULT_ROUND_TRIPS, WRITE_ROUND_TRIPS = 9, 6, 5, 4
-"""The time that a busy worker must have left before its announcement, after a further page, before
-it stores the result, and before any other write. The announcement, the result and a first claim
-each need a lease, and therefore take two round trips."""
+time."""
+TIME_SHARE_AT_LIMIT = 0.8
+"""Replaces TIME_SHARE if a tenant limit leaves no space to store the progress."""
+# The round trips that a busy worker must have left for each step. A worker's first claim takes two
+# round trips, because it needs a lease, and so does a write of an announcement or a difference.
+ANNOUNCEMENT_ROUND_TRIPS = 9
+AFTER_PAGE_ROUND_TRIPS = 6
+DIFFERENCE_ROUND_TRIPS = 5
+PROGRESS_ROUND_TRIPS = DELETION_ROUND_TRIPS = 4
+FIRST_PAGE_ROUND_TRIPS = 3
 PAGE_CLAIMS, PAGE_CLAIMS_MAX = READ_JOBS_MAX, 8 * READ_JOBS_MAX
 """The claims in the first read. Each further read doubles them, to save round trips."""
 DELETED_CLAIMS = 10
@@ -98,7 +105,7 @@ class _Budget(NamedTuple):
     def pages_end(self, share: float) -> float:
         """Return the time by which the pages should have been read."""
         share_end = self.began + (self.until - self.began) * share if self.is_busy else inf
-        return min(share_end, self.latest(PAGE_ROUND_TRIPS))
+        return min(share_end, self.latest(AFTER_PAGE_ROUND_TRIPS))
 
 
 def _paused(verified: KeyValue[bytes] | None) -> _Comparison | None:
@@ -166,7 +173,7 @@ class StaleClaims:
         now, earlier = self._context.io.now(), self._unfinished
         assumed = self._assumed if now < self._assumed_until else None
         known = verified.raw_value if verified and verified.lease else assumed
-        if known == difference:
+        if known == difference or not self._has_time(FIRST_PAGE_ROUND_TRIPS, budget):
             return None
         if not budget.is_busy:
             if earlier and now < earlier.recent_until and earlier.difference == difference:
@@ -177,7 +184,7 @@ class StaleClaims:
             return None
         # If the difference has changed, recording the old one causes the next comparison.
         comparison = earlier or _paused(verified) or _Comparison(difference)
-        if self._has_time(ANNOUNCE_ROUND_TRIPS, budget):
+        if self._has_time(ANNOUNCEMENT_ROUND_TRIPS, budget):
             unchanged = [Key(self._keys.verified).revision == revision]
             announced = await self._store(_ANNOUNCEMENT, ANNOUNCED_S, unchanged, budget.until)
             if announced == 0:
@@ -206,7 +213,7 @@ class StaleClaims:
     async def _compare(self, comparison: _Comparison, budget: _Budget) -> bool:
         """Read the remaining claims. Return False if the time ran out first."""
         keys, size, now = self._keys, PAGE_CLAIMS, self._context.io.now
-        stop_at = budget.pages_end(UNSHARED_TIME_SHARE if comparison.is_rejected else TIME_SHARE)
+        stop_at = budget.pages_end(TIME_SHARE_AT_LIMIT if comparison.is_rejected else TIME_SHARE)
         while True:
             began, reads = now(), keys.pages(comparison.rest, END, jobs=size, claims=size)
             jobs, claims = await self._send(Txn([], reads), budget.until)
@@ -227,7 +234,7 @@ class StaleClaims:
 
     async def _pause(self, comparison: _Comparison, budget: _Budget) -> bool:
         """Leave the rest of a comparison to the next busy worker. Return whether that succeeded."""
-        if comparison.is_rejected or not self._has_time(WRITE_ROUND_TRIPS, budget):
+        if comparison.is_rejected or not self._has_time(PROGRESS_ROUND_TRIPS, budget):
             return False
         # A claim that cannot be deleted yet may hide a job later, so no difference is verified.
         difference = b"unknown" if comparison.stale else comparison.difference
@@ -240,7 +247,8 @@ class StaleClaims:
         if not stale:
             self._assumed = comparison.difference
             self._assumed_until = self._context.until(VERIFIED_S)
-            may_store = not comparison.is_rejected and self._has_time(RESULT_ROUND_TRIPS, budget)
+            has_time = self._has_time(DIFFERENCE_ROUND_TRIPS, budget)
+            may_store = has_time and not comparison.is_rejected
             if may_store and await self._store(comparison.difference, VERIFIED_S, [], until):
                 return
         unused, deletions = _unused(stale)[:DELETED_CLAIMS], list[Txn]()
@@ -252,7 +260,7 @@ class StaleClaims:
             deletions.append(Txn(unchanged, [Delete(claim.key) for claim in batch]))
         with suppress(*_REJECTED):
             for deletion in deletions:
-                if self._has_time(WRITE_ROUND_TRIPS, budget):
+                if self._has_time(DELETION_ROUND_TRIPS, budget):
                     await self._send(deletion, until)
 
     def _has_time(self, round_trips: int, budget: _Budget) -> bool:
@@ -267,7 +275,7 @@ class StaleClaims:
             lease = None if ttl is None else await self._writer.expiry_lease(ttl, until)
             # At a tenant limit, the key must not take the quota headroom that a claim needs.
             put = Put(self._keys.verified, value, lease=lease)
-            with self._writer.optional():
+            with self._writer.optional("comparisons"):
                 responses = await self._send(Txn(when, [put, self._writer.headroom()]), until)
             return int(responses[0].revision) if responses else 0
         return None

@@ -173,7 +173,7 @@ class Tally:
                 return
             # If older workers have drained the queue, its tallies still count jobs.
             if lost is not None or not jobs.keys:
-                await self._delete(pairs, lost or Losses(), jobs.revision, until)
+                await self._delete(pairs, lost or Losses(), jobs, until)
                 if page.rest:
                     self._check_at = -inf
         self._rest = page.rest
@@ -220,16 +220,18 @@ class Tally:
         return (await self._context.send(call, until)).count
 
     async def _delete(
-        self, pairs: list[KeyValue[bytes]], lost: Losses, revision: int, until: float
+        self, pairs: list[KeyValue[bytes]], lost: Losses, jobs: Bound, until: float
     ) -> None:
-        """Move a tally to the totals if it is unchanged since `revision`, and so only once."""
+        """Move a tally to the totals if it is unchanged since the count, and so only once."""
         context, keys, first = self._context, self._keys, pairs[0]
         prefix = _prefix(first)
         when = [
             Key(first.key).revision == first.revision,
-            Key(prefix=prefix).revision < revision + 1,
+            Key(prefix=prefix).revision < jobs.revision + 1,
         ]
         then: list[Delete | Put] = [Delete(prefix=prefix)]
+        if not jobs.keys:  # A comparison of `stale_claims` may have left its progress.
+            then.append(Delete(keys.verified))
         if any(lost):
             stored = await context.send(kv.get(context.raw, keys.lost), until)
             when.append(Key(keys.lost).revision == (stored.revision if stored else 0))

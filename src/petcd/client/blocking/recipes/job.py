@@ -389,7 +389,7 @@ class Claims:
                 failing, delay = [*failing, *self._dead_lettering(job), *self._uncounting(job)], 0
             try:
                 timer = self._timer(pair, delay, until) if delay > 0 else None
-                with self.writer.optional():
+                with self.writer.optional("errors"):
                     return self._requeue(job, timer, failing, until)
             except _REJECTIONS as error:
                 LOGGER.warning("requeueing job %r without its error text: %s", pair.key, error)

@@ -24,6 +24,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count
+from math import inf
 from typing import Any, NamedTuple
 from weakref import finalize
 
@@ -35,6 +36,7 @@ from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.key_count import PREFIXES_MAX
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, leases, txn
+from petcd.client.requests.call import Call
 from petcd.client.results import KeyValue, TransactionResult
 from petcd.client.transactions import Get, Key, Operation, Put, Txn
 from petcd.wire.codec import BOOL, Message, field
@@ -50,8 +52,10 @@ get a new lease. A key can therefore outlive its maximum age by up to this fract
 NO_SPACE = "database space exceeded"
 TOO_MANY_OPERATIONS = "too many operations"
 """Part of the error for a transaction that exceeds `--max-txn-ops`."""
-SLOW_REJECTION_S, REPEATED_REJECTION_S = 0.4, 5
-"""After a rejection that took the first time, optional writes are omitted for the second time."""
+SLOW_REJECTION_S = 0.4
+"""A rejection counts as delayed if it takes this much longer than the last accepted write."""
+REPEATED_REJECTION_S = 5
+"""How long optional writes are omitted after a delayed rejection."""
 POOL_WRITERS = 256
 """The most transactions that a `WriterPool` has in flight. Each needs a marker key."""
 
@@ -101,6 +105,9 @@ class Writer:
         self._count = 0
         """The expected version of the marker key, which every transaction checks and rewrites."""
         self._number = 0
+        self._sent_at = -inf
+        self._response_s = 0.0
+        """The duration of the last request that the server accepted."""
         self.has_low_limit = False
         """Whether the server has rejected a write for its number of operations."""
         keys = [f"{self._below}{name}" for name in ("claim", "marker")]
@@ -182,7 +189,7 @@ class Writer:
         moving = Txn([], wanted.then[:2])  # Nesting saves an operation at a low `--max-txn-ops`.
         counted = Txn(wanted.when, [moving, *wanted.then[2:], *counting, self._headroom])
         try:
-            with self.optional():
+            with self.optional("counters"):
                 return self.write(counted, until)
         except e.ResourceExhausted as error:
             if written := self.write(wanted, until):
@@ -207,7 +214,7 @@ class Writer:
                 raise unknown_outcome
             try:
                 once = wanted if isinstance(wanted, Txn) else wanted(lease)
-                result = self._context.once(self._call(once, lease), until)
+                result = self._send(self._call(once, lease), until)
             except e.NotFound:  # A lease is missing, so this attempt was not applied.
                 self._lease = None
                 # After the first "lease not found" error, retry with a new lease for this writer. A
@@ -253,6 +260,12 @@ class Writer:
                         raise unknown_outcome from error
                 return written
 
+    def _send(self, call: Call[TransactionResult[bytes]], until: float) -> TransactionResult[bytes]:
+        self._sent_at = self._context.io.now()
+        result = self._context.once(call, until)
+        self._response_s = self._context.io.now() - self._sent_at
+        return result
+
     def _read_outcome(self, lease: Lease, until: float) -> Written | None:
         """Return the result of the current write if it was applied. etcd applies the write that
         exceeds its quota, and then returns the same error as for the writes that it rejects."""
@@ -266,7 +279,7 @@ class Writer:
     def _marker(self, lease: Lease) -> str:
         return f"{self._below}{lease.id:x}{self._suffix}"
 
-    def _call(self, wanted: Txn, lease: Lease) -> Any:
+    def _call(self, wanted: Txn, lease: Lease) -> Call[TransactionResult[bytes]]:
         key = self._marker(lease)
         marker = Put(key, b"%d" % self._number, lease=lease)
         then = self._nested(wanted, marker) if self._must_nest(wanted) else [*wanted.then, marker]
@@ -354,24 +367,26 @@ class Writer:
         return self._headroom
 
     @contextmanager
-    def optional(self) -> Iterator[None]:
+    def optional(self, kind: str) -> Iterator[None]:
         """Surround a write that the caller omits or reduces after ResourceExhausted.
 
         At a tenant limit, a member delays frequent rejections. It exempts a connection whose other
         writes succeed, but not before 0.6.0, and a rejected producer can share the connection.
-        After a delayed rejection, this method therefore raises that error without a request, which
-        limits the delays to a tenth of the client's time.
+        After a delayed rejection, this method therefore raises the same error without a request,
+        for writes of the same `kind`. The delays then take a tenth of the client's time.
         """
         now, rejections = self._context.io.now, self._context.shared.slow_rejections
-        began, name = now(), self._context.raw.key(self._below)
+        began, name = now(), self._context.raw.key(self._below + kind)
         repeat_until, message = rejections.get(name, (began, ""))
         if began < repeat_until:
             raise e.ResourceExhausted(message)
         try:
             yield
         except e.ResourceExhausted as error:
-            # Only a tenant limit rejects a write before the write is processed.
-            if error.unprocessed and now() - began >= SLOW_REJECTION_S:
+            # Neither the wait for earlier writes nor the network's latency counts as a delay.
+            delay_s = now() - max(began, self._sent_at) - self._response_s
+            is_storage_limit = error.unprocessed and not isinstance(error, e.Overloaded)
+            if is_storage_limit and delay_s >= SLOW_REJECTION_S:
                 if len(rejections) >= PREFIXES_MAX:
                     rejections.clear()
                 rejections[name] = now() + REPEATED_REJECTION_S, error.message
