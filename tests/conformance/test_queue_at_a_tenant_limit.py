@@ -135,20 +135,35 @@ def test_a_delayed_rejection_is_not_requested_again_for_a_while(full, monkeypatc
     assert full.queue("other").pull(0).last_error == "kept"
 
 
-def test_a_slow_link_is_no_reason_to_omit_an_error(full, monkeypatch) -> None:
-    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
-    unary, io, clock = Channel.unary, full._calls.channel.io, [time.monotonic()]
+@contextlib.contextmanager
+def slow_link(client: petcd.Client) -> Iterator[None]:
+    """Stop the client's clock, except that each request takes one second."""
+    unary, io, clock = Channel.unary, client._calls.channel.io, [time.monotonic()]
 
     def slowly(*given):
         clock[0] += 1
         return unary(*given)
 
     with patch.object(Channel, "unary", slowly), patch.object(io, "now", lambda: clock[0]):
+        yield
+
+
+def test_a_slow_link_is_no_reason_to_omit_an_error(full, monkeypatch) -> None:
+    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
+    with slow_link(full):
         assert fail_a_job(full, retry_delay=0)
     queue = full.queue("q", ttl=600)
     assert not next(queue.jobs()).last_error and queue.purge()
     queue.push("fits")
     assert fail_a_job(full) and next(queue.jobs()).last_error
+
+
+def test_a_slow_link_is_no_reason_to_omit_a_counter(full, monkeypatch) -> None:
+    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
+    full.transaction(then=[petcd.Put("q/dead/005/0", "job", lease=full.lease(600))])
+    with slow_link(full), full.queue("q", ttl=600) as operator:
+        assert operator.revive() == 1
+    assert not operator._context.shared.slow_rejections
 
 
 def test_errors_are_stored_again_after_a_delayed_rejection(full, monkeypatch) -> None:

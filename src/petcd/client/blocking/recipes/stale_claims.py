@@ -18,9 +18,9 @@ worker ignores the announcement, because nothing would wake it if the comparing 
 A busy worker keeps enough time to claim its job. If its comparison does not fit into one search,
 the worker stores its progress in the same key, and the next busy worker continues from there. The
 progress has no lease, so that even workers that pull once a day complete a comparison. `tally`
-deletes the key when the queue is empty. A comparison continues even if the difference has changed,
-because restarts could keep it from ever reaching the last jobs. It then stores its old difference,
-which causes the next comparison, so a newly hidden job waits for at most one pass over the claims.
+deletes the key together with the tallies of an empty queue. A comparison continues even if the
+difference has changed, because restarts could keep it from ever reaching the last jobs. It then
+stores its old difference, so the next comparison finds a job that was hidden in the compared part.
 
     NAME/writers/verified   "DIFFERENCE", "comparing", or "paused DIFFERENCE at PLACE"
 """

@@ -122,7 +122,9 @@ class Writer:
             granted: list[Lease] = []
             grant = partial(self._context.grant, self._ttl, store=granted.append)
             try:
+                began = self._context.io.now()
                 lease = self._context.retry(grant, until)
+                self._response_s = self._context.io.now() - began
                 self._leases[lease] = finalizer = finalize(self, _let_expire, lease)
                 finalizer.atexit = False
                 self._count, self._lease = 0, lease
@@ -373,7 +375,7 @@ class Writer:
         At a tenant limit, a member delays frequent rejections. It exempts a connection whose other
         writes succeed, but not before 0.6.0, and a rejected producer can share the connection.
         After a delayed rejection, this method therefore raises the same error without a request,
-        for writes of the same `kind`. The delays then take a tenth of the client's time.
+        for writes of the same `kind`. Each kind then waits for about a tenth of the time.
         """
         now, rejections = self._context.io.now, self._context.shared.slow_rejections
         began, name = now(), self._context.raw.key(self._below + kind)
