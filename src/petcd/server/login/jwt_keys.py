@@ -10,16 +10,16 @@ import warnings
 from dataclasses import dataclass
 from typing import Any, Final
 
+import jwt
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization as pem
-from jwt import PyJWS, PyJWTError
 
 from petcd.server.config.auth_token import JwtConfig
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.password_sources import shown_path
 
-_KEY_ERRORS: Final = (PyJWTError, ValueError, TypeError, UnsupportedAlgorithm, AttributeError)
+_KEY_ERRORS: Final = (jwt.PyJWTError, ValueError, TypeError, UnsupportedAlgorithm, AttributeError)
 _PUBLIC: Final = pem.Encoding.DER, pem.PublicFormat.SubjectPublicKeyInfo
 
 
@@ -86,19 +86,26 @@ def _der(public: Any) -> bytes:
 
 
 def _validated(keys: JwtKeys, path: str) -> JwtKeys:
-    """Return the keys if they work with the signing method. Raises ConfigError otherwise.
+    """Return the keys as PyJWT expects them. Raises ConfigError unless they fit the method.
 
     Short keys are accepted, as in etcd, so PyJWT's warning about them is silenced.
     """
     warnings.filterwarnings("ignore", message=r"The \w+ key is \d+ \w+ long")
-    jws = PyJWS(algorithms=[keys.method])
+    jws = jwt.PyJWS(algorithms=[keys.method])
     try:
-        if keys.private is not None:
-            jws.encode(b"{}", keys.private, keys.method)
+        private, public = _bound(keys.private, keys.method), _bound(keys.public, keys.method)
+        if private is not None:
+            jws.encode(b"{}", private, keys.method)
         else:
             jws.get_algorithm_by_name(keys.method).prepare_key(keys.public)
     except _KEY_ERRORS:
         raise ConfigError(
             f"--auth-token: the key in {path} cannot be used with sign-method {keys.method}"
         ) from None
-    return keys
+    return JwtKeys(keys.method, private, public)
+
+
+def _bound(key: Any, method: str) -> Any:
+    """Bind a key to its signing method. PyJWT 2.16 added that type, and deprecated plain keys."""
+    bound_type = getattr(jwt, "Key", None)
+    return key if key is None or bound_type is None else bound_type.load(key, method)

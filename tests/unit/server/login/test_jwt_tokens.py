@@ -122,7 +122,7 @@ def test_any_token_yields_a_user_or_is_invalid(files):
         names = ("username", "revision", "exp", "iat", "nbf", "aud", "iss", "sub", "jti", "x")
         claims = {name: chance.choice(ODD) for name in names if chance.random() < 0.5}
         whole = claims if chance.random() < 0.95 else chance.choice(ODD)
-        token = jwt.PyJWS().encode(json.dumps(whole).encode(), SECRET, "HS256")
+        token = _hmac_signed({"alg": "HS256"}, json.dumps(whole).encode(), SECRET)
         for _ in range(chance.randrange(3)):
             at = chance.randrange(len(token))
             token = token[:at] + chance.choice(string.printable + "é\ud800") + token[at + 1 :]
