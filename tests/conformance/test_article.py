@@ -105,10 +105,11 @@ class Terminal:
 
     def follow(self, step: Step) -> None:
         """Type the step's command and compare what comes."""
-        for line in step.before:
-            self.prepare(line)
         players = [Player(server.port) for server in self.servers]
-        until(lambda: len({player.index() for player in players}) == 1, "members differ")
+        for line in step.before:
+            until_equal(players)
+            self.prepare(line)
+        until_equal(players)
         if step.during:
             until(lambda: not watched(players), "there are watchers already")
         with self.start(step.line, step.api) as process:
@@ -136,6 +137,12 @@ class Terminal:
         process.send_signal(signal.SIGINT)
         rest, err = process.communicate(timeout=STEP_TIMEOUT_S)
         return out + rest, err
+
+
+def until_equal(players: Sequence[Player]) -> None:
+    """Wait until all members have applied the last write. A v2 read is local, so a key that a
+    member has not received yet would look as if it had expired."""
+    until(lambda: len({player.index() for player in players}) == 1, "members differ")
 
 
 def until_gone(player: Player, key: str) -> None:
