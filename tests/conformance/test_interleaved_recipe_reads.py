@@ -10,7 +10,7 @@ from peers import start
 
 import petcd
 from petcd import errors
-from petcd.client.blocking.recipes import stale_claims
+from petcd.client.blocking.recipes import claim_scan, stale_claims
 from petcd.client.blocking.recipes.context import RecipeContext
 from testkit.polling import wait_until
 
@@ -90,13 +90,19 @@ def test_a_listing_finds_the_errors_of_scattered_jobs(client: petcd.Client) -> N
     assert [job.value for job in jobs if job.state != "delayed"] == ["0", "10", "20"]
 
 
+def pause_after_one_page(monkeypatch, claims: int) -> None:
+    for name in ("PAGE_CLAIMS", "PAGE_CLAIMS_MAX"):
+        monkeypatch.setattr(claim_scan, name, claims)
+    for name in ("PAUSE_SHARE", "FINISH_SHARE"):
+        monkeypatch.setattr(claim_scan, name, -1)
+
+
 @pytest.fixture
 def hidden_job(client: petcd.Client, monkeypatch) -> None:
     """A stale claim hides the job 16. A busy worker compares four claims per search."""
-    limits = {"PAGE_CLAIMS": 4, "PAGE_CLAIMS_MAX": 4, "TIME_SHARE": -1, "BUSY_S": 0}
-    limits["ANNOUNCED_S"] = LONG
-    for name, value in limits.items():
-        monkeypatch.setattr(stale_claims, name, value)
+    pause_after_one_page(monkeypatch, 4)
+    monkeypatch.setattr(stale_claims, "BUSY_S", 0)
+    monkeypatch.setattr(stale_claims, "ANNOUNCED_S", LONG)
     with client.queue("q", ttl=LONG) as queue:
         for number in range(24):
             queue.push(str(number), delay=0 if number == 16 else LONG)
@@ -119,7 +125,7 @@ def stall(queue: petcd.Queue) -> None:
 def test_one_busy_worker_compares_the_claims_at_a_time(client: petcd.Client) -> None:
     with client.queue("q", ttl=LONG) as ann, client.queue("q", ttl=LONG) as bob:
         stall(ann)
-        with patch.object(bob._stale, "_compare", side_effect=AssertionError):
+        with patch.object(claim_scan.Scan, "run", side_effect=AssertionError):
             assert pull_beside_new_job(bob) == "new"
         assert "16" in [pull_beside_new_job(ann) for _ in range(5)]
 
@@ -169,14 +175,14 @@ def test_a_drained_queue_keeps_no_progress(client: petcd.Client) -> None:
 @pytest.mark.usefixtures("hidden_job")
 def test_a_comparison_continues_after_a_timeout(client: petcd.Client) -> None:
     with client.queue("q", ttl=LONG) as queue:
-        send, requests = queue._stale._send, count(1)
+        send, requests = queue._pace.read, count(1)
 
         def time_out(*given):
-            if next(requests) % 6 == 0:
+            if next(requests) % 8 == 0:
                 raise errors.DeadlineExceeded("slow link", local=True)
             return send(*given)
 
-        with patch.object(queue._stale, "_send", time_out):
+        with patch.object(queue._pace, "read", time_out):
             assert queue.pull(30).value == "16"
 
 
@@ -200,7 +206,7 @@ def test_a_comparison_continues_after_the_claim_of_a_running_job(client: petcd.C
 
 @pytest.mark.usefixtures("hidden_job")
 def test_a_brief_worker_uses_what_its_first_page_shows(client: petcd.Client, monkeypatch) -> None:
-    monkeypatch.setattr(stale_claims, "PAGE_CLAIMS", 18)
+    monkeypatch.setattr(claim_scan, "PAGE_CLAIMS", 18)
     with client.queue("q", ttl=LONG) as queue:
         assert pull_beside_new_job(queue) == "16"
     assert len(client.range(prefix="q/claims/")) == 22 and client.get(VERIFIED) is None
@@ -216,9 +222,7 @@ def test_an_abandoned_announcement_expires(client: petcd.Client, monkeypatch) ->
 
 @pytest.mark.parametrize("page_claims", [4, 512])
 def test_a_comparison_takes_no_quota_from_claims(monkeypatch, page_claims: int) -> None:
-    monkeypatch.setattr(stale_claims, "PAGE_CLAIMS", page_claims)
-    monkeypatch.setattr(stale_claims, "TIME_SHARE", -1)
-    monkeypatch.setattr(stale_claims, "TIME_SHARE_AT_LIMIT", -1)
+    pause_after_one_page(monkeypatch, page_claims)
     with (
         contextlib.closing(start("petcd", "--prefix-keys-limits=q=60")) as peer,
         petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as client,

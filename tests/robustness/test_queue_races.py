@@ -13,10 +13,9 @@ from random import Random
 import pytest
 import queue_races
 from peers import start
-from queue_races import Race, Run, measure
+from queue_races import Race, measure
 from released import extract_release
 
-import petcd
 from petcd.client.aio.recipes.queue import Queue
 
 
@@ -129,73 +128,14 @@ def test_a_slow_link_delivers_jobs_among_many_delayed_jobs(endpoint: str) -> Non
     assert measure(endpoint, race)["longest_pull_s"] < race.timeout_s
 
 
-def hide_a_job(client: petcd.Client, name: str, delayed: int) -> None:
-    """Store delayed jobs. Delete one near the end, and the claim of the next job, "hidden"."""
-    lease, gone = client.lease(3600).id, delayed * 9 // 10
-    puts = []
-    for number in range(delayed):
-        if number != gone:
-            puts.append(petcd.Put(f"{name}/jobs/005/{0:016x}-{number:06}", "hidden", lease=lease))
-        if number != gone + 1:
-            puts.append(petcd.Put(f"{name}/claims/005/{0:016x}-{number:06}", "", lease=lease))
-    for first in range(0, len(puts), 100):
-        client.transaction(then=puts[first : first + 100])
-
-
-def pull_with_new_clients(run: Run, pulls: int) -> dict[str, float]:
-    """Return the duration of each job's pull, up to the hidden job."""
-    race, durations_s = run.race, {}
-
-    async def work() -> None:
-        while "hidden" not in durations_s and len(durations_s) < pulls:
-            async with petcd.AsyncClient(run.real.endpoints, timeout=race.timeout_s) as client:
-                began = queue_races.now()
-                async with run.open(client) as queue, await queue.pull(0) as job:
-                    durations_s[job.value] = queue_races.now() - began
-
-    run.in_virtual_time(work())
-    return durations_s
-
-
+@pytest.mark.parametrize("round_trip_s", [0.25, 0.4])
 @pytest.mark.parametrize(
-    ("delayed", "round_trip_s", "pulls"),
-    [(10_000, 0.02, 1), (10_000, 0.15, 1), (10_000, 0.25, 4), (2000, 0.4, 5), (400, 0.5, 1)],
+    "race", [Race(10, 100, delayed=9, batch=10), Race(20, 200, is_outage=True)]
 )
-def test_brief_workers_find_a_hidden_job_in_time(endpoint, delayed, round_trip_s, pulls) -> None:
-    with petcd.Client(endpoint, timeout=60) as real:
-        run = Run(real, Race(1, 0, round_trip_s=round_trip_s, timeout_s=5))
-        hide_a_job(real, run.name, delayed)
-        for number in range(pulls):
-            real.queue(run.name, ttl=3600).push(str(number))
-        durations_s = pull_with_new_clients(run, pulls)
-        real.delete(prefix=run.name)
-    assert "hidden" in durations_s and max(durations_s.values()) < 5, durations_s
-
-
-@pytest.mark.parametrize("round_trip_s", [0.6, 0.7, 0.78])
-def test_a_comparison_leaves_time_for_the_claim(endpoint: str, round_trip_s: float) -> None:
-    with petcd.Client(endpoint, timeout=60) as real:
-        run = Run(real, Race(1, 0, round_trip_s=round_trip_s, timeout_s=5))
-        hide_a_job(real, run.name, 1000)
-        real.queue(run.name, ttl=3600).push("new")
-        durations_s = pull_with_new_clients(run, 1)
-        real.delete(prefix=run.name)
-    assert durations_s["new"] < 5
-
-
-def test_a_brief_worker_at_a_tenant_limit_finds_a_hidden_job() -> None:
-    """The worker can neither announce its comparison nor store its progress."""
-    with (
-        contextlib.closing(start("petcd", "--prefix-keys-limits=q/=20020")) as peer,
-        petcd.Client(f"127.0.0.1:{peer.server.port}", timeout=60) as real,
-    ):
-        run = Run(real, Race(1, 0, round_trip_s=0.25, timeout_s=5))
-        run.name, producer = "q", real.queue("q", ttl=3600)
-        hide_a_job(real, "q", 10_000)
-        with pytest.raises(petcd.errors.ResourceExhausted):
-            for _ in range(30):
-                producer.push("new")
-        assert pull_with_new_clients(run, 1)["hidden"] < 5
+def test_workers_without_time_for_a_plan_keep_the_rate(endpoint, race, round_trip_s) -> None:
+    race = replace(race, round_trip_s=round_trip_s, timeout_s=5, jitter=0.1, retries_timeouts=True)
+    new, old = measure(endpoint, race), measure_release(endpoint, race)
+    assert new["rate"] >= 0.85 * old["rate"] and new["bytes"] <= 0.5 * old["bytes"]
 
 
 @pytest.mark.parametrize("priorities", [1, 6, 60])

@@ -11,6 +11,8 @@ import json
 import sys
 from collections import Counter
 from dataclasses import dataclass
+from functools import partial
+from math import inf
 from random import Random
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
@@ -23,12 +25,17 @@ from petcd.client.aio.channel import Channel
 from petcd.client.aio.io import Io
 from petcd.client.aio.leases import Leases
 
+TIMEOUTS = petcd.errors.DeadlineExceeded, petcd.errors.OutcomeUnknown
+
 
 @dataclass
 class Race:
     workers: int
     jobs: int
     round_trip_s: float = 0.02
+    jitter: float = 0.3
+    """The largest share by which a latency differs from its mean."""
+    bytes_per_s: float = inf
     commit_s: float = 0
     """The additional latency of a write."""
     handler_s: float = 0
@@ -54,6 +61,7 @@ class Race:
     """The number of tasks that share a worker's queue object."""
     timeout_s: float = 600
     """The timeout of each client."""
+    retries_timeouts: bool = False
     is_group: bool = False
     seed: int = 0
 
@@ -69,12 +77,18 @@ class Run:
         self.pushed, self.done = [], []
 
     async def unary(self, channel, path, request, timeout_s=None, metadata=(), reads=False, *rest):
-        one_way_s = self.race.round_trip_s * (5 if channel in self.slow else 0.5)
-        await asyncio.sleep(one_way_s * self.chance.uniform(0.7, 1.3))
-        await asyncio.sleep(0 if reads else self.race.commit_s)
-        response = self.real._calls.channel.unary(path, request, 60)
-        self.cost.update(requests=1, bytes=len(request) + len(response))
-        await asyncio.sleep(one_way_s * self.chance.uniform(0.7, 1.3))
+        race = self.race
+        one_way_s = race.round_trip_s * (5 if channel in self.slow else 0.5)
+        spread = partial(self.chance.uniform, 1 - race.jitter, 1 + race.jitter)
+        try:
+            async with asyncio.timeout(timeout_s):
+                await asyncio.sleep(one_way_s * spread())
+                await asyncio.sleep(0 if reads else race.commit_s)
+                response = self.real._calls.channel.unary(path, request, 60)
+                self.cost.update(requests=1, bytes=len(request) + len(response))
+                await asyncio.sleep(one_way_s * spread() + len(response) / race.bytes_per_s)
+        except TimeoutError:
+            raise petcd.errors.DeadlineExceeded("context deadline exceeded", local=True) from None
         return response
 
     async def push(self, target, priority: int) -> None:
@@ -94,7 +108,14 @@ class Run:
         race = self.race
         while True:
             began = now()
-            if (job := await queue.pull(0)) is None:
+            try:
+                job = await queue.pull(0)
+            except TIMEOUTS:
+                if not race.retries_timeouts:
+                    raise
+                await asyncio.sleep(4 * race.round_trip_s)  # The pull's claim is being undone.
+                continue
+            if job is None:
                 return
             self.deliveries.append((job.value, self.since.pop(job.value, now()), began, now()))
             # A job behaves alike in every release, whichever worker gets it.

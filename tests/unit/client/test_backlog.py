@@ -5,12 +5,14 @@ from collections import Counter
 from itertools import islice
 from math import inf
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from sortedcontainers import SortedDict
 
 from petcd.client.aio.recipes.backlog import Backlog
 from petcd.client.aio.recipes.job_keys import QueueKeys
+from petcd.client.aio.recipes.pace import Pace
 from petcd.client.codecs import BYTES
 from petcd.client.results import KeyValue, Page
 
@@ -56,7 +58,7 @@ class Store:
 
 class Search(Backlog):
     def __init__(self, store: Store) -> None:
-        super().__init__(KEYS, None)
+        super().__init__(KEYS, None, Mock(Pace, **{"allows.return_value": True}))
         self._context = store
 
     async def _send(self, reads, until):

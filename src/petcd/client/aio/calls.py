@@ -70,6 +70,13 @@ class Calls:
         """
         return self.channel.io.now() + (self.timeout_s if timeout is None else to_seconds(timeout))
 
+    async def prepare(self, call: Call[Any], until: float) -> None:
+        """Connect and log in, so that `call` can be sent immediately. Raises ClientError."""
+        try:
+            await self.channel.prepare(None if until == inf else until)
+        except e.ClientError as error:
+            raise self.annotated(error, call) from error.__cause__
+
     async def attempt(self, call: Call[T], until: float) -> T:
         """Send an idempotent request that the caller is going to retry. Raises ClientError."""
         return await self.send(call, until - self.channel.io.now(), True)

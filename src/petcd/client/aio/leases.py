@@ -316,10 +316,7 @@ class Leases:
         call, until = requests.grant(ttl), self.calls.deadline(timeout)
 
         async def attempt(until: float) -> tuple[float, tuple[int, int]]:
-            try:  # The time to connect and log in must not count against the lease.
-                await self.calls.channel.prepare(None if until == inf else until)
-            except e.ClientError as error:
-                raise self.calls.annotated(error, call) from error.__cause__
+            await self.calls.prepare(call, until)  # This time must not count against the lease.
             return self.now(), await self.calls.attempt(call, until)
 
         asked_at, (lease_id, granted) = await self.calls.repeat(attempt, until)

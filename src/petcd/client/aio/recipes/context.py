@@ -142,6 +142,17 @@ class RecipeContext(Generic[V]):
         """
         return await self.retry(partial(self.once, call), until)
 
+    async def timed(self, call: Call[T], until: float) -> tuple[T, float]:
+        """Like `send`, but also return the duration of the last attempt, without the time to
+        connect and log in."""
+
+        async def attempt(until: float) -> tuple[T, float]:
+            await self._calls.prepare(call, min(until, self.deadline(None)))
+            began = self.io.now()
+            return await self.once(call, until), self.io.now() - began
+
+        return await self.retry(attempt, until)
+
     async def retry(self, attempt: Callable[[float], Awaitable[T]], until: float | None) -> T:
         """Call `attempt` with the deadline until it no longer raises a transient error."""
         return await self._calls.repeat(attempt, self.deadline(None) if until is None else until)

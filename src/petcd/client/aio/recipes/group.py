@@ -49,6 +49,8 @@ from petcd.client.unused import Unused
 
 V = TypeVar("V")
 COPIED_PER_CONSUMER, COPIED_MAX = 10, 400
+FEED_ROUND_TRIPS = 5
+"""The group's progress, the messages' keys, their values, a lease for the jobs, and the copy."""
 _PROGRESS = re.compile(rb"(\d+) (-?\d+|\?) (\d+)")
 
 
@@ -104,6 +106,7 @@ class Group(Queue[V]):
         self._log, self._start = topic._log, Start(self._context, f"{self._name}/position", after)
         self._watched = (self._watched[0], self._log.prefix[:-1] + "0")
         self._messages = MessageReader(self._context, self._log)
+        self._pace.refill_round_trips = FEED_ROUND_TRIPS
         advice = "use it in a `with` statement, or pull from it"
         self._unused = Unused(self._reader, advice, level=DEBUG)
         return self
@@ -173,7 +176,11 @@ class Group(Queue[V]):
         if passed is None and published.messages is not None:
             passed = await self._log.passed(position, self._reader, until)
         reader, limit = self._messages, min(self._copied_max, self._fitting)
-        page, passed, skipped = await reader.read(position, passed, limit, until, published)
+        end = self._pace.search_end(until, has_job=True)
+        is_hurried = not self._pace.allows(end, FEED_ROUND_TRIPS)
+        page, passed, skipped = await reader.read(
+            position, passed, limit, until, published, is_hurried=is_hurried
+        )
         self._upcoming = reader.published - (passed or 0) - len(page) if page.more else 0
         if self._upcoming < 0:  # Publishers before 0.6.0 do not count their messages.
             self._upcoming = FIRST_PLAN_JOBS

@@ -49,6 +49,7 @@ from petcd.client.aio.recipes.job import Claims, Sent
 from petcd.client.aio.recipes.job import Job as Job
 from petcd.client.aio.recipes.job_keys import PRIORITY, PRIORITY_MAX
 from petcd.client.aio.recipes.key_count import KeyCount
+from petcd.client.aio.recipes.pace import Pace
 from petcd.client.aio.recipes.stale_claims import StaleClaims
 from petcd.client.aio.recipes.tally import Tally
 from petcd.client.aio.recipes.tickets import Tickets
@@ -65,6 +66,9 @@ if TYPE_CHECKING:
     from petcd.client.aio.lifecycle import Status
 
 V = TypeVar("V")
+CHECKED_PUSH_ROUND_TRIPS = 6
+"""The time to read and delete a tally, grant two leases and write the job, with a margin. A push
+with less time leaves the tallies to the workers."""
 
 
 class _Push(NamedTuple):
@@ -107,8 +111,9 @@ class Queue(Stateful, Generic[V]):
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
         self.writer = Writer(context, name, ttl)
-        self._tally = Tally(context, keys, max_age)
-        self._backlog = Backlog(keys, self._tally.read)
+        self._pace = Pace(context, self.writer)
+        self._tally = Tally(context, keys, self._pace, max_age)
+        self._backlog = Backlog(keys, self._tally.read, self._pace)
         self._tickets = Tickets(context, keys, self.writer)
         self._candidates = Candidates(context, keys, self._backlog, self._tickets)
         self._held = Claims(
@@ -121,7 +126,7 @@ class Queue(Stateful, Generic[V]):
             retry_delay=retry_delay,
         )
         self._inventory = Inventory(context, keys)
-        self._stale = StaleClaims(context, keys, self.writer)
+        self._stale = StaleClaims(context, keys, self.writer, self._pace)
         self._error: e.ClientError | None = None
         """Why the last search failed. A pull that times out does not raise this error."""
         self._count = KeyCount(context, self._jobs, BATCH_CALLS)
@@ -189,8 +194,11 @@ class Queue(Stateful, Generic[V]):
     async def _push_all(self, jobs: list[_Push], until: float) -> list[e.ClientError | None]:
         """Push as many of `jobs` as fit, in one write. Return an error for each of the others."""
         if self._tally.is_due():
+            began = self._context.io.now()
             before = await self._count.exact(until)
-            await self._tally.check_counted(before, until)
+            now = self._context.io.now()
+            if now + (now - began) * CHECKED_PUSH_ROUND_TRIPS <= until:
+                await self._tally.check_counted(before, until)
         else:
             before = await self._count.read(self._jobs_max - len(jobs), until)
         fitting = jobs[: int(min(max(self._jobs_max - before.keys, 0), len(jobs)))]
@@ -401,7 +409,7 @@ class Queue(Stateful, Generic[V]):
             sent.clear()
 
     async def _front(self, limit: int, until: float) -> Front:
-        return await self._stale.correct(await self._backlog.front(limit, until), until)
+        return await self._stale.front(partial(self._backlog.front, limit, until), until)
 
     async def _before(self, end: str, until: float) -> Front:
         front = await self._backlog.before(end, until)

@@ -13,8 +13,9 @@ A comparison of many claims takes many round trips. A busy worker, which has a j
 therefore announces its comparison in the same key, and other busy workers do not start one. An idle
 worker ignores the announcement, because nothing would wake it if the comparing worker died.
 
-A busy worker keeps enough time to claim its job. If its comparison does not fit into one search,
-the worker stores its progress in the same key, and the next busy worker continues from there. The
+A busy worker keeps enough time to claim its job. On a slow link, it therefore checks before its
+search uses up the time. If the comparison does not fit into one search (see `claim_scan`), the
+worker stores its progress in the same key, and the next busy worker continues from there. The
 progress has no lease, so that even workers that pull once a day complete a comparison. `tally`
 deletes the key together with the tallies of an empty queue. A comparison continues even if the
 difference has changed, because restarts could keep it from ever reaching the last jobs. It then
@@ -28,16 +29,19 @@ stores its old difference, so the next comparison finds a job that was hidden in
 from __future__ import annotations
 
 import re
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from math import inf
 from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.aio.recipes import tally
-from petcd.client.aio.recipes.backlog import READ_JOBS_MAX, Front, Span
+from petcd.client.aio.recipes.backlog import Check, FirstFree, Front
+from petcd.client.aio.recipes.claim_scan import Budget, Scan
 from petcd.client.aio.recipes.context import RecipeContext
-from petcd.client.aio.recipes.job_keys import END, QueueKeys
+from petcd.client.aio.recipes.job_keys import QueueKeys
+from petcd.client.aio.recipes.pace import Pace
 from petcd.client.aio.recipes.writer import Writer
 from petcd.client.codecs import to_bytes, to_text
 from petcd.client.requests import txn
@@ -50,20 +54,11 @@ of searches, or after VERIFIED_S."""
 VERIFIED_S = 60
 ANNOUNCED_S = 5
 """How long an abandoned comparison can keep other busy workers from starting their own."""
-TIME_SHARE = 0.5
-"""A busy worker reads a further page only if the read should end within this share of the search's
-time."""
-TIME_SHARE_AT_LIMIT = 0.8
-"""Replaces TIME_SHARE if a tenant limit leaves no space to store the progress."""
-# The round trips that a busy worker must have left for each step. A worker's first claim takes two
-# round trips, because it needs a lease, and so does a write of an announcement or a difference.
-ANNOUNCEMENT_ROUND_TRIPS = 9
-AFTER_PAGE_ROUND_TRIPS = 6
-DIFFERENCE_ROUND_TRIPS = 5
-PROGRESS_ROUND_TRIPS = DELETION_ROUND_TRIPS = 4
-FIRST_PAGE_ROUND_TRIPS = 3
-PAGE_CLAIMS, PAGE_CLAIMS_MAX = READ_JOBS_MAX, 8 * READ_JOBS_MAX
-"""The claims in the first read. Each further read doubles them, to save round trips."""
+# The round trips that must be left for each step: its own, those that must follow, and a margin.
+ANNOUNCEMENT_ROUND_TRIPS = 14
+PROGRESS_ROUND_TRIPS = 4
+DIFFERENCE_ROUND_TRIPS = 3
+DELETION_ROUND_TRIPS = 2
 DELETED_CLAIMS = 10
 """The most claims that one comparison deletes."""
 TXN_CLAIMS = 5
@@ -75,8 +70,9 @@ _PROGRESS = re.compile(rb"paused (.*?) at (.*)", re.DOTALL)
 
 @dataclass
 class _Comparison:
-    """The first free jobs and the stale claims before the place `rest`."""
+    """A scan, and the difference that it is going to verify."""
 
+    scan: Scan
     difference: bytes
     revision: int = 0
     """The revision at which this comparison's announcement or progress was stored, or 0."""
@@ -85,34 +81,15 @@ class _Comparison:
     recent_until: float = inf
     """Until this time, an idle worker may continue the comparison after a failed request. Later,
     the worker restarts the comparison, because a job may have become free in the compared part."""
-    rest: str = ""
-    free: list[KeyValue[bytes]] = field(default_factory=list)
-    stale: list[KeyValue[bytes]] = field(default_factory=list)
 
 
-class _Budget(NamedTuple):
-    """The time for one check. An idle worker has no job to claim, so it may use all of it."""
+class _Result(NamedTuple):
+    """The first free job that a check has found, if any."""
 
-    began: float
-    round_trip_s: float
-    until: float
-    is_busy: bool
-
-    def latest(self, round_trips: int) -> float:
-        """Return the last time at which the worker still has `round_trips` left."""
-        return self.until - round_trips * self.round_trip_s if self.is_busy else inf
-
-    def pages_end(self, share: float) -> float:
-        """Return the time by which the pages should have been read."""
-        share_end = self.began + (self.until - self.began) * share if self.is_busy else inf
-        return min(share_end, self.latest(AFTER_PAGE_ROUND_TRIPS))
-
-
-def _paused(verified: KeyValue[bytes] | None) -> _Comparison | None:
-    """Return the comparison whose progress is stored in `verified`, if any."""
-    if verified is None or not (found := _PROGRESS.fullmatch(verified.raw_value)):
-        return None
-    return _Comparison(found[1], verified.revision, recent_until=-inf, rest=to_text(found[2]))
+    free: list[KeyValue[bytes]]
+    is_exact: bool = False
+    """Whether the check has read all jobs before that job, or else all jobs."""
+    has_stale: bool = False
 
 
 def _unused(stale: list[KeyValue[bytes]]) -> list[KeyValue[bytes]]:
@@ -124,67 +101,117 @@ def _unused(stale: list[KeyValue[bytes]]) -> list[KeyValue[bytes]]:
 class StaleClaims:
     """The checks of one worker. Only one may run at a time."""
 
-    def __init__(self, context: RecipeContext[Any], keys: QueueKeys, writer: Writer) -> None:
+    def __init__(
+        self, context: RecipeContext[Any], keys: QueueKeys, writer: Writer, pace: Pace
+    ) -> None:
         self._context = context
         self._keys = keys
         self._writer = writer
+        self._pace = pace
         self._check_at = -inf
         self._searches = 0
         self._assumed, self._assumed_until = b"0", context.until(VERIFIED_S)
         """A difference that needs no comparison for now, although it is not stored."""
         self._unfinished: _Comparison | None = None
+        self._overdue: _Result | None = None
+        """A job that an idle worker found when the pull had no time left to claim it."""
+
+    async def front(
+        self, search: Callable[[Check | None], Awaitable[Front]], until: float
+    ) -> Front:
+        """Return the result of `search`, or the free job that it has missed."""
+        results: list[_Result] = []
+
+        async def check_first(end: float) -> FirstFree:
+            results.append(result := await self._check(end, until, is_busy=True))
+            return result.free if result.is_exact else None
+
+        front = await search(check_first if self._is_due() else None)
+        if results and (front := self._merge(front, results[0])).free:
+            return front
+        # Before an idle worker waits, it has to read the difference after the counts.
+        return await self.correct(front, until)
 
     async def correct(self, front: Front, until: float, *, is_busy: bool = False) -> Front:
-        """Return `front`, or the free jobs that its search has missed.
+        """Return `front`, or the free job that its search has missed.
 
         `is_busy` says that the worker has a job to claim even if `front` has none.
         """
-        now, is_busy = self._context.io.now(), is_busy or bool(front.free)
-        self._searches += 1
-        check_at = self._check_at + (VERIFIED_S if self._searches < BUSY_SEARCHES else 0)
-        if not front.has_skipped or (is_busy and now < check_at):
+        if overdue := self._overdue:  # The claim's transaction checks that the job is still free.
+            self._overdue = None
+            front = self._merge(front, overdue)
+        is_busy = is_busy or bool(front.free)
+        if not front.has_skipped or (is_busy and not self._is_due()):
+            self._searches += 1
             return front
-        self._searches = 0
-        free, stale = front.free, list[KeyValue[bytes]]()
-        difference, verified = await self._difference(until)
-        budget = _Budget(now, self._context.io.now() - now, until, is_busy)
-        self._unfinished = await self._due_comparison(difference, verified, budget)
-        if comparison := self._unfinished:
-            is_complete = await self._compare(comparison, budget)
-            free, stale = comparison.free, comparison.stale
-            if is_complete or _unused(stale):
-                self._unfinished = None
-                await self._record(comparison, budget)
-            else:
-                comparison.free, comparison.recent_until = [], -inf
-                if await self._pause(comparison, budget):
-                    self._unfinished = None
-                self._searches, now = BUSY_SEARCHES, self._context.io.now()
-        if not free or (front.free and front.free[0].key <= free[0].key):
-            self._check_at = now + BUSY_S
-            return front
-        self._check_at = -inf if stale else now + BUSY_S
-        return Front(free[:1], front.revision)
+        end = self._pace.search_end(until, has_job=is_busy)
+        return self._merge(front, await self._check(end, until, is_busy=is_busy))
 
-    async def _due_comparison(
-        self, difference: bytes, verified: KeyValue[bytes] | None, budget: _Budget
-    ) -> _Comparison | None:
+    def _merge(self, front: Front, result: _Result) -> Front:
+        if not result.free or (front.free and front.free[0].key <= result.free[0].key):
+            return front
+        if result.has_stale:  # More jobs may be hidden.
+            self._check_at = -inf
+        return Front(result.free, front.revision)
+
+    def _is_due(self) -> bool:
+        pause_s = VERIFIED_S if self._searches + 1 < BUSY_SEARCHES else 0
+        return self._context.io.now() >= self._check_at + pause_s
+
+    async def _check(self, end: float, until: float, *, is_busy: bool) -> _Result:
+        """Compare the claims with their jobs, unless that is known to be unnecessary."""
+        budget, allows = Budget(self._context.io.now(), end, until, is_busy), self._pace.allows
+        if is_busy and not allows(end, 1):
+            return _Result([])
+        # A busy worker with time for only one request reads the difference in one search, and the
+        # pages in the following searches.
+        if self._unfinished is None or not is_busy or allows(end, 2):
+            self._unfinished = await self._due_comparison(budget)
+        self._searches, self._check_at = 0, budget.began + BUSY_S
+        if (comparison := self._unfinished) is None:
+            return _Result([])
+        scan = comparison.scan
+        is_whole, is_complete = not scan.rest, await self._run(comparison, budget)
+        free, is_exact = scan.free[:1], is_whole and (is_complete or bool(scan.free))
+        result = _Result(free, is_exact, has_stale=bool(scan.stale))
+        if free and not (is_busy or allows(self._pace.search_end(until, has_job=True), 0)):
+            self._overdue = result
+        if is_complete or _unused(scan.stale):
+            self._unfinished = None
+            await self._record(comparison, budget)
+        else:
+            scan.free, comparison.recent_until = [], -inf
+            if await self._pause(comparison, budget):
+                self._unfinished = None
+            self._searches, self._check_at = BUSY_SEARCHES, self._context.until(BUSY_S)
+        return result
+
+    async def _run(self, comparison: _Comparison, budget: Budget) -> bool:
+        start = comparison.scan.rest
+        try:
+            return await comparison.scan.run(budget)
+        finally:
+            if comparison.scan.rest != start and budget.began < comparison.recent_until:
+                comparison.recent_until = self._context.until(VERIFIED_S)
+
+    async def _due_comparison(self, budget: Budget) -> _Comparison | None:
         """Return the comparison that this worker has to start or continue, if any."""
+        difference, verified = await self._difference(budget.until)
         now, earlier = self._context.io.now(), self._unfinished
         assumed = self._assumed if now < self._assumed_until else None
         known = verified.raw_value if verified and verified.lease else assumed
-        if known == difference or not self._has_time(FIRST_PAGE_ROUND_TRIPS, budget):
+        if known == difference:
             return None
         if not budget.is_busy:
             if earlier and now < earlier.recent_until and earlier.difference == difference:
                 return earlier
-            return _Comparison(difference)
+            return self._new(difference)
         revision = verified.revision if verified else 0
         if known == _ANNOUNCEMENT and not (earlier and earlier.revision == revision):
             return None
         # If the difference has changed, recording the old one causes the next comparison.
-        comparison = earlier or _paused(verified) or _Comparison(difference)
-        if self._has_time(ANNOUNCEMENT_ROUND_TRIPS, budget):
+        comparison = earlier or self._paused(verified) or self._new(difference)
+        if self._pace.allows(budget.end, ANNOUNCEMENT_ROUND_TRIPS):
             unchanged = [Key(self._keys.verified).revision == revision]
             announced = await self._store(_ANNOUNCEMENT, ANNOUNCED_S, unchanged, budget.until)
             if announced == 0:
@@ -192,6 +219,16 @@ class StaleClaims:
             comparison.is_rejected = announced is None
             comparison.revision = announced or comparison.revision
         return comparison
+
+    def _new(self, difference: bytes) -> _Comparison:
+        return _Comparison(Scan(self._keys, self._pace), difference)
+
+    def _paused(self, verified: KeyValue[bytes] | None) -> _Comparison | None:
+        """Return the comparison whose progress is stored in `verified`, if any."""
+        if verified is None or not (found := _PROGRESS.fullmatch(verified.raw_value)):
+            return None
+        scan = Scan(self._keys, self._pace, rest=to_text(found[2]))
+        return _Comparison(scan, found[1], verified.revision, recent_until=-inf)
 
     async def _difference(self, until: float) -> tuple[bytes, KeyValue[bytes] | None]:
         """Describe how the tallies differ from the jobs. Also return the stored description."""
@@ -202,7 +239,7 @@ class StaleClaims:
             Get(keys.lost),
             Get(keys.verified),
         ]
-        page, jobs, lost, verified = await self._send(Txn([], reads), until)
+        page, jobs, lost, verified = (await self._pace.read(reads, until)).responses
         settled = sum(tally.totals(lost))
         missing = tally.balance(list(page)) + settled - jobs.count
         difference = b"over %d" % settled if page.more else b"%d" % missing
@@ -210,44 +247,22 @@ class StaleClaims:
             difference += b" in a copy"
         return difference, verified
 
-    async def _compare(self, comparison: _Comparison, budget: _Budget) -> bool:
-        """Read the remaining claims. Return False if the time ran out first."""
-        keys, size, now = self._keys, PAGE_CLAIMS, self._context.io.now
-        stop_at = budget.pages_end(TIME_SHARE_AT_LIMIT if comparison.is_rejected else TIME_SHARE)
-        while True:
-            began, reads = now(), keys.pages(comparison.rest, END, jobs=size, claims=size)
-            jobs, claims = await self._send(Txn([], reads), budget.until)
-            span = Span(keys, comparison.rest, END, jobs=jobs, claims=claims)
-            places = {each.key.removeprefix(keys.claims): each for each in claims}
-            comparison.free = comparison.free or span.free
-            comparison.stale += [places[place] for place in span.stale]
-            if span.rest == END or (comparison.free and not span.claims_left):
-                return True
-            next_claim = next((place for place in places if place >= span.rest), span.rest)
-            comparison.rest = next_claim if comparison.free else span.rest
-            if now() < comparison.recent_until:
-                comparison.recent_until = self._context.until(VERIFIED_S)
-            next_size = max(min(2 * size, span.claims_left + 1, PAGE_CLAIMS_MAX), PAGE_CLAIMS)
-            if now() + (now() - began) * max(next_size / size, 1) > stop_at:
-                return False
-            size = next_size
-
-    async def _pause(self, comparison: _Comparison, budget: _Budget) -> bool:
+    async def _pause(self, comparison: _Comparison, budget: Budget) -> bool:
         """Leave the rest of a comparison to the next busy worker. Return whether that succeeded."""
-        if comparison.is_rejected or not self._has_time(PROGRESS_ROUND_TRIPS, budget):
+        if comparison.is_rejected or not self._pace.allows(budget.end, PROGRESS_ROUND_TRIPS):
             return False
         # A claim that cannot be deleted yet may hide a job later, so no difference is verified.
-        difference = b"unknown" if comparison.stale else comparison.difference
-        progress = b"paused %s at %s" % (difference, to_bytes(comparison.rest))
+        difference = b"unknown" if comparison.scan.stale else comparison.difference
+        progress = b"paused %s at %s" % (difference, to_bytes(comparison.scan.rest))
         return bool(await self._store(progress, None, [], budget.until))
 
-    async def _record(self, comparison: _Comparison, budget: _Budget) -> None:
+    async def _record(self, comparison: _Comparison, budget: Budget) -> None:
         """Delete stale claims, or record that there are none."""
-        key, stale, until = self._keys.verified, comparison.stale, budget.until
+        key, stale, until = self._keys.verified, comparison.scan.stale, budget.until
         if not stale:
             self._assumed = comparison.difference
             self._assumed_until = self._context.until(VERIFIED_S)
-            has_time = self._has_time(DIFFERENCE_ROUND_TRIPS, budget)
+            has_time = self._pace.allows(budget.end, DIFFERENCE_ROUND_TRIPS)
             may_store = has_time and not comparison.is_rejected
             if may_store and await self._store(comparison.difference, VERIFIED_S, [], until):
                 return
@@ -260,11 +275,8 @@ class StaleClaims:
             deletions.append(Txn(unchanged, [Delete(claim.key) for claim in batch]))
         with suppress(*_REJECTED):
             for deletion in deletions:
-                if self._has_time(DELETION_ROUND_TRIPS, budget):
+                if self._pace.allows(budget.end, DELETION_ROUND_TRIPS):
                     await self._send(deletion, until)
-
-    def _has_time(self, round_trips: int, budget: _Budget) -> bool:
-        return self._context.io.now() <= budget.latest(round_trips)
 
     async def _store(
         self, value: bytes, ttl: float | None, when: list[Comparison], until: float

@@ -30,6 +30,7 @@ from petcd.client import errors as e
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import END, QueueKeys
 from petcd.client.aio.recipes.key_count import Bound
+from petcd.client.aio.recipes.pace import Pace
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue, Page, TransactionResult
@@ -41,6 +42,9 @@ CHECK_S, CHECK_AGE_SHARE = 60, 0.1
 """The pause between two checks by one object: at most this time, and this share of `max_age`."""
 TIME_SHARE = 0.25
 """A check starts no request after this share of the caller's time."""
+FIRST_ROUND_TRIPS = 3
+"""A worker's first check starts a request only if the pull has this many round trips to spare. The
+worker may never pull again. Later checks ignore this, so that a slow link also reports losses."""
 _AMOUNT = re.compile(r"/([+-]\d{1,9})\Z")
 _TOTALS = re.compile(rb"(\d+) (\d+)")
 
@@ -88,9 +92,12 @@ def _split(page: Page[bytes]) -> _Page:
 class Tally:
     """Reads and deletes the tallies of one queue."""
 
-    def __init__(self, context: RecipeContext[Any], keys: QueueKeys, max_age: float) -> None:
+    def __init__(
+        self, context: RecipeContext[Any], keys: QueueKeys, pace: Pace, max_age: float
+    ) -> None:
         self._context = context
         self._keys = keys
+        self._pace = pace
         self._pause_s = min(CHECK_S, max_age * CHECK_AGE_SHARE)
         self._check_at = -inf
         self._rest = ""
@@ -130,7 +137,7 @@ class Tally:
                     return read
             except e.InvalidArgument:  # The server allows fewer operations than by default.
                 await self.check(self._rest, until)
-        return await self._send(reads, until)
+        return await self._pace.read(reads, until)
 
     async def check(
         self, start: str, until: float, reads: Sequence[Get] = ()
@@ -143,11 +150,15 @@ class Tally:
         Return the result of the additional `reads`, or None if they were rejected. Raises a
         transient ClientError. A later call repeats whatever this call did not finish.
         """
+        pace, is_first = self._pace, not self._pace.round_trip_s
         self._check_at = self._context.io.now() + self._pause_s
         stop_at, read = self._share(until), None
         with suppress(e.PermissionDenied, e.ResourceExhausted, e.Compacted):
             jobs = Get(prefix=self._keys.jobs, count_only=True)
-            read = await self._send([*reads, self._page(start), jobs], until)
+            read = await pace.read([*reads, self._page(start), jobs], until)
+            if reads and is_first:
+                search_end = pace.search_end(until, has_job=False)
+                stop_at = min(stop_at, search_end - FIRST_ROUND_TRIPS * pace.round_trip_s)
             counted = Bound(read.responses.pop().count, read.revision)
             await self._settle(_split(read.responses.pop()), counted, stop_at, until)
         return read
@@ -177,9 +188,6 @@ class Tally:
                 if page.rest:
                     self._check_at = -inf
         self._rest = page.rest
-
-    async def _send(self, reads: list[Get], until: float) -> TransactionResult[bytes]:
-        return await self._context.send(txn.transaction(self._context.raw, Txn([], reads)), until)
 
     def _share(self, until: float) -> float:
         now = self._context.io.now()

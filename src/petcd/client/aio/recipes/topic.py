@@ -12,7 +12,7 @@ see the same order.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
@@ -34,6 +34,7 @@ from petcd.client.results import KeyValue, Page
 if TYPE_CHECKING:
     from petcd.client.aio.lifecycle import Status
 
+T = TypeVar("T")
 V = TypeVar("V")
 
 PAGE_MESSAGES = 500
@@ -67,6 +68,11 @@ class Message(Generic[V]):
 
     def __repr__(self) -> str:
         return f"Message({self.pair.raw_value!r:.60}, position={self.position})"
+
+
+async def _retry(wait: Wait, read: Callable[[None], Awaitable[T]]) -> T:
+    """Retry a read of several requests. On a slow link, they would never fit into one timeout."""
+    return await wait.retry(lambda _: read(None))
 
 
 class Topic(Stateful, Generic[V]):
@@ -150,9 +156,9 @@ class Topic(Stateful, Generic[V]):
             while True:
                 try:
                     if passed is None:
-                        passed = await wait.retry(partial(self._log.passed, after, wait.what))
+                        passed = await _retry(wait, partial(self._log.passed, after, wait.what))
                     read = partial(reader.read, after, passed, PAGE_MESSAGES)
-                    page, passed, missed = await wait.retry(read)
+                    page, passed, missed = await _retry(wait, read)
                     wait.running()
                     if page.revision < reached:  # A reset or restored cluster reuses positions.
                         LOGGER.error(_RESTARTED, wait.what, reached, page.revision)

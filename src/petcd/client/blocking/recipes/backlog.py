@@ -14,6 +14,9 @@ in the counts. The search reads the start of each range, where jobs expire first
 the last claim, and it cuts ranges at the stale claims that it finds. `stale_claims` finds the
 others.
 
+Each split takes a round trip. If the timeout allows no more of them, the search reads the rest of
+the range in one request, unless `pace` has measured that this would take too long.
+
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker
 therefore reads only a window at the front.
 """
@@ -27,6 +30,7 @@ from typing import NamedTuple
 from petcd.client import errors as e
 from petcd.client.blocking.recipes import job_keys
 from petcd.client.blocking.recipes.job_keys import END, QueueKeys
+from petcd.client.blocking.recipes.pace import Pace
 from petcd.client.results import KeyValue, Page, TransactionResult
 from petcd.client.transactions import Get
 
@@ -38,16 +42,27 @@ PAGE_JOBS = 32
 """A range with fewer claims is read instead of split."""
 PARTS = 6
 """The number of parts into which one request splits a range."""
+SPLIT_ROUND_TRIPS = 4
+"""The time for a split's two requests, for reading the part that remains, and for a margin."""
+LONG_ROUND_TRIPS = 40
+"""With this much time, even the longest search leaves enough for a comparison of all claims."""
 CUTS_MAX = 4
 """The number of places that a worker remembers. Each adds two reads to a search's request."""
 READ_JOBS_MAX = 512
 """The most free jobs in one read. etcd 3.6 loads their values into memory despite `keys_only`."""
 SPARSE_JOBS = 64
+SPREAD_JOBS = 64
+"""`spread` reads about this many free jobs, because other workers claim some in the meantime, but
+at most READ_JOBS_MAX claims between them."""
 WINDOW_JOBS = 1000
 """The intended number of jobs in the window. It is narrowed when it has twice as many."""
 
 Read = Callable[[list[Get], float], TransactionResult[bytes]]
 """Sends reads in one transaction, with a deadline."""
+FirstFree = list[KeyValue[bytes]] | None
+"""A list of the first free job, an empty list if no job is free, or None if that is unknown."""
+Check = Callable[[float], FirstFree]
+"""Looks for stale claims until a given time."""
 
 
 class Span:
@@ -70,11 +85,15 @@ class Span:
         self.free = [pairs[place] for place in seen if not leases.get(place)]
         self.passed = seen.index(keys.place(self.free[0].key)) if self.free else len(seen)
         """The number of claimed jobs before the first free job, or else before `rest`."""
+        self.after_claims = claimed[-1] + "\0" if claimed else ""
+        """The place after the last claim before `rest`, if any."""
         self.stale = [place for place in claimed if place not in pairs or not leases[place]]
         self.jobs_left, self.claims_left = jobs.count - len(seen), claims.count - len(claimed)
         self.is_balanced = self.jobs_left == self.claims_left and not (
             self.stale and self.stale[-1] == claimed[-1]  # More stale claims may follow.
         )
+        self.has_free_job = self.jobs_left > self.claims_left
+        """Whether the counts prove that a free job follows `rest`."""
         self.next_job = next((place for place in pairs if place >= self.rest), self.rest)
 
 
@@ -102,8 +121,9 @@ class Front(NamedTuple):
 class Backlog:
     """One worker's searches of a queue. Only one search may run at a time."""
 
-    def __init__(self, keys: QueueKeys, read: Read) -> None:
+    def __init__(self, keys: QueueKeys, read: Read, pace: Pace) -> None:
         self._read_atomically = read
+        self._pace = pace
         self._keys = keys
         self._cuts: list[str] = []
         """The remembered places, least recently used first."""
@@ -112,19 +132,28 @@ class Backlog:
         self._after_claims = ""
         self._uncut_claims = 0
         """The number of claims that the next search reads, because no cut skips them."""
+        self._scattered = ("", 0)
+        """The place at which `spread` cuts a search, and how many claims it reads from there."""
 
-    def front(self, limit: int, until: float) -> Front:
-        """Find the first unclaimed jobs. `limit` is the number that the caller would like."""
+    def front(self, limit: int, until: float, check: Check | None = None) -> Front:
+        """Find the first unclaimed jobs. `limit` is the number that the caller would like.
+
+        If the splits could leave no time for the caller's `check`, call it before the first split.
+        """
         start, head, since, passed = "", "", 0, 0
         has_skipped, limit = False, max(limit, self._uncut_claims + PROBE_JOBS)
+        self._uncut_claims, self._scattered = min(self._uncut_claims, CUT_JOBS), ("", 0)
         if self._after_claims > (last := max(self._cuts, default=END)):
             self._cuts.remove(last)
             self._remember(self._after_claims)
         self._after_claims = ""
+        # Skipped jobs need a check. If there is no time for it, a few jobs are better read.
+        has_time = self._pace.allows(self._pace.search_end(until, has_job=False), 2)
+        probe = PROBE_JOBS if has_time else CUT_JOBS
         while True:
             end = self._window_end
             cuts = sorted(cut for cut in self._cuts if start < cut < end)
-            spans = self._read([start, *cuts, end], PROBE_JOBS, limit, until)
+            spans = self._read([start, *cuts, end], probe, limit, until)
             since = since or self._revision
             for span in spans[:-1]:
                 if not span.jobs and not span.claims:
@@ -136,11 +165,20 @@ class Backlog:
                     self._found(span, passed)
                     available = sum(each.jobs - each.claims for each in (span, *spans))
                     later = span.claims_left + sum(each.claims for each in spans)
+                    self._note_scatter(span, later - span.claims_left, passed, available)
                     return Front(span.free, since, head, available, has_skipped, span.rest, later)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
                 if span.jobs_left and (span.end == end or not span.is_balanced):
-                    spans[:0] = self._split(span, limit, until)
+                    has_job = any(each.free or each.has_free_job for each in (span, *spans))
+                    end_by = self._pace.search_end(until, has_job=has_job)
+                    is_hurried = self._is_hurried(span, end_by, SPLIT_ROUND_TRIPS + bool(check))
+                    if check and not (is_hurried or self._pace.allows(end_by, LONG_ROUND_TRIPS)):
+                        if (free := check(end_by)) is not None:
+                            return Front(free, since, head)
+                        is_hurried = self._is_hurried(span, end_by, SPLIT_ROUND_TRIPS)
+                    check, step = None, self._read_rest if is_hurried else self._split
+                    spans[:0] = step(span, limit, until)
                 else:
                     passed += span.jobs_left
                     has_skipped = has_skipped or span.jobs_left > 0
@@ -156,7 +194,10 @@ class Backlog:
         has_skipped = False
         while spans and not (span := spans.pop(0)).free:
             if span.jobs_left and not span.is_balanced:
-                spans[:0] = self._split(span, PROBE_JOBS, until)
+                end_by = self._pace.search_end(until, has_job=True)
+                is_hurried = self._is_hurried(span, end_by, SPLIT_ROUND_TRIPS)
+                step = self._read_rest if is_hurried else self._split
+                spans[:0] = step(span, PROBE_JOBS, until)
             else:
                 has_skipped = has_skipped or span.jobs_left > 0
         return Front(span.free, self._revision, head, 0, has_skipped, span.rest)
@@ -176,6 +217,19 @@ class Backlog:
             is_sparse = span.jobs_left - span.claims_left <= READ_JOBS_MAX
             start, size = span.rest, keys_left if is_sparse else min(READ_JOBS_MAX, keys_left)
 
+    def spread(self, until: float) -> None:
+        """Prepare a search for a worker that competes without a plan.
+
+        Counts reveal one scattered job at a time, so all workers would try the same job. A slow
+        link has no time for a plan, so the search reads the claims between the free jobs there.
+        """
+        (first, claims), pace = self._scattered, self._pace
+        end_by = pace.search_end(until, has_job=True)
+        if first and not (pace.allows(end_by, LONG_ROUND_TRIPS) or pace.rules_out(end_by, claims)):
+            self._cuts = [cut for cut in self._cuts if cut < first]
+            self._remember(first)
+            self._uncut_claims, self._after_claims = claims, ""
+
     def lookahead(self) -> list[Get]:
         """Return the reads that prepare the next search. This may run during a search."""
         return [self._last_claim(last)] if (last := max(self._cuts.copy(), default="")) else []
@@ -183,6 +237,11 @@ class Backlog:
     def looked_ahead(self, pages: Sequence[Page[bytes]]) -> None:
         """Record the responses to `lookahead`. This may run during a search."""
         self._after_claims = self._after(pages[0][0]) if pages and pages[0] else ""
+
+    def _is_hurried(self, span: Span, end_by: float, round_trips: int) -> bool:
+        """Return whether to read the rest of `span` at once, because `round_trips` do not fit."""
+        pace = self._pace
+        return not (pace.allows(end_by, round_trips) or pace.rules_out(end_by, span.claims_left))
 
     def _split(self, span: Span, limit: int, until: float) -> list[Span]:
         """Read the part of `span` that its pages did not show."""
@@ -199,6 +258,14 @@ class Backlog:
         places = {job_keys.later(start, width * part // PARTS + 1) for part in range(1, PARTS)}
         cuts = sorted(cut for cut in {*places, job_keys.priority_end(start)} if start < cut < end)
         return self._read([start, *cuts, end], 1, 1 if cuts else 2 * PAGE_JOBS, until)
+
+    def _read_rest(self, span: Span, limit: int, until: float) -> list[Span]:
+        size = span.claims_left + limit
+        with self._pace.transferring(span.claims_left):
+            (rest,) = self._read([span.next_job, span.end], 0, size, until)
+        if rest.after_claims and span.end == self._window_end:
+            self._remember(rest.after_claims)
+        return [rest]
 
     def _last_claim(self, start: str) -> Get:
         first, last = self._keys.claims + start, self._keys.claims + self._window_end
@@ -248,6 +315,12 @@ class Backlog:
             end = job_keys.later(first, int(width * min(WINDOW_JOBS / span.jobs, 2)) + 1)
             newest = job_keys.later(first, job_keys.distance(first, END, self._revision) + 1)
             self._window_end = min(end, newest) if width else END
+
+    def _note_scatter(self, span: Span, later_claims: int, passed: int, available: int) -> None:
+        claims = span.claims - span.passed + later_claims
+        is_dense = claims < SPARSE_JOBS * available
+        between = min(claims * SPREAD_JOBS // available, claims, READ_JOBS_MAX) if is_dense else 0
+        self._scattered = self._keys.place(span.free[0].key), between + min(passed, SPREAD_JOBS)
 
     def _remember(self, place: str) -> None:
         cuts = [*(cut for cut in self._cuts if cut != place), place]

@@ -142,6 +142,17 @@ class RecipeContext(Generic[V]):
         """
         return self.retry(partial(self.once, call), until)
 
+    def timed(self, call: Call[T], until: float) -> tuple[T, float]:
+        """Like `send`, but also return the duration of the last attempt, without the time to
+        connect and log in."""
+
+        def attempt(until: float) -> tuple[T, float]:
+            self._calls.prepare(call, min(until, self.deadline(None)))
+            began = self.io.now()
+            return self.once(call, until), self.io.now() - began
+
+        return self.retry(attempt, until)
+
     def retry(self, attempt: Callable[[float], T], until: float | None) -> T:
         """Call `attempt` with the deadline until it no longer raises a transient error."""
         return self._calls.repeat(attempt, self.deadline(None) if until is None else until)

@@ -93,13 +93,13 @@ class MessageLog:
             counter = self.page(Get(self.counter, revision=revision), until)
         return counter[0].version if counter else 0
 
-    def passed(self, position: int, reader: str, until: float) -> int | None:
+    def passed(self, position: int, reader: str, until: float | None) -> int | None:
         """Return the number of messages that a reader who starts after `position` does not want."""
         with suppress(e.PermissionDenied):
             return self._passed(position, reader, until)
         return None
 
-    def _passed(self, position: int, reader: str, until: float) -> int:
+    def _passed(self, position: int, reader: str, until: float | None) -> int:
         if position:
             with suppress(e.Compacted):
                 return self._published(position, until)

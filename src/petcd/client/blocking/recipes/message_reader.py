@@ -18,6 +18,8 @@ import re
 from bisect import bisect_right
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
+from math import inf
 from typing import Any, NamedTuple
 
 from petcd.client import errors as e
@@ -50,7 +52,10 @@ class Unread(NamedTuple):
 
 
 class MessageReader:
-    """The reads of one subscriber or consumer. Only one may run at a time."""
+    """The reads of one subscriber or consumer. Only one may run at a time.
+
+    With a deadline of None, each request has the client's timeout.
+    """
 
     def __init__(self, context: RecipeContext[Any], log: MessageLog) -> None:
         self._context = context
@@ -67,13 +72,16 @@ class MessageReader:
         position: int,
         passed: int | None,
         limit: int,
-        until: float,
+        until: float | None,
         known: Published | None = None,
+        *,
+        is_hurried: bool = False,
     ) -> Unread:
         """Read the messages after `position`, up to which `passed` messages were published.
 
         A caller that has just read the counter passes it as `known`. A scan then uses the same
-        revision, which saves a request.
+        revision, which saves a request. With `is_hurried`, a scan includes the values, which saves
+        another request, but makes etcd load all retained messages.
         """
         index = bisect_right(self._ahead, position, key=lambda pair: pair.create_revision)
         if index and (keys := self._ahead[index : index + limit]):
@@ -82,24 +90,35 @@ class MessageReader:
                 page = Page(list(page), revision=page.revision, count=0, more=True)
                 return Unread(page, passed, 0)
             self._scan_keys = 0  # Messages are deleted faster than they are read.
+        scan = partial(self._scan, position, passed, limit, until, with_values=is_hurried)
         if known and known.revision >= position:
             with suppress(e.Compacted):
-                return self._scan(position, passed, limit, until, known)
+                return scan(known)
         while True:
             with suppress(e.Compacted):
-                return self._scan(position, passed, limit, until, None)
+                return scan(None)
 
     def _scan(
-        self, position: int, passed: int | None, limit: int, until: float, known: Published | None
+        self,
+        position: int,
+        passed: int | None,
+        limit: int,
+        until: float | None,
+        known: Published | None,
+        *,
+        with_values: bool,
     ) -> Unread:
         # A scan that times out is retried with the smallest size.
         log, size, self._scan_keys = self._log, max(self._scan_keys, limit), 0
-        wanted = replace(log.following(position - 1, size + 1), keys_only=True)
+        size = limit if with_values else size
+        wanted = replace(log.following(position - 1, size + 1), keys_only=not with_values)
         scan = log.page(replace(wanted, revision=known.revision if known else 0), until)
         if known:  # A response has the current revision, whichever revision was read.
             scan = Page(list(scan), revision=known.revision, count=scan.count, more=scan.more)
         keys = [pair for pair in scan if pair.create_revision > position]
-        values = list(self._values(keys[:limit], scan.revision, until)) if keys else []
+        values = keys[:limit]
+        if values and not with_values:
+            values = list(self._values(values, scan.revision, until))
         published = known.messages if known else log.published(scan.revision, until)
         now_passed, skipped = None, 0
         if published is not None and passed is not None:
@@ -123,7 +142,9 @@ class MessageReader:
         page = Page(values, revision=scan.revision, count=scan.count, more=more)
         return Unread(page, now_passed, skipped)
 
-    def _values(self, keys: list[KeyValue[bytes]], revision: int, until: float) -> Page[bytes]:
+    def _values(
+        self, keys: list[KeyValue[bytes]], revision: int, until: float | None
+    ) -> Page[bytes]:
         wanted = Get(
             start=min(pair.raw_key for pair in keys),
             end=max(pair.raw_key for pair in keys) + b"\0",
@@ -135,7 +156,9 @@ class MessageReader:
         )
         return self._log.page(wanted, until)
 
-    def _deleted_before(self, scan: Page[bytes], position: int, until: float) -> tuple[int, bool]:
+    def _deleted_before(
+        self, scan: Page[bytes], position: int, until: float | None
+    ) -> tuple[int, bool]:
         """Count the messages between `position` and `scan` in the store's history. Also return
         whether the count is complete."""
         if not scan:
@@ -149,7 +172,7 @@ class MessageReader:
                 return 0, True  # Older messages are deleted first.
         return self._replay(position + 1, scan[0].create_revision, until)
 
-    def _last_deleted(self, position: int, revision: int, until: float) -> int:
+    def _last_deleted(self, position: int, revision: int, until: float | None) -> int:
         """Return the last position after `position` in a topic that is empty at `revision`, or 0.
 
         A replay needs a message at which it ends. If the probes find none, the next one serves.
@@ -164,7 +187,7 @@ class MessageReader:
         self._probed = 0 if last else revision
         return last
 
-    def _probe(self, position: int, revisions: list[int], until: float) -> int:
+    def _probe(self, position: int, revisions: list[int], until: float | None) -> int:
         """Return the newest position at the last of `revisions` that has a message after
         `position`, or 0. The transaction only counts (see `context`)."""
         log, context = self._log, self._context
@@ -179,7 +202,7 @@ class MessageReader:
                 older = retained.count
         return 0
 
-    def _replay(self, start: int, end: int, until: float) -> tuple[int, bool]:
+    def _replay(self, start: int, end: int, until: float | None) -> tuple[int, bool]:
         """Count the messages from the revision `start` to just before the message at `end`.
 
         Counting stops early on a slow link, where the read would otherwise time out on every retry.
@@ -187,7 +210,8 @@ class MessageReader:
         context, count, now = self._context, 0, self._context.io.now
         if start >= end:
             return 0, True
-        stop_at = now() + (min(until, context.deadline(None)) - now()) * HISTORY_TIME_SHARE
+        deadline = min(inf if until is None else until, context.deadline(None))
+        stop_at = now() + (deadline - now()) * HISTORY_TIME_SHARE
         watch = context.client.watch(prefix=self._log.prefix, revision=start, only="put")
         try:
             while (left := stop_at - now()) > 0 and (event := watch.next(left)):

@@ -331,6 +331,11 @@ class Writer:
             return None
         return Written(marker.revision, [])
 
+    @property
+    def has_session(self) -> bool:
+        """Whether the next write needs no new session lease."""
+        return (lease := self._lease) is not None and not lease.lost
+
     def is_on(self, lease: Lease) -> bool:
         """Return whether `lease` is the current session lease and is not lost."""
         return self._lease is lease and not lease.lost

@@ -1,0 +1,92 @@
+# Generated from petcd/client/aio/recipes/pace.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
+"""Measures a worker's link, so that a pull sends only the requests that its timeout allows.
+
+Counting jobs (see `backlog`) saves bytes, but takes more round trips than reading all claims. Which
+of the two can finish in time depends on the link's latency and throughput. The measurements only
+choose between correct searches, so a wrong estimate costs time or bytes, but never a job.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
+from math import inf
+from typing import Any
+
+from petcd.client import errors as e
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.writer import Writer
+from petcd.client.requests import txn
+from petcd.client.results import TransactionResult
+from petcd.client.transactions import Get, Txn
+
+SAMPLES = 3
+"""The fastest of this many requests is the round-trip time, so that a stall does not count."""
+SAMPLE_CLAIMS = 512
+"""A read of fewer claims counts as this many, because its duration shows mostly the jitter."""
+JITTER_SHARE = 0.2
+"""A large read may exceed the slowest sample by this share before its size counts as the cause."""
+THROUGHPUT_S = 15
+"""How long a measured throughput is used. A read during an outage measures far too little."""
+
+
+class Pace:
+    """The latency and the throughput of one queue object's reads."""
+
+    def __init__(self, context: RecipeContext[Any], writer: Writer) -> None:
+        self._context = context
+        self._now = context.io.now
+        self._writer = writer
+        self._durations_s: deque[float] = deque(maxlen=SAMPLES)
+        self._claim_s, self._measured_at = 0.0, -inf
+        self.refill_round_trips = 0
+        """The requests between a search that finds no job and the claim of a new job."""
+
+    @property
+    def round_trip_s(self) -> float:
+        """The duration of a small request, or 0 before the first request."""
+        return min(self._durations_s.copy(), default=0.0)
+
+    def read(self, reads: list[Get], until: float) -> TransactionResult[bytes]:
+        """Send `reads` in one transaction, and measure the request."""
+        call = txn.transaction(self._context.raw, Txn([], reads))
+        result, duration_s = self._context.timed(call, until)
+        self._durations_s.append(duration_s)
+        return result
+
+    @contextmanager
+    def transferring(self, claims: int) -> Iterator[None]:
+        """Surround a read of this many claims and their jobs, to measure the throughput.
+
+        The read is no sample of the round-trip time.
+        """
+        began, samples_s, share = self._now(), self._durations_s.copy(), 1.0
+        try:
+            yield
+        except e.DeadlineExceeded:
+            share = 0.5  # The part that arrived is unknown.
+            raise
+        finally:
+            self._durations_s, self._measured_at = samples_s, self._now()
+            latency_s = (1 + JITTER_SHARE) * max(samples_s, default=0)
+            transfer_s = max(self._measured_at - began - latency_s, 0)
+            self._claim_s = transfer_s / (share * max(claims, SAMPLE_CLAIMS))
+
+    def search_end(self, until: float, *, has_job: bool) -> float:
+        """Return the time by which a search has to end, so that a claim can end by `until`."""
+        claim_round_trips = 1 if self._writer.has_session else 2
+        refill_round_trips = 0 if has_job else self.refill_round_trips
+        return until - (claim_round_trips + refill_round_trips) * self.round_trip_s
+
+    def allows(self, end: float, round_trips: int, claims: int = 0) -> bool:
+        """Return whether requests that read `claims` in total should be finished by `end`."""
+        return self._now() + round_trips * self.round_trip_s + self._transfer_s(claims) <= end
+
+    def rules_out(self, end: float, claims: int) -> bool:
+        """Return whether a measured throughput is too low to read `claims` by `end`."""
+        return self._transfer_s(claims) > 0 and not self.allows(end, 1, claims)
+
+    def _transfer_s(self, claims: int) -> float:
+        return claims * self._claim_s if self._now() < self._measured_at + THROUGHPUT_S else 0
