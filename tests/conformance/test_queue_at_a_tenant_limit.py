@@ -166,6 +166,23 @@ def test_a_slow_link_is_no_reason_to_omit_a_counter(full, monkeypatch) -> None:
     assert not operator._context.shared.slow_rejections
 
 
+def test_a_concurrent_write_does_not_mask_the_delay_of_a_comparison(full, monkeypatch) -> None:
+    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
+    with full.queue("q", ttl=600) as queue, slow_link(full):
+        job, send = queue.pull(0), queue._stale._send
+
+        def send_during_another_write(*given):
+            try:
+                return send(*given)
+            finally:
+                job.again()
+
+        with patch.object(queue._stale, "_send", side_effect=send_during_another_write) as spy:
+            for _ in range(2):
+                assert queue._stale._store(b"progress", None, [], inf) is None
+    assert spy.call_count == 1
+
+
 def test_errors_are_stored_again_after_a_delayed_rejection(full, monkeypatch) -> None:
     monkeypatch.setattr(limits, "CREDIT_MAX", 0)
     monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 0.5)

@@ -285,7 +285,7 @@ class StaleClaims:
             lease = None if ttl is None else self._writer.expiry_lease(ttl, until)
             # At a tenant limit, the key must not take the quota headroom that a claim needs.
             put = Put(self._keys.verified, value, lease=lease)
-            with self._writer.optional("comparisons"):
+            with self._writer.optional("comparisons", uses_writer=False):
                 responses = self._send(Txn(when, [put, self._writer.headroom()]), until)
             return int(responses[0].revision) if responses else 0
         return None

@@ -374,7 +374,7 @@ class Writer:
         return self._headroom
 
     @contextmanager
-    def optional(self, kind: str) -> Iterator[None]:
+    def optional(self, kind: str, *, uses_writer: bool = True) -> Iterator[None]:
         """Surround a write that the caller omits or reduces after ResourceExhausted.
 
         At a tenant limit, a member delays frequent rejections. It exempts a connection whose other
@@ -391,7 +391,8 @@ class Writer:
             yield
         except e.ResourceExhausted as error:
             # Neither the wait for earlier writes nor the network's latency counts as a delay.
-            delay_s = now() - max(began, self._sent_at) - self._response_s
+            sent_at = max(began, self._sent_at) if uses_writer else began
+            delay_s = now() - sent_at - self._response_s
             is_storage_limit = error.unprocessed and not isinstance(error, e.Overloaded)
             if is_storage_limit and delay_s >= SLOW_REJECTION_S:
                 if len(rejections) >= PREFIXES_MAX:
