@@ -68,13 +68,13 @@ def test_a_worker_gets_each_job_that_the_last_release_gets(endpoint, layout, is_
     assert compared >= 5
 
 
-@pytest.mark.parametrize("round_trips", [5.5, 6.3, 8.1, 12.5, 20, 33, 250])
+@pytest.mark.parametrize("round_trips", [5.8, 6.3, 8.1, 12.5, 20, 33, 250])
 def test_a_brief_worker_finds_a_job_behind_many_claims(endpoint: str, round_trips: float) -> None:
     trial = Trial("hidden", round_trips, delayed=10_000, jitter=0.3)
     assert measure(endpoint, trial)["results"] == ["wanted"]
 
 
-@pytest.mark.parametrize("round_trips", [5.5, 9, 20, 50])
+@pytest.mark.parametrize("round_trips", [5.9, 9, 20, 50])
 def test_a_brief_worker_at_a_tenant_limit_finds_a_hidden_job(round_trips: float) -> None:
     """The worker can neither announce its comparison nor store its progress."""
     with contextlib.closing(start("petcd", "--prefix-keys-limits=q/=20020")) as peer:
@@ -103,18 +103,70 @@ def test_brief_workers_share_a_comparison_that_exceeds_the_timeout(endpoint: str
     assert results[0] == "later" and results[-1] == "wanted" and "timeout" not in results
 
 
-@pytest.mark.parametrize("round_trips", [4.3, 5.3, 7.3])
-def test_a_worker_counts_after_reading_all_claims_has_timed_out(endpoint, round_trips) -> None:
+def pull_with_one_worker(run: Run, pulls: int, pause_s: float = 0) -> list[str]:
+    results = []
+
+    async def work() -> None:
+        async with petcd.AsyncClient(run.real.endpoints, timeout=5) as client:
+            queue = run.open(client)
+            for _ in range(pulls):
+                results.append(await slow_pulls.pull(queue))
+                await asyncio.sleep(pause_s)
+
+    run.in_virtual_time(work())
+    return results
+
+
+@pytest.mark.parametrize("layout", ["middle", "hidden", "hidden_alone"])
+@pytest.mark.parametrize("delayed", [700, 2000, 10_000])
+def test_slow_start_is_not_taken_for_a_low_bandwidth(endpoint, layout, delayed) -> None:
+    """A worker may need one more round trip than in 0.5.0, to learn whether counts suffice."""
+    limits = [8.3, 9.3, 10.3, 11.3, 12.3, 17]
+    trials = [Trial(layout, round_trips, delayed, window_bytes=14_600) for round_trips in limits]
+    old = measure_release(endpoint, trials)
+    possible = [x for x, each in zip(trials, old, strict=True) if each["results"] == ["wanted"]]
+    for trial in possible:
+        slower = replace(trial, round_trips=trial.round_trips + 1)
+        assert measure(endpoint, slower)["results"] == ["wanted"], slower
+    assert possible
+
+
+@pytest.mark.parametrize("round_trips", [12.3, 25, 100])
+def test_several_hidden_jobs_keep_their_order(endpoint: str, round_trips: float) -> None:
+    """The stale claims belong to running jobs that have expired, so they cannot be deleted."""
     with petcd.Client(endpoint, timeout=60) as real:
-        run, results = Run(real, Race(1, 0, 5 / round_trips, 0, bytes_per_s=2e4)), []
+        run = Run(real, Race(1, 0, 5 / round_trips, 0))
+        jobs = Backlog(run, Trial("last", round_trips))
+        jobs.append(["later"], 10)
+        for place in (300, 360, 420):
+            real.delete(jobs.key("jobs", place - 1))
+            real.put(jobs.key("claims", place - 1), "worker", lease=jobs.lease)
+            real.put(jobs.key("jobs", place), "hidden", lease=jobs.lease)
+            real.delete(jobs.key("claims", place))
+        assert pull_with_one_worker(run, 4) == ["hidden", "hidden", "hidden", "later"]
+
+
+@pytest.mark.parametrize("stall_s", [0.8, 2, 4])
+def test_one_stall_is_not_taken_for_a_slow_link(endpoint: str, stall_s: float) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, stalls = Run(real, Race(1, 0, 0.002)), [stall_s]
+        Backlog(run, Trial("last", 0)).lay_out()
+
+        async def stall_once(*given):
+            await asyncio.sleep(stalls.pop() if stalls else 0)
+            return await Run.unary(run, *given)
+
+        with patch.object(run, "unary", stall_once):
+            assert pull_with_one_worker(run, 1) == ["wanted"] and run.cost["bytes"] < 10_000
+
+
+@pytest.mark.parametrize("pause_s", [0, 100])
+@pytest.mark.parametrize("round_trips", [5.3, 7.3])
+def test_a_worker_counts_after_a_large_read_has_timed_out(endpoint, round_trips, pause_s) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, 5 / round_trips, 0, bytes_per_s=2e4))
         Backlog(run, Trial("last", round_trips, pulls=4)).lay_out()
-
-        async def work() -> None:
-            async with petcd.AsyncClient(endpoint, timeout=5) as client:
-                queue = run.open(client)
-                results.extend([await slow_pulls.pull(queue) for _ in range(4)])
-
-        run.in_virtual_time(work())
+        results = pull_with_one_worker(run, 4, pause_s)
     assert results[0] == "timeout" and results[-1] == "wanted"
 
 

@@ -36,6 +36,8 @@ class Race:
     jitter: float = 0.3
     """The largest share by which a latency differs from its mean."""
     bytes_per_s: float = inf
+    window_bytes: float = inf
+    """A new connection's congestion window, which doubles with each round trip that fills it."""
     commit_s: float = 0
     """The additional latency of a write."""
     handler_s: float = 0
@@ -74,7 +76,7 @@ class Run:
         """When each waiting job became available. The values of the jobs sort in delivery order."""
         self.deliveries: list[tuple[str, float, float, float]] = []
         """A job, when it became available, and when its pull began and returned."""
-        self.pushed, self.done = [], []
+        self.pushed, self.done, self.windows = [], [], {}
 
     async def unary(self, channel, path, request, timeout_s=None, metadata=(), reads=False, *rest):
         race = self.race
@@ -87,6 +89,10 @@ class Run:
                 response = self.real._calls.channel.unary(path, request, 60)
                 self.cost.update(requests=1, bytes=len(request) + len(response))
                 await asyncio.sleep(one_way_s * spread() + len(response) / race.bytes_per_s)
+                left = len(response)
+                while (left := left - self.windows.setdefault(channel, race.window_bytes)) > 0:
+                    self.windows[channel] *= 2
+                    await asyncio.sleep(2 * one_way_s)
         except TimeoutError:
             raise petcd.errors.DeadlineExceeded("context deadline exceeded", local=True) from None
         return response

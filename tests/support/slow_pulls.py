@@ -28,6 +28,7 @@ class Trial:
     """The client's timeout, divided by the round-trip time."""
     delayed: int = 2000
     bytes_per_s: float = inf
+    window_bytes: float = inf
     jitter: float = 0
     is_counted: bool = True
     """Whether the tallies count the jobs. They do not count the pushes of 0.5.0."""
@@ -129,7 +130,9 @@ async def work(run: Run, trial: Trial, results: list[str]) -> None:
 
 def measure(endpoint: str, trial: Trial) -> dict:
     """Return the results of the pulls, and their bytes."""
-    race = Race(1, 0, TIMEOUT_S / trial.round_trips, trial.jitter, trial.bytes_per_s)
+    race = Race(
+        1, 0, TIMEOUT_S / trial.round_trips, trial.jitter, trial.bytes_per_s, trial.window_bytes
+    )
     race.is_group, race.seed, results = trial.is_group, trial.seed, []
     with petcd.Client(endpoint, timeout=60) as real:
         run = Run(real, race)

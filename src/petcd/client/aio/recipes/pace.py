@@ -2,7 +2,8 @@
 
 Counting jobs (see `backlog`) saves bytes, but takes more round trips than reading all claims. Which
 of the two can finish in time depends on the link's latency and throughput. The measurements only
-choose between correct searches, so a wrong estimate costs time or bytes, but never a job.
+choose between correct searches. A wrong estimate can cost bytes, make a pull time out, or delay a
+hidden job, but it cannot lose a job.
 
 `petcd.client.blocking.recipes.pace` is generated from this file.
 """
@@ -23,13 +24,14 @@ from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Txn
 
 SAMPLES = 3
-"""The fastest of this many requests is the round-trip time, so that a stall does not count."""
+"""The fastest of this many requests is the round-trip time, so that one stall does not count."""
 SAMPLE_CLAIMS = 512
 """A read of fewer claims counts as this many, because its duration shows mostly the jitter."""
 JITTER_SHARE = 0.2
 """A large read may exceed the slowest sample by this share before its size counts as the cause."""
-THROUGHPUT_S = 15
-"""How long a measured throughput is used. A read during an outage measures far too little."""
+THROUGHPUT_S, THROUGHPUT_READS = 15, 8
+"""A measured throughput expires after both this time and this number of reads, because a read
+during an outage measures far too little."""
 
 
 class Pace:
@@ -41,6 +43,8 @@ class Pace:
         self._writer = writer
         self._durations_s: deque[float] = deque(maxlen=SAMPLES)
         self._claim_s, self._measured_at = 0.0, -inf
+        self._reads = 0
+        """The number of reads since the throughput was measured."""
         self.refill_round_trips = 0
         """The requests between a search that finds no job and the claim of a new job."""
 
@@ -54,7 +58,13 @@ class Pace:
         call = txn.transaction(self._context.raw, Txn([], reads))
         result, duration_s = await self._context.timed(call, until)
         self._durations_s.append(duration_s)
+        self._reads += 1
         return result
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether more than one request has measured the round-trip time."""
+        return len(self._durations_s) > 1
 
     @contextmanager
     def transferring(self, claims: int) -> Iterator[None]:
@@ -62,17 +72,22 @@ class Pace:
 
         The read is no sample of the round-trip time.
         """
-        began, samples_s, share = self._now(), self._durations_s.copy(), 1.0
+        began, samples_s = self._now(), self._durations_s.copy()
+        latency_s = (1 + JITTER_SHARE) * max(samples_s, default=0)
+
+        def claim_s() -> float:
+            return max(self._now() - began - latency_s, 0) / max(claims, SAMPLE_CLAIMS)
+
         try:
             yield
-        except e.DeadlineExceeded:
-            share = 0.5  # The part that arrived is unknown.
+        except e.DeadlineExceeded:  # Assume that half of the response has arrived.
+            self._measure(max(2 * claim_s(), self.transfer_s(1)))
             raise
-        finally:
-            self._durations_s, self._measured_at = samples_s, self._now()
-            latency_s = (1 + JITTER_SHARE) * max(samples_s, default=0)
-            transfer_s = max(self._measured_at - began - latency_s, 0)
-            self._claim_s = transfer_s / (share * max(claims, SAMPLE_CLAIMS))
+        self._durations_s = samples_s
+        self._measure(claim_s())
+
+    def _measure(self, claim_s: float) -> None:
+        self._claim_s, self._measured_at, self._reads = claim_s, self._now(), 0
 
     def search_end(self, until: float, *, has_job: bool) -> float:
         """Return the time by which a search has to end, so that a claim can end by `until`."""
@@ -82,11 +97,13 @@ class Pace:
 
     def allows(self, end: float, round_trips: int, claims: int = 0) -> bool:
         """Return whether requests that read `claims` in total should be finished by `end`."""
-        return self._now() + round_trips * self.round_trip_s + self._transfer_s(claims) <= end
+        return self._now() + round_trips * self.round_trip_s + self.transfer_s(claims) <= end
 
     def rules_out(self, end: float, claims: int) -> bool:
         """Return whether a measured throughput is too low to read `claims` by `end`."""
-        return self._transfer_s(claims) > 0 and not self.allows(end, 1, claims)
+        return self.transfer_s(claims) > 0 and not self.allows(end, 1, claims)
 
-    def _transfer_s(self, claims: int) -> float:
-        return claims * self._claim_s if self._now() < self._measured_at + THROUGHPUT_S else 0
+    def transfer_s(self, claims: int) -> float:
+        """Return the time that `claims` add to a read, or 0 if that has not been measured."""
+        is_old = self._reads >= THROUGHPUT_READS and self._now() >= self._measured_at + THROUGHPUT_S
+        return 0 if is_old else claims * self._claim_s

@@ -403,6 +403,7 @@ class Queue(Stateful, Generic[V]):
                     await self._context.back_off(conflicts // 2, max(started, searched_at), until)
             else:
                 self._candidates.won(candidate)
+                self._stale.claimed()
                 if job.attempts <= self._attempts_max:
                     return job
                 await self._held.dead_letter(job, until)

@@ -42,8 +42,9 @@ PAGE_JOBS = 32
 """A range with fewer claims is read instead of split."""
 PARTS = 6
 """The number of parts into which one request splits a range."""
-SPLIT_ROUND_TRIPS = 4
-"""The time for a split's two requests, for reading the part that remains, and for a margin."""
+SPLIT_ROUND_TRIPS = 3
+"""The time for a split, for reading the part that remains, and for a margin. A split at the last
+claim takes one more request."""
 LONG_ROUND_TRIPS = 40
 """With this much time, even the longest search leaves enough for a comparison of all claims."""
 CUTS_MAX = 4
@@ -171,12 +172,12 @@ class Backlog:
                     self._remember(span.stale[0])
                 if span.jobs_left and (span.end == end or not span.is_balanced):
                     has_job = any(each.free or each.has_free_job for each in (span, *spans))
-                    end_by = self._pace.search_end(until, has_job=has_job)
-                    is_hurried = self._is_hurried(span, end_by, SPLIT_ROUND_TRIPS + bool(check))
+                    end_by = self._search_end(span, until, has_job=has_job)
+                    is_hurried = self._is_hurried(span, end_by, has_check=bool(check))
                     if check and not (is_hurried or self._pace.allows(end_by, LONG_ROUND_TRIPS)):
                         if (free := check(end_by)) is not None:
                             return Front(free, since, head)
-                        is_hurried = self._is_hurried(span, end_by, SPLIT_ROUND_TRIPS)
+                        is_hurried = self._is_hurried(span, end_by)
                     check, step = None, self._read_rest if is_hurried else self._split
                     spans[:0] = step(span, limit, until)
                 else:
@@ -195,8 +196,7 @@ class Backlog:
         while spans and not (span := spans.pop(0)).free:
             if span.jobs_left and not span.is_balanced:
                 end_by = self._pace.search_end(until, has_job=True)
-                is_hurried = self._is_hurried(span, end_by, SPLIT_ROUND_TRIPS)
-                step = self._read_rest if is_hurried else self._split
+                step = self._read_rest if self._is_hurried(span, end_by) else self._split
                 spans[:0] = step(span, PROBE_JOBS, until)
             else:
                 has_skipped = has_skipped or span.jobs_left > 0
@@ -238,9 +238,20 @@ class Backlog:
         """Record the responses to `lookahead`. This may run during a search."""
         self._after_claims = self._after(pages[0][0]) if pages and pages[0] else ""
 
-    def _is_hurried(self, span: Span, end_by: float, round_trips: int) -> bool:
-        """Return whether to read the rest of `span` at once, because `round_trips` do not fit."""
+    def _search_end(self, span: Span, until: float, *, has_job: bool) -> float:
+        """Return the time by which the search has to end. A first request may have stalled, as
+        during an election, so measure a second one before that leads to a large read."""
         pace = self._pace
+        end_by = pace.search_end(until, has_job=has_job)
+        is_large = span.claims_left > WINDOW_JOBS and self._is_hurried(span, end_by, has_check=True)
+        if is_large and not pace.is_confirmed and (has_job or pace.allows(end_by, 2)):
+            pace.read([Get(span.head, count_only=True)], until)
+        return pace.search_end(until, has_job=has_job)
+
+    def _is_hurried(self, span: Span, end_by: float, *, has_check: bool = False) -> bool:
+        """Return whether one request should read the rest of `span`, for lack of time to split."""
+        pace = self._pace
+        round_trips = SPLIT_ROUND_TRIPS + (span.end == self._window_end) + has_check
         return not (pace.allows(end_by, round_trips) or pace.rules_out(end_by, span.claims_left))
 
     def _split(self, span: Span, limit: int, until: float) -> list[Span]:

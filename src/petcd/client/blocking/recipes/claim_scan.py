@@ -10,11 +10,11 @@ claims. If that request would be too slow, the scan pauses. `stale_claims` decid
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from math import ceil
+from math import ceil, log2
 from typing import NamedTuple
 
 from petcd.client import errors as e
-from petcd.client.blocking.recipes.backlog import READ_JOBS_MAX, SPLIT_ROUND_TRIPS, Span
+from petcd.client.blocking.recipes.backlog import READ_JOBS_MAX, Span
 from petcd.client.blocking.recipes.job_keys import END, QueueKeys
 from petcd.client.blocking.recipes.pace import Pace
 from petcd.client.results import KeyValue
@@ -28,6 +28,11 @@ PAUSE_SHARE, FINISH_SHARE, TIMEOUT_SHARE = 0.5, 0.8, 0.9
 finish, and after which it abandons a read."""
 PAUSE_ROUND_TRIPS = 10
 """The time for a page, for storing the progress, and for a long search."""
+SEARCH_ROUND_TRIPS, AMPLE_ROUND_TRIPS = 3, 12
+"""A scan that has AMPLE_ROUND_TRIPS keeps SEARCH_ROUND_TRIPS for the case that it fails. With less
+time, that reserve would prevent scans that can finish."""
+SLOW_START_ROUND_TRIPS = 2.5
+"""TCP's slow start adds about two round trips to a connection's first page, at any bandwidth."""
 
 
 class Budget(NamedTuple):
@@ -53,24 +58,35 @@ class Scan:
     rest: str = ""
     free: list[KeyValue[bytes]] = field(default_factory=list)
     stale: list[KeyValue[bytes]] = field(default_factory=list)
+    last_claim: str = ""
+    """The place of the last claim that was read."""
 
     def run(self, budget: Budget) -> bool:
         """Read the remaining claims. Return False if a busy worker's time ran out first."""
-        size = 0 if budget.is_busy and not self.pace.allows(budget.end, 1) else PAGE_CLAIMS
-        until = budget.share(TIMEOUT_SHARE) if budget.is_busy else budget.until
-        finish_by = budget.share(FINISH_SHARE)
-        if self.rest:  # Only a search shows the free jobs before that place.
-            finish_by -= SPLIT_ROUND_TRIPS * self.pace.round_trip_s
+        pace, reserve_s = self.pace, SEARCH_ROUND_TRIPS * self.pace.round_trip_s
+        until, finish_by = budget.share(TIMEOUT_SHARE), budget.share(FINISH_SHARE)
+        if is_ample := pace.allows(budget.end, AMPLE_ROUND_TRIPS):
+            until = min(until, budget.end - reserve_s)
+        if is_ample or self.rest:  # Only a search shows the free jobs before `rest`.
+            finish_by = min(finish_by, budget.end - reserve_s)
+        size, is_first = (
+            0 if budget.is_busy and not pace.allows(budget.end, 1) else PAGE_CLAIMS,
+            True,
+        )
         while size:
             try:
-                span = self._read(size, until)
+                span = self._read(size, until if budget.is_busy else budget.until)
             except e.DeadlineExceeded:
                 if budget.is_busy:
                     break
                 raise
             if span.rest == END or (self.free and not span.claims_left):
                 return True
-            size = min(self._next_size(span.claims_left + 1, finish_by, budget), GROWTH_MAX * size)
+            claims, size_max = span.claims_left + 1, GROWTH_MAX * size
+            size = self._next_size(claims, finish_by, budget)
+            if not size and is_first and self._fits_slow_start(claims, finish_by):
+                size = claims
+            size, is_first = min(size, size_max), False
         return False
 
     def _read(self, size: int, until: float) -> Span:
@@ -80,7 +96,7 @@ class Scan:
         jobs, claims = read.responses
         span = Span(keys, self.rest, END, jobs=jobs, claims=claims)
         places = {each.key.removeprefix(keys.claims): each for each in claims}
-        self.free = self.free or span.free
+        self.free, self.last_claim = self.free or span.free, max(places, default=self.last_claim)
         self.stale += [places[place] for place in span.stale]
         next_claim = next((place for place in places if place >= span.rest), span.rest)
         self.rest = next_claim if self.free else span.rest
@@ -98,3 +114,12 @@ class Scan:
             page = max(page // 2, PAGE_CLAIMS)
         has_time = allows(pause_by, 1, page) and allows(budget.end, PAUSE_ROUND_TRIPS, page)
         return page if has_time or not budget.is_busy else 0
+
+    def _fits_slow_start(self, claims: int, finish_by: float) -> bool:
+        """Return whether slow start explains the first page, and lets `claims` arrive in time.
+        Slow start doubles the throughput with each round trip."""
+        doublings = ceil(log2(max(claims / PAGE_CLAIMS, 1)))
+        is_explained = (
+            self.pace.transfer_s(PAGE_CLAIMS) < SLOW_START_ROUND_TRIPS * self.pace.round_trip_s
+        )
+        return is_explained and self.pace.allows(finish_by, max(doublings, 1))

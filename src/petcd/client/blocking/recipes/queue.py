@@ -413,6 +413,7 @@ class Queue(Stateful, Generic[V]):
                     self._context.back_off(conflicts // 2, max(started, searched_at), until)
             else:
                 self._candidates.won(candidate)
+                self._stale.claimed()
                 if job.attempts <= self._attempts_max:
                     return job
                 self._held.dead_letter(job, until)

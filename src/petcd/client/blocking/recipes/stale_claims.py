@@ -89,7 +89,8 @@ class _Result(NamedTuple):
     free: list[KeyValue[bytes]]
     is_exact: bool = False
     """Whether the check has read all jobs before that job, or else all jobs."""
-    has_stale: bool = False
+    may_be_hidden: bool = False
+    """Whether a stale claim could hide that job, and so further jobs."""
 
 
 def _unused(stale: list[KeyValue[bytes]]) -> list[KeyValue[bytes]]:
@@ -122,6 +123,8 @@ class StaleClaims:
 
         def check_first(end: float) -> FirstFree:
             results.append(result := self._check(end, until, is_busy=True))
+            if result.is_exact and result.may_be_hidden:
+                self._check_at = -inf
             return result.free if result.is_exact else None
 
         front = search(check_first if self._is_due() else None)
@@ -145,10 +148,14 @@ class StaleClaims:
         end = self._pace.search_end(until, has_job=is_busy)
         return self._merge(front, self._check(end, until, is_busy=is_busy))
 
+    def claimed(self) -> None:
+        """Record that the worker has claimed a job."""
+        self._overdue = None
+
     def _merge(self, front: Front, result: _Result) -> Front:
         if not result.free or (front.free and front.free[0].key <= result.free[0].key):
             return front
-        if result.has_stale:  # More jobs may be hidden.
+        if result.may_be_hidden:
             self._check_at = -inf
         return Front(result.free, front.revision)
 
@@ -171,7 +178,8 @@ class StaleClaims:
         scan = comparison.scan
         is_whole, is_complete = not scan.rest, self._run(comparison, budget)
         free, is_exact = scan.free[:1], is_whole and (is_complete or bool(scan.free))
-        result = _Result(free, is_exact, has_stale=bool(scan.stale))
+        is_among_claims = any(self._keys.place(job.key) < scan.last_claim for job in free)
+        result = _Result(free, is_exact, may_be_hidden=is_among_claims and bool(scan.stale))
         if free and not (is_busy or allows(self._pace.search_end(until, has_job=True), 0)):
             self._overdue = result
         if is_complete or _unused(scan.stale):
