@@ -21,6 +21,8 @@ from slow_link import SlowLink
 from slow_pulls import LAYOUTS, Backlog, Trial, measure
 
 import petcd
+from petcd.client.aio.recipes.backlog import Backlog as AsyncBacklog
+from petcd.client.aio.recipes.claim_scan import Scan
 from petcd.client.blocking.io import Io
 from petcd.client.blocking.recipes import backlog
 
@@ -144,6 +146,46 @@ def test_several_hidden_jobs_keep_their_order(endpoint: str, round_trips: float)
             real.put(jobs.key("jobs", place), "hidden", lease=jobs.lease)
             real.delete(jobs.key("claims", place))
         assert pull_with_one_worker(run, 4) == ["hidden", "hidden", "hidden", "later"]
+
+
+def test_a_stale_claim_that_hides_no_job_causes_few_comparisons(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, 5 / 30, 0))
+        jobs = Backlog(run, Trial("last", 0))
+        real.delete(jobs.key("jobs", 1990))
+        real.put(jobs.key("claims", 1990), "worker", lease=jobs.lease)
+        for place in range(50, 1000, 50):
+            real.delete(jobs.key("claims", place))
+        with patch.object(Scan, "run", autospec=True, side_effect=Scan.run) as spy:
+            assert pull_with_one_worker(run, 16) == 16 * ["delayed"]
+    assert spy.call_count <= 4
+
+
+def test_tasks_that_wait_for_each_other_still_count(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, 0.01))
+        jobs = Backlog(run, Trial("last", 0))
+        for place in range(40, 2000, 65):
+            real.delete(jobs.key("claims", place))
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                pulled = await asyncio.gather(*[queue.pull(1) for _ in range(30)])
+                assert 5 < sum(job is not None for job in pulled) < 30
+
+        with patch.object(AsyncBacklog, "_read_rest", side_effect=AssertionError):
+            run.in_virtual_time(work())
+
+
+def test_a_hurried_consumer_does_not_read_its_last_message_again(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, 0.8, 0, bytes_per_s=2e5, is_group=True))
+        with real.topic(run.name, ttl=3600) as topic, run.open(real) as group:
+            topic.publish(900_000 * "x")
+            assert group.pull(0).done()
+            topic.publish("small")
+        assert "small" in pull_with_one_worker(run, 2) and run.cost["bytes"] < 20_000
 
 
 @pytest.mark.parametrize("stall_s", [0.8, 2, 4])

@@ -58,7 +58,7 @@ class Store:
 
 class Search(Backlog):
     def __init__(self, store: Store) -> None:
-        super().__init__(KEYS, None, Mock(Pace, **{"allows.return_value": True}))
+        super().__init__(KEYS, None, Mock(Pace, is_slow=False))
         self._context = store
 
     async def _send(self, reads, until):

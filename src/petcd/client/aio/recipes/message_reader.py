@@ -80,8 +80,8 @@ class MessageReader:
         """Read the messages after `position`, up to which `passed` messages were published.
 
         A caller that has just read the counter passes it as `known`. A scan then uses the same
-        revision, which saves a request. With `is_hurried`, a scan includes the values, which saves
-        another request, but makes etcd load all retained messages.
+        revision, which saves a request. With `is_hurried`, the values are read with the scan,
+        which saves another request, but makes etcd load all retained messages.
         """
         index = bisect_right(self._ahead, position, key=lambda pair: pair.create_revision)
         if index and (keys := self._ahead[index : index + limit]):
@@ -110,15 +110,20 @@ class MessageReader:
     ) -> Unread:
         # A scan that times out is retried with the smallest size.
         log, size, self._scan_keys = self._log, max(self._scan_keys, limit), 0
-        size = limit if with_values else size
-        wanted = replace(log.following(position - 1, size + 1), keys_only=not with_values)
-        scan = await log.page(replace(wanted, revision=known.revision if known else 0), until)
+        revision = known.revision if known else 0
+        wanted = replace(log.following(position - 1, size + 1), keys_only=True, revision=revision)
+        values: list[KeyValue[bytes]] = []
+        if with_values:
+            unread = replace(log.following(position, limit), revision=revision)
+            scan, first = await log.pages([wanted, unread], until)
+            values = list(first)
+        else:
+            scan = await log.page(wanted, until)
         if known:  # A response has the current revision, whichever revision was read.
             scan = Page(list(scan), revision=known.revision, count=scan.count, more=scan.more)
         keys = [pair for pair in scan if pair.create_revision > position]
-        values = keys[:limit]
-        if values and not with_values:
-            values = list(await self._values(values, scan.revision, until))
+        if keys and not with_values:
+            values = list(await self._values(keys[:limit], scan.revision, until))
         published = known.messages if known else await log.published(scan.revision, until)
         now_passed, skipped = None, 0
         if published is not None and passed is not None:

@@ -45,13 +45,12 @@ PARTS = 6
 SPLIT_ROUND_TRIPS = 3
 """The time for a split, for reading the part that remains, and for a margin. A split at the last
 claim takes one more request."""
-LONG_ROUND_TRIPS = 40
-"""With this much time, even the longest search leaves enough for a comparison of all claims."""
 CUTS_MAX = 4
 """The number of places that a worker remembers. Each adds two reads to a search's request."""
 READ_JOBS_MAX = 512
 """The most free jobs in one read. etcd 3.6 loads their values into memory despite `keys_only`."""
 SPARSE_JOBS = 64
+"""The most keys per free job that a worker reads to list scattered jobs."""
 SPREAD_JOBS = 64
 """`spread` reads about this many free jobs, because other workers claim some in the meantime, but
 at most READ_JOBS_MAX claims between them."""
@@ -149,7 +148,7 @@ class Backlog:
             self._remember(self._after_claims)
         self._after_claims = ""
         # Skipped jobs need a check. If there is no time for it, a few jobs are better read.
-        has_time = self._pace.allows(self._pace.search_end(until, has_job=False), 2)
+        has_time = self._pace.allows(self._pace.hurry_at(has_job=False), 2)
         probe = PROBE_JOBS if has_time else CUT_JOBS
         while True:
             end = self._window_end
@@ -172,12 +171,13 @@ class Backlog:
                     self._remember(span.stale[0])
                 if span.jobs_left and (span.end == end or not span.is_balanced):
                     has_job = any(each.free or each.has_free_job for each in (span, *spans))
-                    end_by = self._search_end(span, until, has_job=has_job)
-                    is_hurried = self._is_hurried(span, end_by, has_check=bool(check))
-                    if check and not (is_hurried or self._pace.allows(end_by, LONG_ROUND_TRIPS)):
-                        if (free := check(end_by)) is not None:
+                    self._confirm_pace(span, until, has_job=has_job)
+                    is_hurried = self._is_hurried(span, has_job=has_job, has_check=bool(check))
+                    if check and self._pace.is_slow and not is_hurried:
+                        free = check(self._pace.search_end(until, has_job=has_job))
+                        if free is not None:
                             return Front(free, since, head)
-                        is_hurried = self._is_hurried(span, end_by)
+                        is_hurried = self._is_hurried(span, has_job=has_job)
                     check, step = None, self._read_rest if is_hurried else self._split
                     spans[:0] = step(span, limit, until)
                 else:
@@ -195,8 +195,7 @@ class Backlog:
         has_skipped = False
         while spans and not (span := spans.pop(0)).free:
             if span.jobs_left and not span.is_balanced:
-                end_by = self._pace.search_end(until, has_job=True)
-                step = self._read_rest if self._is_hurried(span, end_by) else self._split
+                step = self._read_rest if self._is_hurried(span, has_job=True) else self._split
                 spans[:0] = step(span, PROBE_JOBS, until)
             else:
                 has_skipped = has_skipped or span.jobs_left > 0
@@ -217,15 +216,14 @@ class Backlog:
             is_sparse = span.jobs_left - span.claims_left <= READ_JOBS_MAX
             start, size = span.rest, keys_left if is_sparse else min(READ_JOBS_MAX, keys_left)
 
-    def spread(self, until: float) -> None:
+    def spread(self) -> None:
         """Prepare a search for a worker that competes without a plan.
 
         Counts reveal one scattered job at a time, so all workers would try the same job. A slow
         link has no time for a plan, so the search reads the claims between the free jobs there.
         """
         (first, claims), pace = self._scattered, self._pace
-        end_by = pace.search_end(until, has_job=True)
-        if first and not (pace.allows(end_by, LONG_ROUND_TRIPS) or pace.rules_out(end_by, claims)):
+        if first and pace.is_slow and not pace.rules_out(pace.hurry_at(has_job=True), claims):
             self._cuts = [cut for cut in self._cuts if cut < first]
             self._remember(first)
             self._uncut_claims, self._after_claims = claims, ""
@@ -238,21 +236,21 @@ class Backlog:
         """Record the responses to `lookahead`. This may run during a search."""
         self._after_claims = self._after(pages[0][0]) if pages and pages[0] else ""
 
-    def _search_end(self, span: Span, until: float, *, has_job: bool) -> float:
-        """Return the time by which the search has to end. A first request may have stalled, as
-        during an election, so measure a second one before that leads to a large read."""
+    def _confirm_pace(self, span: Span, until: float, *, has_job: bool) -> None:
+        """Measure a second request before choosing a large read, because the first request may
+        have stalled, as during an election."""
         pace = self._pace
-        end_by = pace.search_end(until, has_job=has_job)
-        is_large = span.claims_left > WINDOW_JOBS and self._is_hurried(span, end_by, has_check=True)
-        if is_large and not pace.is_confirmed and (has_job or pace.allows(end_by, 2)):
+        if pace.is_confirmed or span.claims_left <= WINDOW_JOBS:
+            return
+        has_time = has_job or pace.allows(pace.hurry_at(has_job=False), 2)
+        if has_time and self._is_hurried(span, has_job=has_job, has_check=True):
             pace.read([Get(span.head, count_only=True)], until)
-        return pace.search_end(until, has_job=has_job)
 
-    def _is_hurried(self, span: Span, end_by: float, *, has_check: bool = False) -> bool:
+    def _is_hurried(self, span: Span, *, has_job: bool, has_check: bool = False) -> bool:
         """Return whether one request should read the rest of `span`, for lack of time to split."""
-        pace = self._pace
+        pace, end = self._pace, self._pace.hurry_at(has_job=has_job)
         round_trips = SPLIT_ROUND_TRIPS + (span.end == self._window_end) + has_check
-        return not (pace.allows(end_by, round_trips) or pace.rules_out(end_by, span.claims_left))
+        return not (pace.allows(end, round_trips) or pace.rules_out(end, span.claims_left))
 
     def _split(self, span: Span, limit: int, until: float) -> list[Span]:
         """Read the part of `span` that its pages did not show."""

@@ -205,7 +205,7 @@ class Candidates:
         is_uncontended = self._wins > LOSS_CLAIMS and not self._tickets.is_following
         limit = UNCONTENDED_JOBS if self._is_prompt and is_uncontended else SEARCH_JOBS
         if self._wins < LOSS_CLAIMS and self._tickets.joins_to_skip:
-            self._backlog.spread(until)
+            self._backlog.spread()
         self._front = source._front(RUN_JOBS if self._is_alone else limit, until)
         self._head = self._front.head
         return self._front

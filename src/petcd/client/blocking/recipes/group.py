@@ -176,8 +176,7 @@ class Group(Queue[V]):
         if passed is None and published.messages is not None:
             passed = self._log.passed(position, self._reader, until)
         reader, limit = self._messages, min(self._copied_max, self._fitting)
-        end = self._pace.search_end(until, has_job=True)
-        is_hurried = not self._pace.allows(end, FEED_ROUND_TRIPS)
+        is_hurried = not self._pace.allows(self._pace.hurry_at(has_job=True), FEED_ROUND_TRIPS)
         page, passed, skipped = reader.read(
             position, passed, limit, until, published, is_hurried=is_hurried
         )

@@ -17,9 +17,9 @@ from typing import Any, NamedTuple
 from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext, whole_number
 from petcd.client.logger import LOGGER
-from petcd.client.requests import kv
+from petcd.client.requests import kv, txn
 from petcd.client.results import Page
-from petcd.client.transactions import Get
+from petcd.client.transactions import Get, Txn
 
 ADVICE = "raise max_messages or max_age, or consume faster"
 
@@ -132,6 +132,11 @@ class MessageLog:
     def page(self, wanted: Get, until: float | None) -> Page[bytes]:
         """Send one read."""
         return self._context.send(kv.page(self._context.raw, wanted), until)
+
+    def pages(self, wanted: list[Get], until: float | None) -> list[Page[bytes]]:
+        """Send several reads in one transaction. Only a queue's workers may (see `context`)."""
+        call = txn.transaction(self._context.raw, Txn([], wanted))
+        return (self._context.send(call, until)).responses
 
 
 def advanced(passed: int | None, messages: int) -> int | None:

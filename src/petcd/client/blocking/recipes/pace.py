@@ -23,6 +23,8 @@ from petcd.client.requests import txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Txn
 
+LONG_ROUND_TRIPS = 40
+"""With this much time, even the longest search leaves enough for a comparison of all claims."""
 SAMPLES = 3
 """The fastest of this many requests is the round-trip time, so that one stall does not count."""
 SAMPLE_CLAIMS = 512
@@ -45,8 +47,18 @@ class Pace:
         self._claim_s, self._measured_at = 0.0, -inf
         self._reads = 0
         """The number of reads since the throughput was measured."""
+        self._attempt_s = self._attempt_end = inf
         self.refill_round_trips = 0
         """The requests between a search that finds no job and the claim of a new job."""
+
+    def begin(self, attempt_s: float) -> None:
+        """Record the start of an attempt to claim a job. A new pull would have `attempt_s`."""
+        self._attempt_s, self._attempt_end = attempt_s, self._now() + attempt_s
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether even a new pull may have no time for all requests."""
+        return self._attempt_s < LONG_ROUND_TRIPS * self.round_trip_s
 
     @property
     def round_trip_s(self) -> float:
@@ -94,6 +106,14 @@ class Pace:
         claim_round_trips = 1 if self._writer.has_session else 2
         refill_round_trips = 0 if has_job else self.refill_round_trips
         return until - (claim_round_trips + refill_round_trips) * self.round_trip_s
+
+    def hurry_at(self, *, has_job: bool) -> float:
+        """Like `search_end`, for the decision to read more so as to save round trips.
+
+        The time that a pull has spent waiting does not count. If the rest of its time does not
+        suffice, the next pull gets the job at the usual cost.
+        """
+        return self.search_end(self._attempt_end, has_job=has_job) if self.is_slow else inf
 
     def allows(self, end: float, round_trips: int, claims: int = 0) -> bool:
         """Return whether requests that read `claims` in total should be finished by `end`."""

@@ -355,7 +355,7 @@ class Queue(Stateful, Generic[V]):
         while True:
             began = self._context.io.now()
             try:
-                found = wait.retry(partial(self._search, sent))
+                found = wait.retry(partial(self._search, sent, wait.attempt_s))
             except e.ResourceExhausted as error:
                 # At a tenant limit, the jobs that other workers finish make room for the claim.
                 wait.has_run = wait.has_run or error.unprocessed
@@ -369,12 +369,13 @@ class Queue(Stateful, Generic[V]):
             read_s = min(self._context.io.now() - began, self._held.ttl / 3)
             idle.wait_for(watch, self._may_be_work, read_s)
 
-    def _search(self, sent: Sent, until: float) -> Job[V] | int:
+    def _search(self, sent: Sent, attempt_s: float, until: float) -> Job[V] | int:
         """Claim a job. If there is none, return the revision after which a job may appear."""
         holder = object()
         try:
             if not self._searching.acquire(self._context.finite(until), holder):
                 raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
+            self._pace.begin(attempt_s)
             found = self._claim_any(sent, until)
             self._error = None
             self._searching.release(holder)

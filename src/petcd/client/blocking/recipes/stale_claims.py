@@ -114,6 +114,8 @@ class StaleClaims:
         self._assumed, self._assumed_until = b"0", context.until(VERIFIED_S)
         """A difference that needs no comparison for now, although it is not stored."""
         self._unfinished: _Comparison | None = None
+        self._searches_first = False
+        """Whether the next check follows the search, which shows whether jobs are really hidden."""
         self._overdue: _Result | None = None
         """A job that an idle worker found when the pull had no time left to claim it."""
 
@@ -124,10 +126,11 @@ class StaleClaims:
         def check_first(end: float) -> FirstFree:
             results.append(result := self._check(end, until, is_busy=True))
             if result.is_exact and result.may_be_hidden:
-                self._check_at = -inf
+                self._check_at, self._searches_first = -inf, True
             return result.free if result.is_exact else None
 
-        front = search(check_first if self._is_due() else None)
+        checks_first, self._searches_first = self._is_due() and not self._searches_first, False
+        front = search(check_first if checks_first else None)
         if results and (front := self._merge(front, results[0])).free:
             return front
         # Before an idle worker waits, it has to read the difference after the counts.

@@ -60,6 +60,8 @@ class Wait(Lifecycle):
             if self._is_one_try
             else max(self.until, context.until(REQUESTS_MIN_S))
         )
+        self.attempt_s = min(self._requests_until, context.deadline(None)) - context.io.now()
+        """The time that an attempt has at the start of the call."""
         self._is_woken = False
         self._blocked: e.ClientError | None = None
         self._watches: Sequence[Watch[Any]] = ()
