@@ -31,6 +31,8 @@ from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Get, Txn
 
 SCAN_GROWTH, SCAN_KEYS_MAX = 8, 10_000
+SCAN_TIME_SHARE = 0.1
+"""The share of the time left that a larger scan may add to a read."""
 HISTORY_TIME_SHARE = 0.25
 """The share of the time left in which a count in the history has to end."""
 REPLAY_MAX = 1000
@@ -63,6 +65,8 @@ class MessageReader:
         self._ahead: list[KeyValue[bytes]] = []
         """The keys from the last scan, in the order of their positions."""
         self._scan_keys = 0
+        self._fastest_scan_s = inf
+        """The shortest duration since the scans last had their smallest size."""
         self._probed = 0
         self.published = 0
         """The number of messages that were published before the last scan."""
@@ -108,17 +112,21 @@ class MessageReader:
         *,
         with_values: bool,
     ) -> Unread:
+        if not self._scan_keys:  # The duration also depends on the topic's size, which changes.
+            self._fastest_scan_s = inf
         # A scan that times out is retried with the smallest size.
         log, size, self._scan_keys = self._log, max(self._scan_keys, limit), 0
         revision = known.revision if known else 0
         wanted = replace(log.following(position - 1, size + 1), keys_only=True, revision=revision)
         values: list[KeyValue[bytes]] = []
+        began = self._context.io.now()
         if with_values:
             unread = replace(log.following(position, limit), revision=revision)
             scan, first = log.pages([wanted, unread], until)
             values = list(first)
         else:
             scan = log.page(wanted, until)
+        next_size = 0 if with_values else self._next_size(size, began, until)
         if known:  # A response has the current revision, whichever revision was read.
             scan = Page(list(scan), revision=known.revision, count=scan.count, more=scan.more)
         keys = [pair for pair in scan if pair.create_revision > position]
@@ -142,10 +150,26 @@ class MessageReader:
                 LOGGER.error(f"{text}; {ADVICE}", log.name, position)
         # The key beyond `size` would later make a page of its own.
         self._ahead, self.published = keys[:size] if scan.more else keys, published or 0
-        self._scan_keys = min(size * SCAN_GROWTH, SCAN_KEYS_MAX) if scan.more else 0
+        self._scan_keys = min(next_size, SCAN_KEYS_MAX) if scan.more else 0
         more = scan.more or len(keys) > limit
         page = Page(values, revision=scan.revision, count=scan.count, more=more)
         return Unread(page, now_passed, skipped)
+
+    def _next_size(self, size: int, began: float, until: float | None) -> int:
+        """Return the keys for the next scan, after a scan of `size` keys that has just ended.
+
+        The duration of one scan does not distinguish latency from a low bandwidth. Slow scans
+        therefore grow gradually, and only while their size adds little to the fastest scan.
+        """
+        duration_s = self._context.io.now() - began
+        self._fastest_scan_s = min(self._fastest_scan_s, duration_s)
+        spare_s = (self._deadline(until) - began) * SCAN_TIME_SHARE
+        if SCAN_GROWTH * duration_s <= spare_s:
+            return SCAN_GROWTH * size
+        return 2 * size if 2 * (duration_s - self._fastest_scan_s) <= spare_s else size
+
+    def _deadline(self, until: float | None) -> float:
+        return min(inf if until is None else until, self._context.deadline(None))
 
     def _values(
         self, keys: list[KeyValue[bytes]], revision: int, until: float | None
@@ -215,8 +239,7 @@ class MessageReader:
         context, count, now = self._context, 0, self._context.io.now
         if start >= end:
             return 0, True
-        deadline = min(inf if until is None else until, context.deadline(None))
-        stop_at = now() + (deadline - now()) * HISTORY_TIME_SHARE
+        stop_at = now() + (self._deadline(until) - now()) * HISTORY_TIME_SHARE
         watch = context.client.watch(prefix=self._log.prefix, revision=start, only="put")
         try:
             while (left := stop_at - now()) > 0 and (event := watch.next(left)):
