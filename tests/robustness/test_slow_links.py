@@ -13,6 +13,7 @@ from random import Random
 from unittest.mock import patch
 
 import pytest
+import shared_pulls
 import slow_pulls
 from peers import start
 from queue_races import Race, Run
@@ -23,6 +24,7 @@ from slow_pulls import LAYOUTS, Backlog, Trial, measure
 import petcd
 from petcd.client.aio.recipes.backlog import Backlog as AsyncBacklog
 from petcd.client.aio.recipes.claim_scan import Scan
+from petcd.client.aio.recipes.message_log import MessageLog
 from petcd.client.blocking.io import Io
 from petcd.client.blocking.recipes import backlog
 
@@ -33,8 +35,8 @@ def endpoint() -> Iterator[str]:
         yield f"127.0.0.1:{peer.server.port}"
 
 
-def measure_release(endpoint: str, trials: list[Trial]) -> list[dict]:
-    command = [sys.executable, slow_pulls.__file__, endpoint, json.dumps(list(map(asdict, trials)))]
+def measure_release(endpoint: str, trials: list, script=slow_pulls) -> list[dict]:
+    command = [sys.executable, script.__file__, endpoint, json.dumps(list(map(asdict, trials)))]
     source = extract_release("src", version="0.5.0") / "src"
     return json.loads(
         subprocess.check_output(command, env=os.environ | {"PYTHONPATH": str(source)})
@@ -133,19 +135,21 @@ def test_slow_start_is_not_taken_for_a_low_bandwidth(endpoint, layout, delayed) 
     assert possible
 
 
-@pytest.mark.parametrize("round_trips", [12.3, 25, 100])
-def test_several_hidden_jobs_keep_their_order(endpoint: str, round_trips: float) -> None:
+@pytest.mark.parametrize("round_trips", [6.3, 7.3, 8.3, 10.3, 11.3, 12.3, 14.3, 25, 100])
+@pytest.mark.parametrize("places", [(300, 360, 420), (300, 700, 1100, 1500)])
+def test_several_hidden_jobs_keep_their_order(endpoint: str, round_trips: float, places) -> None:
     """The stale claims belong to running jobs that have expired, so they cannot be deleted."""
     with petcd.Client(endpoint, timeout=60) as real:
         run = Run(real, Race(1, 0, 5 / round_trips, 0))
         jobs = Backlog(run, Trial("last", round_trips))
-        jobs.append(["later"], 10)
-        for place in (300, 360, 420):
+        jobs.append(3 * ["later"], 10)
+        for place in places:
             real.delete(jobs.key("jobs", place - 1))
             real.put(jobs.key("claims", place - 1), "worker", lease=jobs.lease)
             real.put(jobs.key("jobs", place), "hidden", lease=jobs.lease)
             real.delete(jobs.key("claims", place))
-        assert pull_with_one_worker(run, 4) == ["hidden", "hidden", "hidden", "later"]
+        expected = len(places) * ["hidden"] + 3 * ["later"]
+        assert pull_with_one_worker(run, len(expected)) == expected
 
 
 def test_a_stale_claim_that_hides_no_job_causes_few_comparisons(endpoint: str) -> None:
@@ -161,21 +165,86 @@ def test_a_stale_claim_that_hides_no_job_causes_few_comparisons(endpoint: str) -
     assert spy.call_count <= 4
 
 
-def test_tasks_that_wait_for_each_other_still_count(endpoint: str) -> None:
+def generate_tasks(round_trips: float, seed: int) -> shared_pulls.Trial:
+    """`round_trips` is each task's share of a pull's time."""
+    choose = Random(f"{round_trips} {seed}").choice
+    tasks, timeout_s = choose([2, 4, 10, 30]), choose([0, 0, 1, 1, 30, None])
+    return shared_pulls.Trial(
+        tasks,
+        round_trip_s=(1 if timeout_s == 1 else 5) / tasks / round_trips,
+        timeout_s=timeout_s,
+        stagger=choose([0, 1]),
+        handler_s=choose([0, 0, 0.5]),
+        bytes_per_s=choose([1e9, 1e9, 1e7]),
+        is_group=choose([False, False, True]),
+    )
+
+
+@pytest.mark.parametrize("round_trips", [2.6, 3.3, 4.3, 6])
+def test_tasks_that_share_a_queue_are_served_as_in_the_last_release(endpoint, round_trips) -> None:
+    trials = [generate_tasks(round_trips, seed) for seed in range(8)]
+    for trial, old in zip(trials, measure_release(endpoint, trials, shared_pulls), strict=True):
+        new = shared_pulls.measure(endpoint, trial)
+        assert new["jobs"] == shared_pulls.JOBS and new["elapsed_s"] < 1.7 * old["elapsed_s"], trial
+        # A hurried pull takes three round trips instead of two, to learn whether counts suffice.
+        allowed = old["failures"] + (0 if round_trips > 4 else trial.tasks)
+        assert round_trips < 3 or new["failures"] <= allowed, trial
+
+
+@pytest.mark.parametrize(
+    "trial",
+    [
+        shared_pulls.Trial(tasks=10, round_trip_s=0.005, timeout_s=1),
+        shared_pulls.Trial(tasks=30, round_trip_s=0.005, timeout_s=None, is_group=True),
+    ],
+)
+def test_tasks_that_have_time_to_wait_for_each_other_count(endpoint: str, trial) -> None:
+    with patch.object(AsyncBacklog, "_read_rest", side_effect=AssertionError):
+        assert shared_pulls.measure(endpoint, trial)["jobs"] == shared_pulls.JOBS
+
+
+def test_tasks_count_if_reading_the_claims_would_delay_the_others_more(endpoint: str) -> None:
+    trial = shared_pulls.Trial(200, 0.001, timeout_s=1, stagger=0, delayed=4000, bytes_per_s=5e6)
+    result, all_claims_bytes = shared_pulls.measure(endpoint, trial), 400_000
+    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < 4 * all_claims_bytes
+
+
+async def publish(endpoint: str, name: str, count: int) -> None:
+    async with petcd.AsyncClient(endpoint, timeout=60) as client:
+        topic = client.topic(name, ttl=3600)
+        await asyncio.gather(*[topic.publish("message") for _ in range(count)])
+
+
+@pytest.mark.parametrize(("round_trips", "bytes_per_s"), [(7.3, 1e5), (12.3, 5e4), (50, 2e4)])
+def test_a_consumers_scans_do_not_outgrow_the_link(endpoint, round_trips, bytes_per_s) -> None:
     with petcd.Client(endpoint, timeout=60) as real:
-        run = Run(real, Race(1, 0, 0.01))
-        jobs = Backlog(run, Trial("last", 0))
-        for place in range(40, 2000, 65):
-            real.delete(jobs.key("claims", place))
+        run = Run(real, Race(1, 0, 5 / round_trips, 0, bytes_per_s, is_group=True))
+        asyncio.run(publish(endpoint, run.name, 4000))
+        # On the slowest link, the first pull also times out in 0.5.0, while it creates the group.
+        assert set(pull_with_one_worker(run, 800)[1:]) == {"message"}
+
+
+def test_scans_grow_when_a_larger_topic_has_made_each_scan_slow(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, scans, page = Run(real, Race(1, 0, 0.001, is_group=True)), [], MessageLog.page
+
+        async def scan_slowly(log, wanted, until):
+            if wanted.keys_only and wanted.limit > 1:
+                await asyncio.sleep(0.6 if scans else 0)
+                scans.append(wanted.limit)
+            return await page(log, wanted, until)
 
         async def work() -> None:
             async with petcd.AsyncClient(endpoint, timeout=5) as client:
-                queue = run.open(client)
-                pulled = await asyncio.gather(*[queue.pull(1) for _ in range(30)])
-                assert 5 < sum(job is not None for job in pulled) < 30
+                group, topic = run.open(client), client.topic(run.name, ttl=3600)
+                for count in (1, 750):
+                    await asyncio.gather(*[topic.publish("message") for _ in range(count)])
+                    for _ in range(count):
+                        assert await slow_pulls.pull(group) == "message"
 
-        with patch.object(AsyncBacklog, "_read_rest", side_effect=AssertionError):
+        with patch.object(MessageLog, "page", scan_slowly):
             run.in_virtual_time(work())
+    assert 2 < len(scans) <= 6
 
 
 def test_a_hurried_consumer_does_not_read_its_last_message_again(endpoint: str) -> None:
@@ -188,18 +257,31 @@ def test_a_hurried_consumer_does_not_read_its_last_message_again(endpoint: str) 
         assert "small" in pull_with_one_worker(run, 2) and run.cost["bytes"] < 20_000
 
 
+def pull_after_a_stall(run: Run, stall_s: float) -> list[str]:
+    stalls = [stall_s]
+
+    async def stall_once(*given):
+        await asyncio.sleep(stalls.pop() if stalls else 0)
+        return await Run.unary(run, *given)
+
+    with patch.object(run, "unary", stall_once):
+        return pull_with_one_worker(run, 1)
+
+
 @pytest.mark.parametrize("stall_s", [0.8, 2, 4])
 def test_one_stall_is_not_taken_for_a_slow_link(endpoint: str, stall_s: float) -> None:
     with petcd.Client(endpoint, timeout=60) as real:
-        run, stalls = Run(real, Race(1, 0, 0.002)), [stall_s]
+        run = Run(real, Race(1, 0, 0.002))
         Backlog(run, Trial("last", 0)).lay_out()
+        assert pull_after_a_stall(run, stall_s) == ["wanted"] and run.cost["bytes"] < 10_000
 
-        async def stall_once(*given):
-            await asyncio.sleep(stalls.pop() if stalls else 0)
-            return await Run.unary(run, *given)
 
-        with patch.object(run, "unary", stall_once):
-            assert pull_with_one_worker(run, 1) == ["wanted"] and run.cost["bytes"] < 10_000
+@pytest.mark.parametrize("stall_s", [3.95, 4.15, 4.35])
+def test_a_pull_hurries_after_a_stall_has_used_up_its_time(endpoint: str, stall_s: float) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, 0.1, 0))
+        Backlog(run, Trial("middle", 0)).lay_out()
+        assert pull_after_a_stall(run, stall_s) == ["wanted"]
 
 
 @pytest.mark.parametrize("pause_s", [0, 100])

@@ -5,7 +5,7 @@ from collections import Counter
 from itertools import islice
 from math import inf
 from random import Random
-from unittest.mock import Mock
+from unittest.mock import MagicMock
 
 import pytest
 from sortedcontainers import SortedDict
@@ -58,7 +58,8 @@ class Store:
 
 class Search(Backlog):
     def __init__(self, store: Store) -> None:
-        super().__init__(KEYS, None, Mock(Pace, is_slow=False))
+        pace = MagicMock(Pace, is_slow=False, round_trip_s=0, **{"transfer_s.return_value": 0})
+        super().__init__(KEYS, None, pace)
         self._context = store
 
     async def _send(self, reads, until):
@@ -77,8 +78,10 @@ def complete(coroutine):
     return end.value.value
 
 
+@pytest.mark.parametrize("hurried", [0, 0.5, 1])
 @pytest.mark.parametrize("seed", range(12))
-def test_a_search_finds_the_first_free_job(seed: int, monkeypatch) -> None:
+def test_a_search_finds_the_first_free_job(seed: int, hurried: float, monkeypatch) -> None:
+    monkeypatch.setattr(Search, "_is_hurried", lambda *_, **__: chance.random() < hurried)
     monkeypatch.setattr("petcd.client.aio.recipes.backlog.WINDOW_JOBS", 4)
     store, chance, places = Store(), Random(seed), []
     searches = [Search(store), Search(store)]

@@ -280,6 +280,10 @@ class Lock:
         self._holder: object = None
         self._waiting: deque[tuple[object, Event]] = deque()
 
+    def waiters(self) -> int:
+        """Return the number of calls that wait for the lock."""
+        return len(self._waiting)
+
     async def acquire(self, until: float | None = None, holder: object = None) -> bool:
         """Acquire the lock. Return False if the deadline passes first.
 

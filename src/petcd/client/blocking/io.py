@@ -207,6 +207,10 @@ class Lock:
         self._waiting: dict[Event, int] = {}
         """The process ID of each waiter, in the order of arrival."""
 
+    def waiters(self) -> int:
+        """Return the number of calls that wait for the lock."""
+        return list(self._waiting.copy().values()).count(os.getpid())
+
     def acquire(self, until: float | None = None, holder: object = None) -> bool:
         """Acquire the lock. Return False if the deadline passes first.
 

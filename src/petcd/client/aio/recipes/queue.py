@@ -111,7 +111,9 @@ class Queue(Stateful, Generic[V]):
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
         self.writer = Writer(context, name, ttl)
-        self._pace = Pace(context, self.writer)
+        self._searching = context.io.lock()
+        """Held while a pull finds and claims a job, so that this object's pulls do not collide."""
+        self._pace = Pace(context, self.writer, self._searching.waiters)
         self._tally = Tally(context, keys, self._pace, max_age)
         self._backlog = Backlog(keys, self._tally.read, self._pace)
         self._tickets = Tickets(context, keys, self.writer)
@@ -131,8 +133,6 @@ class Queue(Stateful, Generic[V]):
         """Why the last search failed. A pull that times out does not raise this error."""
         self._count = KeyCount(context, self._jobs, BATCH_CALLS)
         self._batcher = context.batcher(name, "push", max_jobs, max_age)
-        self._searching = context.io.lock()
-        """Held while a pull finds and claims a job, so that this object's pulls do not collide."""
         self._pulls = Waits(context)
         self._is_closed = self._is_stopped = self._is_crowded = False
         self._has_run = self._has_pushed = False
@@ -361,11 +361,11 @@ class Queue(Stateful, Generic[V]):
 
     async def _search(self, sent: Sent, attempt_s: float, until: float) -> Job[V] | int:
         """Claim a job. If there is none, return the revision after which a job may appear."""
-        holder = object()
+        holder, began = object(), self._context.io.now()
         try:
             if not await self._searching.acquire(self._context.finite(until), holder):
                 raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
-            self._pace.begin(attempt_s)
+            self._pace.begin(began, attempt_s)
             found = await self._claim_any(sent, until)
             self._error = None
             self._searching.release(holder)

@@ -38,7 +38,7 @@ from typing import Any, NamedTuple
 from petcd.client import errors as e
 from petcd.client.aio.recipes import tally
 from petcd.client.aio.recipes.backlog import Check, FirstFree, Front
-from petcd.client.aio.recipes.claim_scan import Budget, Scan
+from petcd.client.aio.recipes.claim_scan import AMPLE_ROUND_TRIPS, Budget, Scan
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import QueueKeys
 from petcd.client.aio.recipes.pace import Pace
@@ -115,7 +115,8 @@ class StaleClaims:
         """A difference that needs no comparison for now, although it is not stored."""
         self._unfinished: _Comparison | None = None
         self._searches_first = False
-        """Whether the next check follows the search, which shows whether jobs are really hidden."""
+        """Whether the next check follows the search, which shows whether jobs are really hidden.
+        This needs time for both, or else later jobs would overtake the hidden jobs."""
         self._overdue: _Result | None = None
         """A job that an idle worker found when the pull had no time left to claim it."""
 
@@ -126,9 +127,10 @@ class StaleClaims:
         results: list[_Result] = []
 
         async def check_first(end: float) -> FirstFree:
+            fits_both = self._pace.allows(end, AMPLE_ROUND_TRIPS)
             results.append(result := await self._check(end, until, is_busy=True))
             if result.is_exact and result.may_be_hidden:
-                self._check_at, self._searches_first = -inf, True
+                self._check_at, self._searches_first = -inf, fits_both
             return result.free if result.is_exact else None
 
         checks_first, self._searches_first = self._is_due() and not self._searches_first, False

@@ -14,8 +14,9 @@ in the counts. The search reads the start of each range, where jobs expire first
 the last claim, and it cuts ranges at the stale claims that it finds. `stale_claims` finds the
 others.
 
-Each split takes a round trip. If the timeout allows no more of them, the search reads the rest of
-the range in one request, unless `pace` has measured that this would take too long.
+Each split takes a round trip. If the timeout of this pull, or of the pulls that wait for it, allows
+no more of them, the search reads the rest of the range in one request, unless `pace` has measured
+that this would take too long.
 
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker
 therefore reads only a window at the front.
@@ -24,7 +25,7 @@ therefore reads only a window at the front.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from petcd.client import errors as e
@@ -169,7 +170,7 @@ class Backlog:
                     return Front(span.free, since, head, available, has_skipped, span.rest, later)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
-                if span.jobs_left and (span.end == end or not span.is_balanced):
+                if self._is_unresolved(span):
                     has_job = any(each.free or each.has_free_job for each in (span, *spans))
                     self._confirm_pace(span, until, has_job=has_job)
                     is_hurried = self._is_hurried(span, has_job=has_job, has_check=bool(check))
@@ -178,8 +179,11 @@ class Backlog:
                         if free is not None:
                             return Front(free, since, head)
                         is_hurried = self._is_hurried(span, has_job=has_job)
-                    check, step = None, self._read_rest if is_hurried else self._split
-                    spans[:0] = step(span, limit, until)
+                    check = None
+                    if is_hurried:
+                        spans = self._read_rest([span, *spans], limit, until)
+                    else:
+                        spans[:0] = self._split(span, limit, until)
                 else:
                     passed += span.jobs_left
                     has_skipped = has_skipped or span.jobs_left > 0
@@ -194,11 +198,12 @@ class Backlog:
         head = next((span.head for span in spans if span.head), self._keys.jobs + end)
         has_skipped = False
         while spans and not (span := spans.pop(0)).free:
-            if span.jobs_left and not span.is_balanced:
-                step = self._read_rest if self._is_hurried(span, has_job=True) else self._split
-                spans[:0] = step(span, PROBE_JOBS, until)
-            else:
+            if not span.jobs_left or span.is_balanced:
                 has_skipped = has_skipped or span.jobs_left > 0
+            elif self._is_hurried(span, has_job=True):
+                spans = self._read_rest([span, *spans], PROBE_JOBS, until)
+            else:
+                spans[:0] = self._split(span, PROBE_JOBS, until)
         return Front(span.free, self._revision, head, 0, has_skipped, span.rest)
 
     def following(self, front: Front, limit: int, until: float) -> list[KeyValue[bytes]]:
@@ -246,11 +251,18 @@ class Backlog:
         if has_time and self._is_hurried(span, has_job=has_job, has_check=True):
             pace.read([Get(span.head, count_only=True)], until)
 
+    def _is_unresolved(self, span: Span) -> bool:
+        """Return whether the counts do not suffice to skip the rest of `span`."""
+        return span.jobs_left > 0 and (span.end == self._window_end or not span.is_balanced)
+
     def _is_hurried(self, span: Span, *, has_job: bool, has_check: bool = False) -> bool:
         """Return whether one request should read the rest of `span`, for lack of time to split."""
         pace, end = self._pace, self._pace.hurry_at(has_job=has_job)
         round_trips = SPLIT_ROUND_TRIPS + (span.end == self._window_end) + has_check
-        return not (pace.allows(end, round_trips) or pace.rules_out(end, span.claims_left))
+        if not pace.allows(end, round_trips):
+            return not pace.rules_out(end, span.claims_left)
+        is_faster = pace.transfer_s(span.claims_left) < round_trips * pace.round_trip_s
+        return is_faster and pace.delays_others(round_trips, has_job=has_job)
 
     def _split(self, span: Span, limit: int, until: float) -> list[Span]:
         """Read the part of `span` that its pages did not show."""
@@ -268,13 +280,21 @@ class Backlog:
         cuts = sorted(cut for cut in {*places, job_keys.priority_end(start)} if start < cut < end)
         return self._read([start, *cuts, end], 1, 1 if cuts else 2 * PAGE_JOBS, until)
 
-    def _read_rest(self, span: Span, limit: int, until: float) -> list[Span]:
-        size = span.claims_left + limit
-        with self._pace.transferring(span.claims_left):
-            (rest,) = self._read([span.next_job, span.end], 0, size, until)
-        if rest.after_claims and span.end == self._window_end:
-            self._remember(rest.after_claims)
-        return [rest]
+    def _read_rest(self, spans: list[Span], limit: int, until: float) -> list[Span]:
+        """Replace the unresolved spans up to the first free job by their rests, in one request."""
+        unread: list[Span] = []
+        for span in takewhile(lambda span: not span.free, spans):
+            if self._is_unresolved(span):
+                unread.append(span)
+            if span.has_free_job:
+                break
+        ranges = [(span.next_job, span.end, span.claims_left + limit) for span in unread]
+        with self._pace.transferring(sum(span.claims_left for span in unread)):
+            rests = self._read_ranges(ranges, until)
+        if rests[-1].after_claims and rests[-1].end == self._window_end:
+            self._remember(rests[-1].after_claims)
+        replacements = dict(zip(unread, rests, strict=True))
+        return [replacements.get(span, span) for span in spans]
 
     def _last_claim(self, start: str) -> Get:
         first, last = self._keys.claims + start, self._keys.claims + self._window_end
@@ -287,14 +307,21 @@ class Backlog:
 
     def _read(self, bounds: list[str], limit: int, last_limit: int, until: float) -> list[Span]:
         """Read the ranges between `bounds` in one request. The last range has its own limit."""
+        ranges = [
+            (start, end, last_limit if end == bounds[-1] else limit)
+            for start, end in pairwise(bounds)
+        ]
+        return self._read_ranges(ranges, until)
+
+    def _read_ranges(self, ranges: list[tuple[str, str, int]], until: float) -> list[Span]:
+        """Read ranges, each with a start, an end and a limit, in one request."""
         reads: list[Get] = []
-        for start, end in pairwise(bounds):
-            size = last_limit if end == bounds[-1] else limit
+        for start, end, size in ranges:
             reads += self._keys.pages(start, end, jobs=size, claims=size)
         pages = iter(self._send(reads, until))
         return [
             Span(self._keys, start, end, jobs=next(pages), claims=next(pages))
-            for start, end in pairwise(bounds)
+            for start, end, _ in ranges
         ]
 
     def _send(self, reads: list[Get], until: float) -> list[Page[bytes]]:

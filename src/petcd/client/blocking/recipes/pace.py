@@ -11,7 +11,7 @@ hidden job, but it cannot lose a job.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from math import inf
 from typing import Any
@@ -28,7 +28,8 @@ LONG_ROUND_TRIPS = 40
 SAMPLES = 3
 """The fastest of this many requests is the round-trip time, so that one stall does not count."""
 SAMPLE_CLAIMS = 512
-"""A read of fewer claims counts as this many, because its duration shows mostly the jitter."""
+"""A read of fewer claims counts as this many, because its duration shows mostly the jitter.
+Such a read therefore cannot show that the throughput is higher than measured."""
 JITTER_SHARE = 0.2
 """A large read may exceed the slowest sample by this share before its size counts as the cause."""
 THROUGHPUT_S, THROUGHPUT_READS = 15, 8
@@ -37,23 +38,32 @@ during an outage measures far too little."""
 
 
 class Pace:
-    """The latency and the throughput of one queue object's reads."""
+    """The latency and the throughput of one queue object's reads.
 
-    def __init__(self, context: RecipeContext[Any], writer: Writer) -> None:
+    `waiters` returns the number of pulls that wait for the object's current search.
+    """
+
+    def __init__(
+        self, context: RecipeContext[Any], writer: Writer, waiters: Callable[[], int]
+    ) -> None:
         self._context = context
         self._now = context.io.now
         self._writer = writer
+        self._waiters = waiters
         self._durations_s: deque[float] = deque(maxlen=SAMPLES)
         self._claim_s, self._measured_at = 0.0, -inf
         self._reads = 0
         """The number of reads since the throughput was measured."""
         self._attempt_s = self._attempt_end = inf
+        self._searching_since = 0.0
         self.refill_round_trips = 0
         """The requests between a search that finds no job and the claim of a new job."""
 
-    def begin(self, attempt_s: float) -> None:
-        """Record the start of an attempt to claim a job. A new pull would have `attempt_s`."""
-        self._attempt_s, self._attempt_end = attempt_s, self._now() + attempt_s
+    def begin(self, began: float, attempt_s: float) -> None:
+        """Record the start of a search, for an attempt that has waited for other pulls since
+        `began`. A new pull would have `attempt_s`."""
+        self._attempt_s, self._attempt_end = attempt_s, began + attempt_s
+        self._searching_since = self._now()
 
     @property
     def is_slow(self) -> bool:
@@ -96,7 +106,8 @@ class Pace:
             self._measure(max(2 * claim_s(), self.transfer_s(1)))
             raise
         self._durations_s = samples_s
-        self._measure(claim_s())
+        if claims >= SAMPLE_CLAIMS or claim_s() > self.transfer_s(1):
+            self._measure(claim_s())
 
     def _measure(self, claim_s: float) -> None:
         self._claim_s, self._measured_at, self._reads = claim_s, self._now(), 0
@@ -110,10 +121,19 @@ class Pace:
     def hurry_at(self, *, has_job: bool) -> float:
         """Like `search_end`, for the decision to read more so as to save round trips.
 
-        The time that a pull has spent waiting does not count. If the rest of its time does not
-        suffice, the next pull gets the job at the usual cost.
+        The time that a pull has waited for a job does not count. If the rest of its time does not
+        suffice, the next pull gets the job at the usual cost. The time that it has waited for other
+        pulls counts, because the next pull would wait as long, so that every search could time out.
         """
-        return self.search_end(self._attempt_end, has_job=has_job) if self.is_slow else inf
+        return self.search_end(self._attempt_end, has_job=has_job)
+
+    def delays_others(self, round_trips: int, *, has_job: bool) -> bool:
+        """Return whether `round_trips` more exceed this search's share of an attempt's time.
+        Concurrent pulls search one after another, so longer searches make the last one time out."""
+        if not (waiters := self._waiters()):
+            return False
+        end = self._searching_since + self._attempt_s / (1 + waiters)
+        return not self.allows(self.search_end(end, has_job=has_job), round_trips)
 
     def allows(self, end: float, round_trips: int, claims: int = 0) -> bool:
         """Return whether requests that read `claims` in total should be finished by `end`."""

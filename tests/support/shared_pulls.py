@@ -1,0 +1,78 @@
+"""Tasks share one queue object, and pull jobs that are scattered among delayed jobs.
+
+    python shared_pulls.py ENDPOINT '[{"tasks": 4, "round_trip_s": 0.1, "timeout_s": 1}]'
+
+The script prints the result of each `Trial` as JSON. It also runs with the client of release 0.5.0.
+"""
+
+import asyncio
+import json
+import sys
+from collections import Counter
+from dataclasses import dataclass
+from math import inf
+
+import slow_pulls
+from queue_races import TIMEOUTS, Race, Run, now
+from slow_pulls import TIMEOUT_S, Backlog
+
+import petcd
+
+JOBS = 40
+ROUND_TRIPS_MAX = 30 * JOBS
+"""The tasks give up after this time."""
+
+
+@dataclass
+class Trial:
+    tasks: int
+    round_trip_s: float
+    timeout_s: float | None
+    """The argument of `pull`."""
+    stagger: float = 1
+    """The share of a pull's time over which the starts of the tasks are spread."""
+    handler_s: float = 0
+    delayed: int = 1000
+    bytes_per_s: float = inf
+    is_group: bool = False
+
+
+async def work(run: Run, trial: Trial, results: Counter) -> None:
+    began = now()
+
+    async def pull_repeatedly(queue, start_s: float) -> None:
+        await asyncio.sleep(start_s)
+        while results["jobs"] < JOBS and now() < began + ROUND_TRIPS_MAX * trial.round_trip_s:
+            try:
+                job = await queue.pull(trial.timeout_s)
+            except TIMEOUTS:
+                job = None
+            if results["jobs"] < JOBS:
+                results["jobs" if job else "failures"] += 1
+                results["elapsed_s"], results["bytes"] = now() - began, run.cost["bytes"]
+            if job:
+                await asyncio.sleep(trial.handler_s * run.chance.expovariate(1))
+                assert await job.done()
+        queue.stop()
+
+    async with petcd.AsyncClient(run.real.endpoints, timeout=TIMEOUT_S) as client:
+        queue = run.open(client)
+        gap_s = trial.stagger * min(trial.timeout_s or TIMEOUT_S, TIMEOUT_S) / trial.tasks
+        await asyncio.gather(*[pull_repeatedly(queue, n * gap_s) for n in range(trial.tasks)])
+
+
+def measure(endpoint: str, trial: Trial) -> dict:
+    """Return the jobs, the pulls without a job, and the time and the bytes until the last job."""
+    race = Race(1, 0, trial.round_trip_s, 0.1, trial.bytes_per_s, is_group=trial.is_group)
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, results = Run(real, race), Counter(jobs=0, failures=0)
+        backlog = Backlog(run, slow_pulls.Trial("last", 0, trial.delayed, is_group=trial.is_group))
+        for number in range(1, JOBS + 1):
+            real.delete(backlog.key("claims", number * trial.delayed // (JOBS + 1)))
+        run.in_virtual_time(work(run, trial, results))
+        real.delete(prefix=run.name)
+    return dict(results)
+
+
+if __name__ == "__main__":
+    print(json.dumps([measure(sys.argv[1], Trial(**each)) for each in json.loads(sys.argv[2])]))
