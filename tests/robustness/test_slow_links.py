@@ -144,8 +144,7 @@ def test_several_hidden_jobs_keep_their_order(endpoint: str, round_trips: float,
         jobs = Backlog(run, Trial("last", round_trips))
         jobs.append(3 * ["later"], 10)
         for place in places:
-            real.delete(jobs.key("jobs", place - 1))
-            real.put(jobs.key("claims", place - 1), "worker", lease=jobs.lease)
+            jobs.expire_running_job(place - 1)
             real.put(jobs.key("jobs", place), "hidden", lease=jobs.lease)
             real.delete(jobs.key("claims", place))
         expected = len(places) * ["hidden"] + 3 * ["later"]
@@ -156,9 +155,23 @@ def test_a_stale_claim_that_hides_no_job_causes_few_comparisons(endpoint: str) -
     with petcd.Client(endpoint, timeout=60) as real:
         run = Run(real, Race(1, 0, 5 / 30, 0))
         jobs = Backlog(run, Trial("last", 0))
-        real.delete(jobs.key("jobs", 1990))
-        real.put(jobs.key("claims", 1990), "worker", lease=jobs.lease)
+        jobs.expire_running_job(1990)
         for place in range(50, 1000, 50):
+            real.delete(jobs.key("claims", place))
+        with patch.object(Scan, "run", autospec=True, side_effect=Scan.run) as spy:
+            assert pull_with_one_worker(run, 16) == 16 * ["delayed"]
+    assert spy.call_count <= 4
+
+
+@pytest.mark.parametrize("round_trips", [8.3, 10.3, 12.3])
+@pytest.mark.parametrize("expired", [1, 5])
+def test_the_oldest_jobs_stale_claims_cause_few_comparisons(endpoint, round_trips, expired) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, 5 / round_trips, 0))
+        jobs = Backlog(run, Trial("last", 0))
+        for place in range(expired):
+            jobs.expire_running_job(place)
+        for place in range(1000, 1020):
             real.delete(jobs.key("claims", place))
         with patch.object(Scan, "run", autospec=True, side_effect=Scan.run) as spy:
             assert pull_with_one_worker(run, 16) == 16 * ["delayed"]
@@ -207,6 +220,19 @@ def test_tasks_count_if_reading_the_claims_would_delay_the_others_more(endpoint:
     trial = shared_pulls.Trial(200, 0.001, timeout_s=1, stagger=0, delayed=4000, bytes_per_s=5e6)
     result, all_claims_bytes = shared_pulls.measure(endpoint, trial), 400_000
     assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < 4 * all_claims_bytes
+
+
+@pytest.mark.parametrize(
+    ("trial", "limit"),
+    [
+        (shared_pulls.Trial(200, 0.001, timeout_s=1, stagger=0, bytes_per_s=5e6), 80_000),
+        (shared_pulls.Trial(10, 0.02, timeout_s=1, bytes_per_s=1e6), 160_000),
+    ],
+)
+def test_a_hurried_read_of_a_small_range_omits_a_large_range(endpoint, trial, limit) -> None:
+    trial = replace(trial, delayed=4000, expired=(5, 15, 25, 35, 45, 55))
+    result = shared_pulls.measure(endpoint, trial)
+    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < limit * shared_pulls.JOBS
 
 
 async def publish(endpoint: str, name: str, count: int) -> None:

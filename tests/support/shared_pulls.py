@@ -35,6 +35,8 @@ class Trial:
     delayed: int = 1000
     bytes_per_s: float = inf
     is_group: bool = False
+    expired: tuple[int, ...] = ()
+    """The numbers of running jobs that have expired. The free jobs are then in the last quarter."""
 
 
 async def work(run: Run, trial: Trial, results: Counter) -> None:
@@ -67,8 +69,12 @@ def measure(endpoint: str, trial: Trial) -> dict:
     with petcd.Client(endpoint, timeout=60) as real:
         run, results = Run(real, race), Counter(jobs=0, failures=0)
         backlog = Backlog(run, slow_pulls.Trial("last", 0, trial.delayed, is_group=trial.is_group))
+        for number in trial.expired:
+            backlog.expire_running_job(number)
+        start = trial.delayed * 3 // 4 if trial.expired else 0
         for number in range(1, JOBS + 1):
-            real.delete(backlog.key("claims", number * trial.delayed // (JOBS + 1)))
+            offset = number * (trial.delayed - start) // (JOBS + 1)
+            real.delete(backlog.key("claims", start + offset))
         run.in_virtual_time(work(run, trial, results))
         real.delete(prefix=run.name)
     return dict(results)

@@ -78,6 +78,11 @@ class Backlog:
         else:
             self.put("jobs", dict(enumerate(values, self.trial.delayed + gap)))
 
+    def expire_running_job(self, number: int) -> None:
+        """Leave a stale claim that no other worker may delete."""
+        self.real.delete(self.key("jobs", number))
+        self.real.put(self.key("claims", number), "worker", lease=self.lease)
+
     def lay_out(self) -> None:
         layout, delayed, pulls = self.trial.layout, self.trial.delayed, self.trial.pulls
         place, retries = delayed * 7 // 10, []

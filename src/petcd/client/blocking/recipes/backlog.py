@@ -15,8 +15,8 @@ the last claim, and it cuts ranges at the stale claims that it finds. `stale_cla
 others.
 
 Each split takes a round trip. If the timeout of this pull, or of the pulls that wait for it, allows
-no more of them, the search reads the rest of the range in one request, unless `pace` has measured
-that this would take too long.
+no more of them, the search reads the unresolved ranges in one request. It omits the ranges that
+would take too long at the throughput that `pace` has measured.
 
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker
 therefore reads only a window at the front.
@@ -173,15 +173,15 @@ class Backlog:
                 if self._is_unresolved(span):
                     has_job = any(each.free or each.has_free_job for each in (span, *spans))
                     self._confirm_pace(span, until, has_job=has_job)
-                    is_hurried = self._is_hurried(span, has_job=has_job, has_check=bool(check))
+                    is_hurried = self._is_hurried([span], has_job=has_job, has_check=bool(check))
                     if check and self._pace.is_slow and not is_hurried:
                         free = check(self._pace.search_end(until, has_job=has_job))
                         if free is not None:
                             return Front(free, since, head)
-                        is_hurried = self._is_hurried(span, has_job=has_job)
+                        is_hurried = self._is_hurried([span], has_job=has_job)
                     check = None
                     if is_hurried:
-                        spans = self._read_rest([span, *spans], limit, until)
+                        spans = self._read_rest([span, *spans], limit, until, has_job=has_job)
                     else:
                         spans[:0] = self._split(span, limit, until)
                 else:
@@ -200,8 +200,8 @@ class Backlog:
         while spans and not (span := spans.pop(0)).free:
             if not span.jobs_left or span.is_balanced:
                 has_skipped = has_skipped or span.jobs_left > 0
-            elif self._is_hurried(span, has_job=True):
-                spans = self._read_rest([span, *spans], PROBE_JOBS, until)
+            elif self._is_hurried([span], has_job=True):
+                spans = self._read_rest([span, *spans], PROBE_JOBS, until, has_job=True)
             else:
                 spans[:0] = self._split(span, PROBE_JOBS, until)
         return Front(span.free, self._revision, head, 0, has_skipped, span.rest)
@@ -248,20 +248,21 @@ class Backlog:
         if pace.is_confirmed or span.claims_left <= WINDOW_JOBS:
             return
         has_time = has_job or pace.allows(pace.hurry_at(has_job=False), 2)
-        if has_time and self._is_hurried(span, has_job=has_job, has_check=True):
+        if has_time and self._is_hurried([span], has_job=has_job, has_check=True):
             pace.read([Get(span.head, count_only=True)], until)
 
     def _is_unresolved(self, span: Span) -> bool:
         """Return whether the counts do not suffice to skip the rest of `span`."""
         return span.jobs_left > 0 and (span.end == self._window_end or not span.is_balanced)
 
-    def _is_hurried(self, span: Span, *, has_job: bool, has_check: bool = False) -> bool:
-        """Return whether one request should read the rest of `span`, for lack of time to split."""
+    def _is_hurried(self, spans: list[Span], *, has_job: bool, has_check: bool = False) -> bool:
+        """Return whether one request should read the rest of `spans`, for lack of time to split."""
         pace, end = self._pace, self._pace.hurry_at(has_job=has_job)
-        round_trips = SPLIT_ROUND_TRIPS + (span.end == self._window_end) + has_check
+        round_trips = SPLIT_ROUND_TRIPS + (spans[-1].end == self._window_end) + has_check
+        claims = sum(span.claims_left for span in spans)
         if not pace.allows(end, round_trips):
-            return not pace.rules_out(end, span.claims_left)
-        is_faster = pace.transfer_s(span.claims_left) < round_trips * pace.round_trip_s
+            return not pace.rules_out(end, claims)
+        is_faster = pace.transfer_s(claims) < round_trips * pace.round_trip_s
         return is_faster and pace.delays_others(round_trips, has_job=has_job)
 
     def _split(self, span: Span, limit: int, until: float) -> list[Span]:
@@ -280,11 +281,16 @@ class Backlog:
         cuts = sorted(cut for cut in {*places, job_keys.priority_end(start)} if start < cut < end)
         return self._read([start, *cuts, end], 1, 1 if cuts else 2 * PAGE_JOBS, until)
 
-    def _read_rest(self, spans: list[Span], limit: int, until: float) -> list[Span]:
-        """Replace the unresolved spans up to the first free job by their rests, in one request."""
+    def _read_rest(
+        self, spans: list[Span], limit: int, until: float, *, has_job: bool
+    ) -> list[Span]:
+        """Replace the first span by its rest. If the throughput allows it, the same request
+        replaces the other unresolved spans up to the first free job."""
         unread: list[Span] = []
         for span in takewhile(lambda span: not span.free, spans):
             if self._is_unresolved(span):
+                if unread and not self._is_hurried([*unread, span], has_job=has_job):
+                    break
                 unread.append(span)
             if span.has_free_job:
                 break

@@ -116,7 +116,7 @@ class StaleClaims:
         self._unfinished: _Comparison | None = None
         self._searches_first = False
         """Whether the next check follows the search, which shows whether jobs are really hidden.
-        This needs time for both, or else later jobs would overtake the hidden jobs."""
+        Without time for both the search and the check, later jobs would overtake hidden jobs."""
         self._overdue: _Result | None = None
         """A job that an idle worker found when the pull had no time left to claim it."""
 
@@ -184,7 +184,7 @@ class StaleClaims:
         is_whole, is_complete = not scan.rest, self._run(comparison, budget)
         free, is_exact = scan.free[:1], is_whole and (is_complete or bool(scan.free))
         is_among_claims = any(self._keys.place(job.key) < scan.last_claim for job in free)
-        result = _Result(free, is_exact, may_be_hidden=is_among_claims and bool(scan.stale))
+        result = _Result(free, is_exact, may_be_hidden=is_among_claims and scan.may_hide)
         if free and not (is_busy or allows(self._pace.search_end(until, has_job=True), 0)):
             self._overdue = result
         if is_complete or _unused(scan.stale):
