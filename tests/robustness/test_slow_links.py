@@ -222,6 +222,12 @@ def test_tasks_count_if_reading_the_claims_would_delay_the_others_more(endpoint:
     assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < 4 * all_claims_bytes
 
 
+def test_tasks_count_if_reading_the_claims_takes_longer_than_one_split(endpoint: str) -> None:
+    trial = shared_pulls.Trial(30, 0.05, None, stagger=0, delayed=3000, bytes_per_s=2e6)
+    result = shared_pulls.measure(endpoint, trial)
+    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < 100_000 * shared_pulls.JOBS
+
+
 @pytest.mark.parametrize(
     ("trial", "limit"),
     [

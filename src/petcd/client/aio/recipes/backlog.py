@@ -262,7 +262,7 @@ class Backlog:
         claims = sum(span.claims_left for span in spans)
         if not pace.allows(end, round_trips):
             return not pace.rules_out(end, claims)
-        is_faster = pace.transfer_s(claims) < round_trips * pace.round_trip_s
+        is_faster = pace.transfer_s(claims) < pace.round_trip_s  # A split adds at least a request.
         return is_faster and pace.delays_others(round_trips, has_job=has_job)
 
     async def _split(self, span: Span, limit: int, until: float) -> list[Span]:
