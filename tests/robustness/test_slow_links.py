@@ -164,7 +164,7 @@ def test_a_stale_claim_that_hides_no_job_causes_few_comparisons(endpoint: str) -
 
 
 @pytest.mark.parametrize("round_trips", [8.3, 10.3, 12.3])
-@pytest.mark.parametrize("expired", [1, 5])
+@pytest.mark.parametrize("expired", [1, 5, 520])
 def test_the_oldest_jobs_stale_claims_cause_few_comparisons(endpoint, round_trips, expired) -> None:
     with petcd.Client(endpoint, timeout=60) as real:
         run = Run(real, Race(1, 0, 5 / round_trips, 0))
@@ -214,6 +214,46 @@ def test_tasks_that_share_a_queue_are_served_as_in_the_last_release(endpoint, ro
 def test_tasks_that_have_time_to_wait_for_each_other_count(endpoint: str, trial) -> None:
     with patch.object(AsyncBacklog, "_read_rest", side_effect=AssertionError):
         assert shared_pulls.measure(endpoint, trial)["jobs"] == shared_pulls.JOBS
+
+
+@pytest.mark.parametrize("round_trips", [0.5, 1, 1.5, 2])
+@pytest.mark.parametrize("seed", range(5))
+def test_overloaded_tasks_keep_getting_jobs(endpoint: str, round_trips: float, seed: int) -> None:
+    """The timeout suffices for one task's pull, but not for the pulls of all tasks."""
+    choose = Random(f"{round_trips} {seed}").choice
+    tasks, timeout_s = choose([12, 30]), choose([0, 1])
+    trial = shared_pulls.Trial(
+        tasks,
+        round_trip_s=(timeout_s or 5) / tasks / round_trips,
+        timeout_s=timeout_s,
+        stagger=choose([0, 1]),
+        delayed=400,
+        bytes_per_s=choose([1e9, 1e6, 3e5]),
+        is_group=choose([False, False, True]),
+    )
+    result = shared_pulls.measure(endpoint, trial)
+    assert result["jobs"] == shared_pulls.JOBS
+    assert result["elapsed_s"] < 10 * shared_pulls.JOBS * trial.round_trip_s
+
+
+def test_overloaded_tasks_that_cancel_their_pulls_keep_getting_jobs(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, values = Run(real, Race(1, 0, 0.1, 0)), []
+        Backlog(run, Trial("last", 0, delayed=400, pulls=20)).lay_out()
+
+        async def pull_repeatedly(queue, start_s: float) -> None:
+            await asyncio.sleep(start_s)
+            for _ in range(20):
+                with contextlib.suppress(TimeoutError):
+                    values.append((await asyncio.wait_for(queue.pull(), 1)).value)
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                await asyncio.gather(*[pull_repeatedly(queue, n / 20) for n in range(20)])
+
+        run.in_virtual_time(work())
+    assert values == 20 * ["wanted"]
 
 
 def test_tasks_count_if_reading_the_claims_would_delay_the_others_more(endpoint: str) -> None:

@@ -284,6 +284,10 @@ class Lock:
         """Return the number of calls that wait for the lock."""
         return len(self._waiting)
 
+    def prefer_newest(self) -> None:
+        """Let the newest waiter acquire the lock next. The other waiters keep their order."""
+        self._waiting.rotate()
+
     async def acquire(self, until: float | None = None, holder: object = None) -> bool:
         """Acquire the lock. Return False if the deadline passes first.
 

@@ -206,10 +206,15 @@ class Lock:
         """The holder by process ID. A child ignores the entry of its parent."""
         self._waiting: dict[Event, int] = {}
         """The process ID of each waiter, in the order of arrival."""
+        self._preferred: Event | None = None
 
     def waiters(self) -> int:
         """Return the number of calls that wait for the lock."""
         return list(self._waiting.copy().values()).count(os.getpid())
+
+    def prefer_newest(self) -> None:
+        """Let the newest waiter acquire the lock next. The other waiters keep their order."""
+        self._preferred = next(reversed(self._waiting.copy()), None)
 
     def acquire(self, until: float | None = None, holder: object = None) -> bool:
         """Acquire the lock. Return False if the deadline passes first.
@@ -243,8 +248,9 @@ class Lock:
 
     def _wake_next(self, process: int) -> None:
         if self._waiting and process not in self._holders:
-            for turn, its_process in self._waiting.copy().items():
-                if its_process == process:
+            waiting = self._waiting.copy()
+            for turn in (self._preferred, *waiting):
+                if turn and waiting.get(turn) == process:
                     turn.set()
                     return
 

@@ -60,9 +60,15 @@ class Scan:
     stale: list[KeyValue[bytes]] = field(default_factory=list)
     last_claim: str = ""
     """The place of the last claim that was read."""
-    may_hide: bool = False
-    """Whether a stale claim can offset a free job in a search's counts. The stale claims before
-    the queue's first job cannot, because a search reads them or starts its count at that job."""
+    head: str = ""
+    """The key of the queue's first job, if the scan began at the start of the queue."""
+
+    @property
+    def may_hide(self) -> bool:
+        """Whether a stale claim can offset a free job in a search's counts. The stale claims before
+        the queue's first job cannot, because a search reads them or counts from that job."""
+        first = self.keys.claim(self.head) if self.head else ""
+        return any(claim.key >= first for claim in self.stale)
 
     async def run(self, budget: Budget) -> bool:
         """Read the remaining claims. Return False if a busy worker's time ran out first."""
@@ -101,8 +107,7 @@ class Scan:
         places = {each.key.removeprefix(keys.claims): each for each in claims}
         self.free, self.last_claim = self.free or span.free, max(places, default=self.last_claim)
         self.stale += [places[place] for place in span.stale]
-        head = keys.place(span.head) if span.head and not self.rest else ""
-        self.may_hide = self.may_hide or any(place >= head for place in span.stale)
+        self.head = self.head if self.rest else span.head
         next_claim = next((place for place in places if place >= span.rest), span.rest)
         self.rest = next_claim if self.free else span.rest
         return span

@@ -135,7 +135,7 @@ class Queue(Stateful, Generic[V]):
         self._batcher = context.batcher(name, "push", max_jobs, max_age)
         self._pulls = Waits(context)
         self._is_closed = self._is_stopped = self._is_crowded = False
-        self._has_run = self._has_pushed = False
+        self._has_run = self._has_pushed = self._has_failed = False
 
     def _status(self) -> Status:
         pulls = self._pulls.own()
@@ -366,7 +366,7 @@ class Queue(Stateful, Generic[V]):
             if not await self._searching.acquire(self._context.finite(until), holder):
                 raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
             self._pace.begin(began, attempt_s)
-            found = await self._claim_any(sent, until)
+            found = await self._take_turn(sent, until)
             self._error = None
             self._searching.release(holder)
         except BaseException as error:
@@ -375,6 +375,23 @@ class Queue(Stateful, Generic[V]):
             if isinstance(error, e.ClientError):
                 self._error = error
             raise
+        return found
+
+    async def _take_turn(self, sent: Sent, until: float) -> Job[V] | int:
+        """Search while holding the lock. After repeated failures, let the newest pull go next.
+
+        In the order of arrival, each pull could get the lock too late to finish its search. The
+        newest pull has the most time left. A single failure does not change the order, because
+        the overtaken pulls would then time out more often.
+        """
+        try:
+            found = await self._claim_any(sent, until)
+        except BaseException:
+            if self._has_failed:
+                self._searching.prefer_newest()
+            self._has_failed = True
+            raise
+        self._has_failed = False
         return found
 
     async def _claim_any(self, sent: Sent, until: float) -> Job[V] | int:

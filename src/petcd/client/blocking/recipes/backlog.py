@@ -15,8 +15,8 @@ the last claim, and it cuts ranges at the stale claims that it finds. `stale_cla
 others.
 
 Each split takes a round trip. If the timeout of this pull, or of the pulls that wait for it, allows
-no more of them, the search reads the unresolved ranges in one request. It omits the ranges that
-would take too long at the throughput that `pace` has measured.
+no more of them, the search reads the unresolved ranges in one request. It omits a range if there is
+time to split that range, or if the read would take too long at the throughput that `pace` measured.
 
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker
 therefore reads only a window at the front.
@@ -262,7 +262,7 @@ class Backlog:
         claims = sum(span.claims_left for span in spans)
         if not pace.allows(end, round_trips):
             return not pace.rules_out(end, claims)
-        is_faster = pace.transfer_s(claims) < pace.round_trip_s  # A split adds at least a request.
+        is_faster = pace.transfer_s(claims) < pace.round_trip_s  # Splits take another request.
         return is_faster and pace.delays_others(round_trips, has_job=has_job)
 
     def _split(self, span: Span, limit: int, until: float) -> list[Span]:
@@ -284,8 +284,8 @@ class Backlog:
     def _read_rest(
         self, spans: list[Span], limit: int, until: float, *, has_job: bool
     ) -> list[Span]:
-        """Replace the first span by its rest. If the throughput allows it, the same request
-        replaces the other unresolved spans up to the first free job."""
+        """Replace the first span by its rest. The same request replaces further unresolved spans
+        up to the first free job, as long as `_is_hurried` holds for all of them together."""
         unread: list[Span] = []
         for span in takewhile(lambda span: not span.free, spans):
             if self._is_unresolved(span):
