@@ -256,6 +256,58 @@ def test_overloaded_tasks_that_cancel_their_pulls_keep_getting_jobs(endpoint: st
     assert values == 20 * ["wanted"]
 
 
+@pytest.mark.parametrize("brief_tasks", [3, 8])
+@pytest.mark.parametrize(("round_trip_s", "cancel_s"), [(0.1, 0.15), (0.6, None)])
+def test_pulls_with_too_little_time_do_not_starve_a_task(
+    endpoint: str, brief_tasks: int, round_trip_s: float, cancel_s: float | None
+) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, values = Run(real, Race(1, 0, round_trip_s, 0.1)), []
+        Backlog(run, Trial("last", 0, delayed=0, pulls=30)).lay_out()
+
+        async def pull_briefly(queue) -> None:
+            await asyncio.sleep(run.chance.random() * (cancel_s or 1))
+            while len(values) < 10:
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(queue.pull(None if cancel_s else 1), cancel_s)
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                async with asyncio.timeout(100 * round_trip_s), asyncio.TaskGroup() as tasks:
+                    for _ in range(brief_tasks):
+                        tasks.create_task(pull_briefly(queue))
+                    while len(values) < 10:
+                        values.append((await queue.pull()).value)
+
+        run.in_virtual_time(work())
+    assert values == 10 * ["wanted"]
+
+
+@pytest.mark.parametrize("timeout_s", [0, 1, None])
+def test_a_rejection_reaches_all_tasks_in_turn(endpoint: str, timeout_s: float | None) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0))
+
+        async def deny(*_):
+            await asyncio.sleep(0.02)
+            raise petcd.errors.PermissionDenied("etcdserver: permission denied")
+
+        async def pull_repeatedly(queue) -> None:
+            for _ in range(100):
+                with pytest.raises(petcd.errors.PermissionDenied):
+                    await asyncio.wait_for(queue.pull(timeout_s), 0.5)
+                await asyncio.sleep(0.01)
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                await asyncio.gather(*[pull_repeatedly(queue) for _ in range(8)])
+
+        with patch.object(run, "unary", deny):
+            run.in_virtual_time(work())
+
+
 def test_tasks_count_if_reading_the_claims_would_delay_the_others_more(endpoint: str) -> None:
     trial = shared_pulls.Trial(200, 0.001, timeout_s=1, stagger=0, delayed=4000, bytes_per_s=5e6)
     result, all_claims_bytes = shared_pulls.measure(endpoint, trial), 400_000

@@ -8,25 +8,25 @@ from petcd.client.aio.io import Io as AsyncIo
 from petcd.client.blocking.io import Io
 
 
-def test_the_newest_task_goes_first_once() -> None:
+def test_the_task_with_the_latest_deadline_goes_first_once() -> None:
     async def run() -> list[int]:
         lock, order = AsyncIo(tls=None).lock(), []
 
         async def take(number: int) -> None:
-            await lock.acquire()
+            await lock.acquire(lock._io.now() + (90 if number == 2 else 60))
             order.append(number)
             lock.release()
 
-        lock.prefer_newest()  # Without waiters, this has no effect.
+        lock.prefer_latest_deadline()  # Without waiters, this has no effect.
         await lock.acquire()
         tasks = [asyncio.create_task(take(number)) for number in range(4)]
         await asyncio.sleep(0)
-        lock.prefer_newest()
+        lock.prefer_latest_deadline()
         lock.release()
         await asyncio.gather(*tasks)
         return order
 
-    assert asyncio.run(run()) == [3, 0, 1, 2]
+    assert asyncio.run(run()) == [2, 0, 1, 3]
 
 
 def start_threads(lock, order: list[int], timeouts_s: list[float]) -> list[threading.Thread]:
@@ -45,24 +45,25 @@ def start_threads(lock, order: list[int], timeouts_s: list[float]) -> list[threa
     return threads
 
 
-def test_the_newest_thread_goes_first_once() -> None:
+def test_the_thread_with_the_latest_deadline_goes_first_once() -> None:
     lock, order = Io(tls=None).lock(), []
-    lock.prefer_newest()  # Without waiters, this has no effect.
+    lock.prefer_latest_deadline()  # Without waiters, this has no effect.
     lock.acquire()
-    threads = start_threads(lock, order, [60, 60, 60, 60])
-    lock.prefer_newest()
+    threads = start_threads(lock, order, [60, 60, 90, 60])
+    lock.prefer_latest_deadline()
     lock.release()
     for thread in threads:
         thread.join()
-    assert order == [3, 0, 1, 2]
+    assert order == [2, 0, 1, 3]
 
 
-def test_the_other_threads_continue_if_the_preferred_thread_times_out() -> None:
+def test_later_threads_continue_if_the_preferred_thread_times_out() -> None:
     lock, order = Io(tls=None).lock(), []
     lock.acquire()
-    *threads, newest = start_threads(lock, order, [60, 60, 0.2])
-    lock.prefer_newest()
-    newest.join()
+    (preferred,) = start_threads(lock, order, [0.2])
+    lock.prefer_latest_deadline()
+    preferred.join()
+    threads = start_threads(lock, order, [60, 60])
     lock.release()
     for thread in threads:
         thread.join()

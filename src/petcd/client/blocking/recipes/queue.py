@@ -145,7 +145,7 @@ class Queue(Stateful, Generic[V]):
         self._batcher = context.batcher(name, "push", max_jobs, max_age)
         self._pulls = Waits(context)
         self._is_closed = self._is_stopped = self._is_crowded = False
-        self._has_run = self._has_pushed = self._has_failed = False
+        self._has_run = self._has_pushed = self._has_timed_out = False
 
     def _status(self) -> Status:
         pulls = self._pulls.own()
@@ -388,21 +388,22 @@ class Queue(Stateful, Generic[V]):
         return found
 
     def _take_turn(self, sent: Sent, until: float) -> Job[V] | int:
-        """Search while holding the lock. After repeated failures, let the newest pull go next.
+        """Search while holding the lock, and choose the pull that searches next.
 
-        In the order of arrival, each pull could get the lock too late to finish its search. The
-        newest pull has the most time left. A single failure does not change the order, because
-        the overtaken pulls would then time out more often.
+        In the order of arrival, each pull could get the lock too late to finish its search. After
+        two searches in a row have timed out or been cancelled, the pull with the latest deadline
+        therefore goes first. Overtaking more often would make the other pulls time out.
         """
+        follows_timeout, self._has_timed_out = self._has_timed_out, False
         try:
-            found = self._claim_any(sent, until)
-        except BaseException:
-            if self._has_failed:
-                self._searching.prefer_newest()
-            self._has_failed = True
+            return self._claim_any(sent, until)
+        except BaseException as error:
+            is_cancelled = not isinstance(error, Exception)
+            if is_cancelled or isinstance(error, e.DeadlineExceeded | e.OutcomeUnknown):
+                self._has_timed_out = not follows_timeout
+                if follows_timeout:
+                    self._searching.prefer_latest_deadline()
             raise
-        self._has_failed = False
-        return found
 
     def _claim_any(self, sent: Sent, until: float) -> Job[V] | int:
         conflicts = 0
