@@ -2,27 +2,21 @@
 
 import asyncio
 import contextlib
-import json
-import os
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
-from dataclasses import asdict, replace
+from dataclasses import replace
 from random import Random
 from unittest.mock import patch
 
 import pytest
-import shared_pulls
 import slow_pulls
 from peers import start
 from queue_races import Race, Run
-from released import extract_release
+from released import measure_release
 from slow_link import SlowLink
 from slow_pulls import LAYOUTS, Backlog, Trial, measure
 
 import petcd
-from petcd.client.aio.recipes.backlog import Backlog as AsyncBacklog
 from petcd.client.aio.recipes.claim_scan import Scan
 from petcd.client.aio.recipes.message_log import MessageLog
 from petcd.client.blocking.io import Io
@@ -33,14 +27,6 @@ from petcd.client.blocking.recipes import backlog
 def endpoint() -> Iterator[str]:
     with contextlib.closing(start("etcd", "--unsafe-no-fsync")) as peer:
         yield f"127.0.0.1:{peer.server.port}"
-
-
-def measure_release(endpoint: str, trials: list, script=slow_pulls) -> list[dict]:
-    command = [sys.executable, script.__file__, endpoint, json.dumps(list(map(asdict, trials)))]
-    source = extract_release("src", version="0.5.0") / "src"
-    return json.loads(
-        subprocess.check_output(command, env=os.environ | {"PYTHONPATH": str(source)})
-    )
 
 
 def generate(layout: str, is_brief: bool, seed: int) -> Trial:
@@ -62,7 +48,7 @@ def generate(layout: str, is_brief: bool, seed: int) -> Trial:
 def test_a_worker_gets_each_job_that_the_last_release_gets(endpoint, layout, is_brief) -> None:
     trials = [generate(layout, is_brief, seed) for seed in range(20)]
     expected, compared = "nothing" if layout == "none" else "wanted", 0
-    for trial, old in zip(trials, measure_release(endpoint, trials), strict=True):
+    for trial, old in zip(trials, measure_release(slow_pulls, endpoint, trials), strict=True):
         if expected in old["results"]:
             results, compared = measure(endpoint, trial)["results"], compared + 1
             assert expected in results, (trial, results)
@@ -127,7 +113,7 @@ def test_slow_start_is_not_taken_for_a_low_bandwidth(endpoint, layout, delayed) 
     """A worker may need one more round trip than in 0.5.0, to learn whether counts suffice."""
     limits = [8.3, 9.3, 10.3, 11.3, 12.3, 17]
     trials = [Trial(layout, round_trips, delayed, window_bytes=14_600) for round_trips in limits]
-    old = measure_release(endpoint, trials)
+    old = measure_release(slow_pulls, endpoint, trials)
     possible = [x for x, each in zip(trials, old, strict=True) if each["results"] == ["wanted"]]
     for trial in possible:
         slower = replace(trial, round_trips=trial.round_trips + 1)
@@ -176,161 +162,6 @@ def test_the_oldest_jobs_stale_claims_cause_few_comparisons(endpoint, round_trip
         with patch.object(Scan, "run", autospec=True, side_effect=Scan.run) as spy:
             assert pull_with_one_worker(run, 16) == 16 * ["delayed"]
     assert spy.call_count <= 4
-
-
-def generate_tasks(round_trips: float, seed: int) -> shared_pulls.Trial:
-    """`round_trips` is each task's share of a pull's time."""
-    choose = Random(f"{round_trips} {seed}").choice
-    tasks, timeout_s = choose([2, 4, 10, 30]), choose([0, 0, 1, 1, 30, None])
-    return shared_pulls.Trial(
-        tasks,
-        round_trip_s=(1 if timeout_s == 1 else 5) / tasks / round_trips,
-        timeout_s=timeout_s,
-        stagger=choose([0, 1]),
-        handler_s=choose([0, 0, 0.5]),
-        bytes_per_s=choose([1e9, 1e9, 1e7]),
-        is_group=choose([False, False, True]),
-    )
-
-
-@pytest.mark.parametrize("round_trips", [2.6, 3.3, 4.3, 6])
-def test_tasks_that_share_a_queue_are_served_as_in_the_last_release(endpoint, round_trips) -> None:
-    trials = [generate_tasks(round_trips, seed) for seed in range(8)]
-    for trial, old in zip(trials, measure_release(endpoint, trials, shared_pulls), strict=True):
-        new = shared_pulls.measure(endpoint, trial)
-        assert new["jobs"] == shared_pulls.JOBS and new["elapsed_s"] < 1.7 * old["elapsed_s"], trial
-        # A hurried pull takes three round trips instead of two, to learn whether counts suffice.
-        allowed = old["failures"] + (0 if round_trips > 4 else trial.tasks)
-        assert round_trips < 3 or new["failures"] <= allowed, trial
-
-
-@pytest.mark.parametrize(
-    "trial",
-    [
-        shared_pulls.Trial(tasks=10, round_trip_s=0.005, timeout_s=1),
-        shared_pulls.Trial(tasks=30, round_trip_s=0.005, timeout_s=None, is_group=True),
-    ],
-)
-def test_tasks_that_have_time_to_wait_for_each_other_count(endpoint: str, trial) -> None:
-    with patch.object(AsyncBacklog, "_read_rest", side_effect=AssertionError):
-        assert shared_pulls.measure(endpoint, trial)["jobs"] == shared_pulls.JOBS
-
-
-@pytest.mark.parametrize("round_trips", [0.5, 1, 1.5, 2])
-@pytest.mark.parametrize("seed", range(5))
-def test_overloaded_tasks_keep_getting_jobs(endpoint: str, round_trips: float, seed: int) -> None:
-    """The timeout suffices for one task's pull, but not for the pulls of all tasks."""
-    choose = Random(f"{round_trips} {seed}").choice
-    tasks, timeout_s = choose([12, 30]), choose([0, 1])
-    trial = shared_pulls.Trial(
-        tasks,
-        round_trip_s=(timeout_s or 5) / tasks / round_trips,
-        timeout_s=timeout_s,
-        stagger=choose([0, 1]),
-        delayed=400,
-        bytes_per_s=choose([1e9, 1e6, 3e5]),
-        is_group=choose([False, False, True]),
-    )
-    result = shared_pulls.measure(endpoint, trial)
-    assert result["jobs"] == shared_pulls.JOBS
-    assert result["elapsed_s"] < 10 * shared_pulls.JOBS * trial.round_trip_s
-
-
-def test_overloaded_tasks_that_cancel_their_pulls_keep_getting_jobs(endpoint: str) -> None:
-    with petcd.Client(endpoint, timeout=60) as real:
-        run, values = Run(real, Race(1, 0, 0.1, 0)), []
-        Backlog(run, Trial("last", 0, delayed=400, pulls=20)).lay_out()
-
-        async def pull_repeatedly(queue, start_s: float) -> None:
-            await asyncio.sleep(start_s)
-            for _ in range(20):
-                with contextlib.suppress(TimeoutError):
-                    values.append((await asyncio.wait_for(queue.pull(), 1)).value)
-
-        async def work() -> None:
-            async with petcd.AsyncClient(endpoint, timeout=5) as client:
-                queue = run.open(client)
-                await asyncio.gather(*[pull_repeatedly(queue, n / 20) for n in range(20)])
-
-        run.in_virtual_time(work())
-    assert values == 20 * ["wanted"]
-
-
-@pytest.mark.parametrize("brief_tasks", [3, 8])
-@pytest.mark.parametrize(("round_trip_s", "cancel_s"), [(0.1, 0.15), (0.6, None)])
-def test_pulls_with_too_little_time_do_not_starve_a_task(
-    endpoint: str, brief_tasks: int, round_trip_s: float, cancel_s: float | None
-) -> None:
-    with petcd.Client(endpoint, timeout=60) as real:
-        run, values = Run(real, Race(1, 0, round_trip_s, 0.1)), []
-        Backlog(run, Trial("last", 0, delayed=0, pulls=30)).lay_out()
-
-        async def pull_briefly(queue) -> None:
-            await asyncio.sleep(run.chance.random() * (cancel_s or 1))
-            while len(values) < 10:
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(queue.pull(None if cancel_s else 1), cancel_s)
-
-        async def work() -> None:
-            async with petcd.AsyncClient(endpoint, timeout=5) as client:
-                queue = run.open(client)
-                async with asyncio.timeout(100 * round_trip_s), asyncio.TaskGroup() as tasks:
-                    for _ in range(brief_tasks):
-                        tasks.create_task(pull_briefly(queue))
-                    while len(values) < 10:
-                        values.append((await queue.pull()).value)
-
-        run.in_virtual_time(work())
-    assert values == 10 * ["wanted"]
-
-
-@pytest.mark.parametrize("timeout_s", [0, 1, None])
-def test_a_rejection_reaches_all_tasks_in_turn(endpoint: str, timeout_s: float | None) -> None:
-    with petcd.Client(endpoint, timeout=60) as real:
-        run = Run(real, Race(1, 0))
-
-        async def deny(*_):
-            await asyncio.sleep(0.02)
-            raise petcd.errors.PermissionDenied("etcdserver: permission denied")
-
-        async def pull_repeatedly(queue) -> None:
-            for _ in range(100):
-                with pytest.raises(petcd.errors.PermissionDenied):
-                    await asyncio.wait_for(queue.pull(timeout_s), 0.5)
-                await asyncio.sleep(0.01)
-
-        async def work() -> None:
-            async with petcd.AsyncClient(endpoint, timeout=5) as client:
-                queue = run.open(client)
-                await asyncio.gather(*[pull_repeatedly(queue) for _ in range(8)])
-
-        with patch.object(run, "unary", deny):
-            run.in_virtual_time(work())
-
-
-def test_tasks_count_if_reading_the_claims_would_delay_the_others_more(endpoint: str) -> None:
-    trial = shared_pulls.Trial(200, 0.001, timeout_s=1, stagger=0, delayed=4000, bytes_per_s=5e6)
-    result, all_claims_bytes = shared_pulls.measure(endpoint, trial), 400_000
-    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < 4 * all_claims_bytes
-
-
-def test_tasks_count_if_reading_the_claims_takes_longer_than_one_split(endpoint: str) -> None:
-    trial = shared_pulls.Trial(30, 0.05, None, stagger=0, delayed=3000, bytes_per_s=2e6)
-    result = shared_pulls.measure(endpoint, trial)
-    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < 100_000 * shared_pulls.JOBS
-
-
-@pytest.mark.parametrize(
-    ("trial", "limit"),
-    [
-        (shared_pulls.Trial(200, 0.001, timeout_s=1, stagger=0, bytes_per_s=5e6), 80_000),
-        (shared_pulls.Trial(10, 0.02, timeout_s=1, bytes_per_s=1e6), 160_000),
-    ],
-)
-def test_a_hurried_read_of_a_small_range_omits_a_large_range(endpoint, trial, limit) -> None:
-    trial = replace(trial, delayed=4000, expired=(5, 15, 25, 35, 45, 55))
-    result = shared_pulls.measure(endpoint, trial)
-    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < limit * shared_pulls.JOBS
 
 
 async def publish(endpoint: str, name: str, count: int) -> None:

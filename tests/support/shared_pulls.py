@@ -9,7 +9,8 @@ import asyncio
 import json
 import sys
 from collections import Counter
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from math import inf
 
 import slow_pulls
@@ -37,18 +38,30 @@ class Trial:
     is_group: bool = False
     expired: tuple[int, ...] = ()
     """The numbers of running jobs that have expired. The free jobs are then in the last quarter."""
+    patient_tasks: int = 0
+    """The number of further tasks, whose pulls have no timeout."""
+    cancels: bool = False
+    """Whether the tasks cancel their pulls after `timeout_s`, instead of passing it to `pull`."""
+    free: int = JOBS
+    """The number of jobs whose delay has ended. Watches do not work in virtual time, so a task
+    without a timeout can get stuck if it finds no job."""
+    seed: int = 0
 
 
 async def work(run: Run, trial: Trial, results: Counter) -> None:
     began = now()
+    end = began + ROUND_TRIPS_MAX * trial.round_trip_s
 
-    async def pull_repeatedly(queue, start_s: float) -> None:
+    async def pull(queue, timeout_s: float | None):
+        with suppress(TimeoutError, *TIMEOUTS):
+            if trial.cancels:
+                return await asyncio.wait_for(queue.pull(), timeout_s)
+            return await queue.pull(timeout_s)
+
+    async def pull_repeatedly(queue, start_s: float, timeout_s: float | None) -> None:
         await asyncio.sleep(start_s)
-        while results["jobs"] < JOBS and now() < began + ROUND_TRIPS_MAX * trial.round_trip_s:
-            try:
-                job = await queue.pull(trial.timeout_s)
-            except TIMEOUTS:
-                job = None
+        while results["jobs"] < JOBS and now() < end:
+            job = await pull(queue, timeout_s)
             if results["jobs"] < JOBS:
                 results["jobs" if job else "failures"] += 1
                 results["elapsed_s"], results["bytes"] = now() - began, run.cost["bytes"]
@@ -59,21 +72,25 @@ async def work(run: Run, trial: Trial, results: Counter) -> None:
 
     async with petcd.AsyncClient(run.real.endpoints, timeout=TIMEOUT_S) as client:
         queue = run.open(client)
-        gap_s = trial.stagger * min(trial.timeout_s or TIMEOUT_S, TIMEOUT_S) / trial.tasks
-        await asyncio.gather(*[pull_repeatedly(queue, n * gap_s) for n in range(trial.tasks)])
+        asyncio.get_running_loop().call_at(end, queue.stop)
+        timeouts = trial.tasks * [trial.timeout_s] + trial.patient_tasks * [None]
+        gap_s = trial.stagger * min(trial.timeout_s or TIMEOUT_S, TIMEOUT_S) / len(timeouts)
+        await asyncio.gather(
+            *[pull_repeatedly(queue, n * gap_s, x) for n, x in enumerate(timeouts)]
+        )
 
 
 def measure(endpoint: str, trial: Trial) -> dict:
     """Return the jobs, the pulls without a job, and the time and the bytes until the last job."""
     race = Race(1, 0, trial.round_trip_s, 0.1, trial.bytes_per_s, is_group=trial.is_group)
     with petcd.Client(endpoint, timeout=60) as real:
-        run, results = Run(real, race), Counter(jobs=0, failures=0)
+        run, results = Run(real, replace(race, seed=trial.seed)), Counter(jobs=0, failures=0)
         backlog = Backlog(run, slow_pulls.Trial("last", 0, trial.delayed, is_group=trial.is_group))
         for number in trial.expired:
             backlog.expire_running_job(number)
         start = trial.delayed * 3 // 4 if trial.expired else 0
-        for number in range(1, JOBS + 1):
-            offset = number * (trial.delayed - start) // (JOBS + 1)
+        for number in range(1, trial.free + 1):
+            offset = number * (trial.delayed - start) // (trial.free + 1)
             real.delete(backlog.key("claims", start + offset))
         run.in_virtual_time(work(run, trial, results))
         real.delete(prefix=run.name)

@@ -18,6 +18,7 @@ from typing import Any
 
 from petcd.client import errors as e
 from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.waiting import Wait
 from petcd.client.aio.recipes.writer import Writer
 from petcd.client.requests import txn
 from petcd.client.results import TransactionResult
@@ -35,6 +36,10 @@ JITTER_SHARE = 0.2
 THROUGHPUT_S, THROUGHPUT_READS = 15, 8
 """A measured throughput expires after both this time and this number of reads, because a read
 during an outage measures far too little."""
+LIMITED_SEARCHES = 8
+"""After a pull was cancelled, this many searches expect that their callers allow no more time."""
+SKIPPED_CLAIMS_MAX = 3
+"""The next claim is sent even if it seems too late, which corrects an outdated estimate."""
 
 
 class Pace:
@@ -56,14 +61,30 @@ class Pace:
         """The number of reads since the throughput was measured."""
         self._attempt_s = self._attempt_end = inf
         self._searching_since = 0.0
+        self._limit_s, self._limited_searches = inf, 0
+        self._cancel_at = inf
+        """When the caller is expected to cancel the current search."""
+        self._skipped_claims = 0
         self.refill_round_trips = 0
         """The requests between a search that finds no job and the claim of a new job."""
 
-    def begin(self, began: float, attempt_s: float) -> None:
+    def begin(self, wait: Wait, began: float) -> None:
         """Record the start of a search, for an attempt that has waited for other pulls since
-        `began`. A new pull would have `attempt_s`."""
-        self._attempt_s, self._attempt_end = attempt_s, began + attempt_s
+        `began`."""
         self._searching_since = self._now()
+        is_limited = self._limited_searches > 0 and self._now() < wait.began + self._limit_s
+        self._limited_searches -= 1
+        limit_s = self._limit_s if is_limited else inf
+        self._attempt_s = min(wait.attempt_s, limit_s)
+        self._attempt_end, self._cancel_at = began + self._attempt_s, began + limit_s
+
+    def cancelled_after(self, pull_s: float) -> None:
+        """Record that a pull was cancelled during its search, as by `asyncio.timeout`.
+
+        A pull cannot read such a deadline. Without this estimate, each pull could start the same
+        requests, for which its caller has no time.
+        """
+        self._limit_s, self._limited_searches = pull_s, LIMITED_SEARCHES
 
     @property
     def is_slow(self) -> bool:
@@ -74,6 +95,20 @@ class Pace:
     def round_trip_s(self) -> float:
         """The duration of a small request, or 0 before the first request."""
         return min(self._durations_s.copy(), default=0.0)
+
+    @property
+    def fastest_s(self) -> float:
+        """The least time that a read or a write should take, or 0 before the first write."""
+        return min(self.round_trip_s, self._writer.response_s)
+
+    def skips_claim(self, until: float) -> bool:
+        """Return whether a claim should not be sent, because its response would be too late.
+
+        Undoing such a claim takes up to three requests, and delays the other pulls.
+        """
+        skips = self._now() + self.fastest_s > until and self._skipped_claims < SKIPPED_CLAIMS_MAX
+        self._skipped_claims = self._skipped_claims + 1 if skips else 0
+        return skips
 
     async def read(self, reads: list[Get], until: float) -> TransactionResult[bytes]:
         """Send `reads` in one transaction, and measure the request."""
@@ -102,8 +137,11 @@ class Pace:
 
         try:
             yield
-        except e.DeadlineExceeded:  # Assume that half of the response has arrived.
-            self._measure(max(2 * claim_s(), self.transfer_s(1)))
+        except BaseException as error:
+            is_cancelled = not isinstance(error, Exception)
+            if is_cancelled or isinstance(error, e.DeadlineExceeded):
+                # Assume that half of the response has arrived.
+                self._measure(max(2 * claim_s(), self.transfer_s(1)))
             raise
         self._durations_s = samples_s
         if claims >= SAMPLE_CLAIMS or claim_s() > self.transfer_s(1):
@@ -116,7 +154,8 @@ class Pace:
         """Return the time by which a search has to end, so that a claim can end by `until`."""
         claim_round_trips = 1 if self._writer.has_session else 2
         refill_round_trips = 0 if has_job else self.refill_round_trips
-        return until - (claim_round_trips + refill_round_trips) * self.round_trip_s
+        end = min(until, self._cancel_at)
+        return end - (claim_round_trips + refill_round_trips) * self.round_trip_s
 
     def hurry_at(self, *, has_job: bool) -> float:
         """Like `search_end`, for the decision to read more so as to save round trips.

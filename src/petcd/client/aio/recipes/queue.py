@@ -49,10 +49,10 @@ from petcd.client.aio.recipes.job import Claims, Sent
 from petcd.client.aio.recipes.job import Job as Job
 from petcd.client.aio.recipes.job_keys import PRIORITY, PRIORITY_MAX
 from petcd.client.aio.recipes.key_count import KeyCount
-from petcd.client.aio.recipes.pace import Pace
 from petcd.client.aio.recipes.stale_claims import StaleClaims
 from petcd.client.aio.recipes.tally import Tally
 from petcd.client.aio.recipes.tickets import Tickets
+from petcd.client.aio.recipes.turns import Turns
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.aio.recipes.writer import TOO_MANY_OPERATIONS, Writer, Written
 from petcd.client.codecs import to_text
@@ -111,9 +111,8 @@ class Queue(Stateful, Generic[V]):
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
         self.writer = Writer(context, name, ttl)
-        self._searching = context.io.lock()
-        """Held while a pull finds and claims a job, so that this object's pulls do not collide."""
-        self._pace = Pace(context, self.writer, self._searching.waiters)
+        self._turns = Turns(context, self.writer)
+        self._pace = self._turns.pace
         self._tally = Tally(context, keys, self._pace, max_age)
         self._backlog = Backlog(keys, self._tally.read, self._pace)
         self._tickets = Tickets(context, keys, self.writer)
@@ -135,7 +134,7 @@ class Queue(Stateful, Generic[V]):
         self._batcher = context.batcher(name, "push", max_jobs, max_age)
         self._pulls = Waits(context)
         self._is_closed = self._is_stopped = self._is_crowded = False
-        self._has_run = self._has_pushed = self._has_timed_out = False
+        self._has_run = self._has_pushed = False
 
     def _status(self) -> Status:
         pulls = self._pulls.own()
@@ -345,7 +344,7 @@ class Queue(Stateful, Generic[V]):
         while True:
             began = self._context.io.now()
             try:
-                found = await wait.retry(partial(self._search, sent, wait.attempt_s))
+                found = await wait.retry(partial(self._search, sent, wait))
             except e.ResourceExhausted as error:
                 # At a tenant limit, the jobs that other workers finish make room for the claim.
                 wait.has_run = wait.has_run or error.unprocessed
@@ -359,41 +358,17 @@ class Queue(Stateful, Generic[V]):
             read_s = min(self._context.io.now() - began, self._held.ttl / 3)
             await idle.wait_for(watch, self._may_be_work, read_s)
 
-    async def _search(self, sent: Sent, attempt_s: float, until: float) -> Job[V] | int:
+    async def _search(self, sent: Sent, wait: Wait, until: float) -> Job[V] | int:
         """Claim a job. If there is none, return the revision after which a job may appear."""
-        holder, began = object(), self._context.io.now()
         try:
-            if not await self._searching.acquire(self._context.finite(until), holder):
-                raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
-            self._pace.begin(began, attempt_s)
-            found = await self._take_turn(sent, until)
-            self._error = None
-            self._searching.release(holder)
+            found = await self._turns.take(partial(self._claim_any, sent), wait, until)
         except BaseException as error:
-            self._searching.release(holder)
             self._held.undo(sent)
             if isinstance(error, e.ClientError):
                 self._error = error
             raise
+        self._error = None
         return found
-
-    async def _take_turn(self, sent: Sent, until: float) -> Job[V] | int:
-        """Search while holding the lock, and choose the pull that searches next.
-
-        In the order of arrival, each pull could get the lock too late to finish its search. After
-        two searches in a row have timed out or been cancelled, the pull with the latest deadline
-        therefore goes first. Overtaking more often would make the other pulls time out.
-        """
-        follows_timeout, self._has_timed_out = self._has_timed_out, False
-        try:
-            return await self._claim_any(sent, until)
-        except BaseException as error:
-            is_cancelled = not isinstance(error, Exception)
-            if is_cancelled or isinstance(error, e.DeadlineExceeded | e.OutcomeUnknown):
-                self._has_timed_out = not follows_timeout
-                if follows_timeout:
-                    self._searching.prefer_latest_deadline()
-            raise
 
     async def _claim_any(self, sent: Sent, until: float) -> Job[V] | int:
         conflicts = 0
@@ -406,6 +381,8 @@ class Queue(Stateful, Generic[V]):
             candidate = await self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
                 return candidate
+            if self._pace.skips_claim(until):
+                raise e.DeadlineExceeded("no time is left to claim a job", local=True)
             try:
                 job = await self._claim(candidate, sent, until)
             except e.ResourceExhausted:  # At a tenant limit, claims matter more than the plan.

@@ -6,6 +6,7 @@ Normally, a worker searches the queue and claims the first free job. There are t
 
 * The worker is alone. It keeps a run of jobs from one search, and claims each of them in a later
   pull with a single request. The claim requires that no job precedes it, so the order stays exact.
+  A worker that pulls before it has finished its last job therefore searches instead.
 * The worker competes for a backlog. It claims the job of its ticket (see `plan`), and tickets are
   issued in delivery order. The plan misses jobs that become free later, and the jobs of unused
   tickets. A few workers search for those jobs, or all workers if the jobs are more urgent.
@@ -86,6 +87,9 @@ class Candidates:
         self._backlog = backlog
         self._tickets = tickets
         self._run: list[Candidate] = []
+        self._blocks_run = False
+        """Whether the last chosen job is still running or was requeued. It precedes the run's next
+        job, whose claim would therefore fail."""
         self._fallback: Candidate | None = None
         self._expected = ""
         """The key that the next search finds first if this worker is alone."""
@@ -111,6 +115,8 @@ class Candidates:
             return fallback
         if not conflicts:
             self._is_prompt = self._io.now() <= self._prompt_until
+        if self._blocks_run:
+            self._run, self._is_alone = [], False
         chosen = self._run.pop(0) if self._run else None
         requeued, self._requeued = self._requeued, None
         if self._tickets.is_following:
@@ -121,12 +127,13 @@ class Candidates:
                 return front.revision
             is_random = self._is_contended(conflicts)
             chosen = self._among(front.free) if is_random else self._first(front)
-        self._chosen_at = self._io.now()
+        self._chosen_at, self._blocks_run = self._io.now(), True
         return chosen
 
     def must_search(self) -> bool:
         """Return whether the next choice begins with a search."""
-        return not (self._run or self._fallback or self._tickets.is_following)
+        has_run = self._run and not self._blocks_run
+        return not (has_run or self._fallback or self._tickets.is_following)
 
     def needs_backoff(self, conflicts: int) -> bool:
         """Return whether the next choice competes with the workers that lost the same race."""
@@ -190,6 +197,7 @@ class Candidates:
         """
         draw = self._tickets.ahead() if self._draws_ahead and not requeued else None
         self._draws_ahead, self._requeued = False, requeued or self._requeued
+        self._blocks_run = requeued is not None
         operations = draw.operations(self._keys) if draw else self._backlog.lookahead()
         return Lookahead(operations, partial(self._looked_ahead, self._io.now(), draw))
 

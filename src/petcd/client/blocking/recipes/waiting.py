@@ -60,7 +60,8 @@ class Wait(Lifecycle):
             if self._is_one_try
             else max(self.until, context.until(REQUESTS_MIN_S))
         )
-        self.attempt_s = min(self._requests_until, context.deadline(None)) - context.io.now()
+        self.began = context.io.now()
+        self.attempt_s = min(self._requests_until, context.deadline(None)) - self.began
         """The time that an attempt has at the start of the call."""
         self._is_woken = False
         self._blocked: e.ClientError | None = None
@@ -71,6 +72,13 @@ class Wait(Lifecycle):
         """How long the call waits for its cleanup. None means the client's timeout."""
         has_time = self._is_one_try and not self._context.is_late(self._requests_until)
         return None if has_time else GRACE_S
+
+    def extend(self, until: float) -> float:
+        """Return a new deadline for an attempt that has waited for other calls since it got the
+        deadline `until`. That wait counts against the call's timeout, but not the client's."""
+        if self.is_ended:
+            return until
+        return max(until, min(self._requests_until, self._context.deadline(None)))
 
     def end(self) -> None:
         """Make the call give up."""

@@ -106,7 +106,7 @@ class Writer:
         """The expected version of the marker key, which every transaction checks and rewrites."""
         self._number = 0
         self._sent_at = -inf
-        self._response_s = 0.0
+        self.response_s = 0.0
         """The duration of the last request that the server accepted."""
         self.has_low_limit = False
         """Whether the server has rejected a write for its number of operations."""
@@ -124,7 +124,7 @@ class Writer:
             try:
                 began = self._context.io.now()
                 lease = self._context.retry(grant, until)
-                self._response_s = self._context.io.now() - began
+                self.response_s = self._context.io.now() - began
                 self._leases[lease] = finalizer = finalize(self, _let_expire, lease)
                 finalizer.atexit = False
                 self._count, self._lease = 0, lease
@@ -265,7 +265,7 @@ class Writer:
     def _send(self, call: Call[TransactionResult[bytes]], until: float) -> TransactionResult[bytes]:
         self._sent_at = self._context.io.now()
         result = self._context.once(call, until)
-        self._response_s = self._context.io.now() - self._sent_at
+        self.response_s = self._context.io.now() - self._sent_at
         return result
 
     def _read_outcome(self, lease: Lease, until: float) -> Written | None:
@@ -392,7 +392,7 @@ class Writer:
         except e.ResourceExhausted as error:
             # Neither the wait for earlier writes nor the network's latency counts as a delay.
             sent_at = max(began, self._sent_at) if uses_writer else began
-            delay_s = now() - sent_at - self._response_s
+            delay_s = now() - sent_at - self.response_s
             is_storage_limit = error.unprocessed and not isinstance(error, e.Overloaded)
             if is_storage_limit and delay_s >= SLOW_REJECTION_S:
                 if len(rejections) >= PREFIXES_MAX:

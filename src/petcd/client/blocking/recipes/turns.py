@@ -1,0 +1,76 @@
+# Generated from petcd/client/aio/recipes/turns.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
+"""Lets the pulls of one queue object search one at a time, so that they do not collide.
+
+Pulls take turns in the order of arrival. If their timeouts do not suffice for all of them, each
+pull could get its turn too late to finish. There are therefore two exceptions:
+
+* A pull without time for a search and a claim lets a later pull go first.
+* A search may need more requests than that. After two searches in a row have timed out or been
+  cancelled, the pull with the latest deadline goes first. Overtaking more often would make the
+  other pulls time out.
+
+An overtaken pull keeps waiting, and gets its turn if no other pull has more time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+from typing import Any, TypeVar
+
+from petcd.client import errors as e
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.pace import Pace
+from petcd.client.blocking.recipes.waiting import Wait
+from petcd.client.blocking.recipes.writer import Writer
+
+T = TypeVar("T")
+
+PULL_ROUND_TRIPS = 2
+"""The time for a search of one request, and for a claim."""
+
+
+class Turns:
+    """The turns of one queue object's pulls."""
+
+    def __init__(self, context: RecipeContext[Any], writer: Writer) -> None:
+        self._context = context
+        self._now = context.io.now
+        self._lock = context.io.lock()
+        self.pace = Pace(context, writer, self._lock.waiters)
+        self._has_timed_out = False
+
+    def take(self, search: Callable[[float], T], wait: Wait, until: float) -> T:
+        """Wait for a turn, at most until `until`, and then call `search` with a deadline."""
+        holder, began = object(), self._now()
+        try:
+            if not self._lock.acquire(self._context.finite(until), holder):
+                raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
+            self.pace.begin(wait, began)
+            found = self._search(search, wait, wait.extend(until))
+            self._lock.release(holder)
+        except BaseException:  # Unlike `finally`, this also covers an interrupted release.
+            self._lock.release(holder)
+            raise
+        return found
+
+    def _search(self, search: Callable[[float], T], wait: Wait, until: float) -> T:
+        """Call `search`, and choose the pull that goes next."""
+        follows_timeout, self._has_timed_out = self._has_timed_out, False
+        is_timeout = False
+        try:
+            return search(until)
+        except Exception as error:
+            is_timeout = isinstance(error, e.DeadlineExceeded | e.OutcomeUnknown)
+            raise
+        except BaseException:
+            # No choice helps a caller that cancels its pulls before any of them can finish.
+            pull_s = self._now() - wait.began
+            if is_timeout := pull_s >= PULL_ROUND_TRIPS * self.pace.round_trip_s:
+                self.pace.cancelled_after(pull_s)
+            raise
+        finally:
+            self._has_timed_out = is_timeout and not follows_timeout
+            needed_s = PULL_ROUND_TRIPS * self.pace.fastest_s
+            self._lock.prefer(inf if is_timeout and follows_timeout else self._now() + needed_s)

@@ -1,0 +1,343 @@
+"""Pulls that share a queue object or run out of time, judged by release 0.5.0."""
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from random import Random
+from unittest.mock import patch
+
+import pytest
+import shared_pulls
+import slow_pulls
+from peers import start
+from queue_races import Race, Run, now
+from released import measure_release
+from slow_link import SlowLink
+from slow_pulls import Backlog, Trial
+
+import petcd
+from petcd.client.aio.recipes.backlog import Backlog as AsyncBacklog
+from petcd.client.aio.recipes.candidates import Candidates
+from petcd.client.aio.recipes.job import Claims
+from petcd.client.blocking.recipes import candidates
+
+
+@pytest.fixture(scope="module")
+def endpoint() -> Iterator[str]:
+    with contextlib.closing(start("etcd", "--unsafe-no-fsync")) as peer:
+        yield f"127.0.0.1:{peer.server.port}"
+
+
+def spy_on(kind: type, method: str):
+    return patch.object(kind, method, autospec=True, side_effect=getattr(kind, method))
+
+
+def compare_with_release(endpoint: str, trials: list[shared_pulls.Trial], figure: str) -> float:
+    """Return the ratio of a figure's totals, because single overloads vary by about a fifth."""
+    new = [shared_pulls.measure(endpoint, trial) for trial in trials]
+    assert {each["jobs"] for each in new} == {shared_pulls.JOBS}
+    old = measure_release(shared_pulls, endpoint, trials)
+    return sum(each[figure] for each in new) / sum(each[figure] for each in old)
+
+
+@pytest.mark.parametrize("handler_s", [0, 0.002, 0.02])
+@pytest.mark.parametrize("tasks", [2, 20])
+def test_tasks_do_not_lose_claims_to_each_other(endpoint: str, tasks: int, handler_s) -> None:
+    trial = shared_pulls.Trial(tasks, 0.001, None, 0, handler_s, delayed=100, free=99)
+    with spy_on(Candidates, "lost") as lost:
+        assert shared_pulls.measure(endpoint, trial)["jobs"] == shared_pulls.JOBS
+    assert lost.call_count == 0
+
+
+def test_a_worker_that_holds_or_requeues_jobs_loses_no_claim(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as client, client.queue("held", attempts=9) as queue:
+        for number in range(30):
+            queue.push(str(number))
+        values = []
+        with spy_on(candidates.Candidates, "lost") as lost:
+            for _ in range(5):
+                for job in (queue.pull(0) for _ in range(3)):
+                    assert job.done()
+                    values.append(int(job.value))
+                assert queue.pull(0).again()
+                for job in [queue.pull(0) for _ in range(3)]:
+                    assert job.done()
+                    values.append(int(job.value))
+    assert values == list(range(30)) and lost.call_count == 0
+
+
+def test_pulls_that_expire_together_fail_as_rarely_as_in_the_last_release(endpoint: str) -> None:
+    trials = [shared_pulls.Trial(10, 0.05, 1, stagger=0, delayed=400, seed=n) for n in range(4)]
+    assert compare_with_release(endpoint, trials, "failures") < 1.2
+
+
+@pytest.mark.parametrize("cancels", [False, True])
+@pytest.mark.parametrize("round_trips", [1.3, 1.7, 2.5, 5, 12])
+def test_brief_pulls_slow_a_task_no_more_than_in_the_last_release(
+    endpoint: str, round_trips: float, cancels: bool
+) -> None:
+    def generate(seed: int) -> shared_pulls.Trial:
+        choose = Random(f"{round_trips} {cancels} {seed}").choice
+        trial = shared_pulls.Trial(choose([2, 4, 8, 20]), 1 / round_trips, 1, choose([0, 1]))
+        return replace(trial, patient_tasks=1, cancels=cancels, delayed=50, free=50, seed=seed)
+
+    assert compare_with_release(endpoint, list(map(generate, range(8))), "elapsed_s") < 1.1
+
+
+@pytest.mark.parametrize("timeout_s", [None, 3600])
+def test_waiting_for_a_task_does_not_use_up_the_clients_timeout(endpoint: str, timeout_s) -> None:
+    trial = shared_pulls.Trial(2, 5 / 3.3, timeout_s, delayed=50, free=50)
+    elapsed_s = shared_pulls.measure(endpoint, trial)["elapsed_s"]
+    assert elapsed_s < 2.2 * shared_pulls.JOBS * trial.round_trip_s
+
+
+def test_stop_ends_all_pulls_within_the_clients_timeout_in_an_outage(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, 1000))
+
+        async def pull(queue, start_s: float) -> None:
+            await asyncio.sleep(start_s)
+            assert await queue.pull() is None
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                asyncio.get_running_loop().call_at(3, queue.stop)
+                await asyncio.gather(*[pull(queue, start_s) for start_s in (0, 1, 2)])
+                assert now() < 3 + 5
+
+        run.in_virtual_time(work())
+
+
+def test_a_pull_sends_no_claim_whose_response_would_be_too_late(endpoint: str) -> None:
+    trial = shared_pulls.Trial(2, 0.3, 1, delayed=50, free=50)
+    with spy_on(Claims, "_unclaim") as unclaim:
+        result = shared_pulls.measure(endpoint, trial)
+    assert result["jobs"] == shared_pulls.JOBS and unclaim.call_count <= 4
+
+
+def test_one_slow_write_does_not_stop_the_claims_of_a_worker_with_slow_reads(endpoint) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, results, stalls = Run(real, Race(1, 0, 0.01, 0)), [], []
+        Backlog(run, Trial("last", 0, delayed=3, pulls=9)).lay_out()
+
+        async def delay(channel, path, request, timeout_s, metadata, reads, *rest):
+            await asyncio.sleep(3 if reads else stalls.pop() if stalls else 0)
+            return await Run.unary(run, channel, path, request, timeout_s, metadata, reads, *rest)
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                job = await queue.pull(0)
+                stalls.append(4)
+                assert await job.done()
+                results.extend([await slow_pulls.pull(queue) for _ in range(6)])
+
+        with patch.object(run, "unary", delay):
+            run.in_virtual_time(work())
+    assert results[-3:] == 3 * ["wanted"]
+
+
+@pytest.mark.parametrize("bytes_per_s", [1e9, 1e6])
+@pytest.mark.parametrize("delayed", [50, 400, 2000])
+def test_a_worker_that_cancels_its_pulls_is_served(endpoint, delayed, bytes_per_s) -> None:
+    """Such a worker, like one that passes a timeout, may need a round trip more than in 0.5.0."""
+    trial = shared_pulls.Trial(1, 0, 1, delayed=delayed, bytes_per_s=bytes_per_s, cancels=True)
+    trials = [replace(trial, round_trip_s=1 / n, free=50) for n in (4.4, 5.4, 6.4)]
+    assert compare_with_release(endpoint, trials, "elapsed_s") < 1.7
+
+
+def test_a_worker_counts_after_a_large_read_was_cancelled(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, values = Run(real, Race(1, 0, 0.5, 0, bytes_per_s=2e4)), []
+        Backlog(run, Trial("last", 0)).lay_out()
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=60) as client:
+                queue = run.open(client)
+                for limit_s in (1.2, 2.2, 2.2, 2.2, 2.2, 2.2):
+                    with contextlib.suppress(TimeoutError):
+                        values.append((await asyncio.wait_for(queue.pull(), limit_s)).value)
+                        break
+
+        run.in_virtual_time(work())
+    assert values == ["wanted"]
+
+
+def test_overloaded_threads_behind_a_slow_proxy_get_each_job_once(endpoint: str) -> None:
+    with (
+        petcd.Client(endpoint, timeout=60) as real,
+        contextlib.closing(SlowLink(int(endpoint.rpartition(":")[2]))) as link,
+        petcd.Client(link.endpoints, timeout=60) as client,
+    ):
+        run, keys = Run(real, Race(1, 0)), []
+        Backlog(run, Trial("last", 0, delayed=400, pulls=30)).lay_out()
+        queue = run.open(client)
+        link.set_round_trip(0.1)
+
+        def pull_repeatedly(_) -> None:
+            for _ in range(120):
+                if len(keys) < 30 and (job := queue.pull(1)) and job.done():
+                    keys.append(job.pair.key.partition("~")[0])
+
+        with ThreadPoolExecutor(20) as threads:
+            list(threads.map(pull_repeatedly, range(20)))
+        link.set_round_trip(0)
+    assert len(keys) == len(set(keys)) == 30
+
+
+def generate_tasks(round_trips: float, seed: int) -> shared_pulls.Trial:
+    """`round_trips` is each task's share of a pull's time."""
+    choose = Random(f"{round_trips} {seed}").choice
+    tasks, timeout_s = choose([2, 4, 10, 30]), choose([0, 0, 1, 1, 30, None])
+    return shared_pulls.Trial(
+        tasks,
+        round_trip_s=(1 if timeout_s == 1 else 5) / tasks / round_trips,
+        timeout_s=timeout_s,
+        stagger=choose([0, 1]),
+        handler_s=choose([0, 0, 0.5]),
+        bytes_per_s=choose([1e9, 1e9, 1e7]),
+        is_group=choose([False, False, True]),
+    )
+
+
+@pytest.mark.parametrize("round_trips", [2.6, 3.3, 4.3, 6])
+def test_tasks_that_share_a_queue_are_served_as_in_the_last_release(endpoint, round_trips) -> None:
+    trials = [generate_tasks(round_trips, seed) for seed in range(8)]
+    for trial, old in zip(trials, measure_release(shared_pulls, endpoint, trials), strict=True):
+        new = shared_pulls.measure(endpoint, trial)
+        assert new["jobs"] == shared_pulls.JOBS and new["elapsed_s"] < 1.7 * old["elapsed_s"], trial
+        # A hurried pull takes three round trips instead of two, to learn whether counts suffice.
+        allowed = old["failures"] + (0 if round_trips > 4 else trial.tasks)
+        assert round_trips < 3 or new["failures"] <= allowed, trial
+
+
+@pytest.mark.parametrize(
+    "trial",
+    [
+        shared_pulls.Trial(tasks=10, round_trip_s=0.005, timeout_s=1),
+        shared_pulls.Trial(tasks=30, round_trip_s=0.005, timeout_s=None, is_group=True),
+    ],
+)
+def test_tasks_that_have_time_to_wait_for_each_other_count(endpoint: str, trial) -> None:
+    with patch.object(AsyncBacklog, "_read_rest", side_effect=AssertionError):
+        assert shared_pulls.measure(endpoint, trial)["jobs"] == shared_pulls.JOBS
+
+
+@pytest.mark.parametrize("round_trips", [0.5, 1, 1.5, 2])
+@pytest.mark.parametrize("seed", range(5))
+def test_overloaded_tasks_keep_getting_jobs(endpoint: str, round_trips: float, seed: int) -> None:
+    """The timeout suffices for one task's pull, but not for the pulls of all tasks."""
+    choose = Random(f"{round_trips} {seed}").choice
+    tasks, timeout_s = choose([12, 30]), choose([0, 1])
+    trial = shared_pulls.Trial(
+        tasks,
+        round_trip_s=(timeout_s or 5) / tasks / round_trips,
+        timeout_s=timeout_s,
+        stagger=choose([0, 1]),
+        delayed=400,
+        bytes_per_s=choose([1e9, 1e6, 3e5]),
+        is_group=choose([False, False, True]),
+    )
+    result = shared_pulls.measure(endpoint, trial)
+    assert result["jobs"] == shared_pulls.JOBS
+    assert result["elapsed_s"] < 10 * shared_pulls.JOBS * trial.round_trip_s
+
+
+def test_overloaded_tasks_that_cancel_their_pulls_keep_getting_jobs(endpoint: str) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, values = Run(real, Race(1, 0, 0.1, 0)), []
+        Backlog(run, Trial("last", 0, delayed=400, pulls=20)).lay_out()
+
+        async def pull_repeatedly(queue, start_s: float) -> None:
+            await asyncio.sleep(start_s)
+            for _ in range(20):
+                with contextlib.suppress(TimeoutError):
+                    values.append((await asyncio.wait_for(queue.pull(), 1)).value)
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                await asyncio.gather(*[pull_repeatedly(queue, n / 20) for n in range(20)])
+
+        run.in_virtual_time(work())
+    assert values == 20 * ["wanted"]
+
+
+@pytest.mark.parametrize("brief_tasks", [3, 8])
+@pytest.mark.parametrize(("round_trip_s", "cancel_s"), [(0.1, 0.15), (0.6, None)])
+def test_pulls_with_too_little_time_do_not_starve_a_task(
+    endpoint: str, brief_tasks: int, round_trip_s: float, cancel_s: float | None
+) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, values = Run(real, Race(1, 0, round_trip_s, 0.1)), []
+        Backlog(run, Trial("last", 0, delayed=0, pulls=30)).lay_out()
+
+        async def pull_briefly(queue) -> None:
+            await asyncio.sleep(run.chance.random() * (cancel_s or 1))
+            while len(values) < 10:
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(queue.pull(None if cancel_s else 1), cancel_s)
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                async with asyncio.timeout(100 * round_trip_s), asyncio.TaskGroup() as tasks:
+                    for _ in range(brief_tasks):
+                        tasks.create_task(pull_briefly(queue))
+                    while len(values) < 10:
+                        values.append((await queue.pull()).value)
+
+        run.in_virtual_time(work())
+    assert values == 10 * ["wanted"]
+
+
+@pytest.mark.parametrize("timeout_s", [0, 1, None])
+def test_a_rejection_reaches_all_tasks_in_turn(endpoint: str, timeout_s: float | None) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0))
+
+        async def deny(*_):
+            await asyncio.sleep(0.02)
+            raise petcd.errors.PermissionDenied("etcdserver: permission denied")
+
+        async def pull_repeatedly(queue) -> None:
+            for _ in range(100):
+                with pytest.raises(petcd.errors.PermissionDenied):
+                    await asyncio.wait_for(queue.pull(timeout_s), 0.5)
+                await asyncio.sleep(0.01)
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                await asyncio.gather(*[pull_repeatedly(queue) for _ in range(8)])
+
+        with patch.object(run, "unary", deny):
+            run.in_virtual_time(work())
+
+
+def test_tasks_count_if_reading_the_claims_would_delay_the_others_more(endpoint: str) -> None:
+    trial = shared_pulls.Trial(200, 0.001, timeout_s=1, stagger=0, delayed=4000, bytes_per_s=5e6)
+    result, all_claims_bytes = shared_pulls.measure(endpoint, trial), 400_000
+    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < 4 * all_claims_bytes
+
+
+def test_tasks_count_if_reading_the_claims_takes_longer_than_one_split(endpoint: str) -> None:
+    trial = shared_pulls.Trial(30, 0.05, None, stagger=0, delayed=3000, bytes_per_s=2e6)
+    result = shared_pulls.measure(endpoint, trial)
+    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < 100_000 * shared_pulls.JOBS
+
+
+@pytest.mark.parametrize(
+    ("trial", "limit"),
+    [
+        (shared_pulls.Trial(200, 0.001, timeout_s=1, stagger=0, bytes_per_s=5e6), 80_000),
+        (shared_pulls.Trial(10, 0.02, timeout_s=1, bytes_per_s=1e6), 160_000),
+    ],
+)
+def test_a_hurried_read_of_a_small_range_omits_a_large_range(endpoint, trial, limit) -> None:
+    trial = replace(trial, delayed=4000, expired=(5, 15, 25, 35, 45, 55))
+    result = shared_pulls.measure(endpoint, trial)
+    assert result["jobs"] == shared_pulls.JOBS and result["bytes"] < limit * shared_pulls.JOBS
