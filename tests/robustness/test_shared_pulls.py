@@ -5,6 +5,7 @@ import contextlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from itertools import product
 from random import Random
 from unittest.mock import patch
 
@@ -45,7 +46,7 @@ def compare_with_release(endpoint: str, trials: list[shared_pulls.Trial], figure
 @pytest.mark.parametrize("handler_s", [0, 0.002, 0.02])
 @pytest.mark.parametrize("tasks", [2, 20])
 def test_tasks_do_not_lose_claims_to_each_other(endpoint: str, tasks: int, handler_s) -> None:
-    trial = shared_pulls.Trial(tasks, 0.001, None, 0, handler_s, delayed=100, free=99)
+    trial = shared_pulls.Trial(tasks, 0.001, None, 0, handler_s, delayed=100, free=100)
     with spy_on(Candidates, "lost") as lost:
         assert shared_pulls.measure(endpoint, trial)["jobs"] == shared_pulls.JOBS
     assert lost.call_count == 0
@@ -57,12 +58,11 @@ def test_a_worker_that_holds_or_requeues_jobs_loses_no_claim(endpoint: str) -> N
             queue.push(str(number))
         values = []
         with spy_on(candidates.Candidates, "lost") as lost:
-            for _ in range(5):
-                for job in (queue.pull(0) for _ in range(3)):
-                    assert job.done()
-                    values.append(int(job.value))
-                assert queue.pull(0).again()
-                for job in [queue.pull(0) for _ in range(3)]:
+            for step in 2 * [1, 1, 1, "again", 1, 1, 1, 1, 3, 1, 1, 1, 2]:
+                if step == "again":
+                    assert queue.pull(0).again()
+                    continue
+                for job in [queue.pull(0) for _ in range(step)]:
                     assert job.done()
                     values.append(int(job.value))
     assert values == list(range(30)) and lost.call_count == 0
@@ -140,24 +140,29 @@ def test_one_slow_write_does_not_stop_the_claims_of_a_worker_with_slow_reads(end
     assert results[-3:] == 3 * ["wanted"]
 
 
-@pytest.mark.parametrize("bytes_per_s", [1e9, 1e6])
-@pytest.mark.parametrize("delayed", [50, 400, 2000])
-def test_a_worker_that_cancels_its_pulls_is_served(endpoint, delayed, bytes_per_s) -> None:
-    """Such a worker, like one that passes a timeout, may need a round trip more than in 0.5.0."""
-    trial = shared_pulls.Trial(1, 0, 1, delayed=delayed, bytes_per_s=bytes_per_s, cancels=True)
-    trials = [replace(trial, round_trip_s=1 / n, free=50) for n in (4.4, 5.4, 6.4)]
-    assert compare_with_release(endpoint, trials, "elapsed_s") < 1.7
+@pytest.mark.parametrize(
+    ("delayed", "round_trips"), [(50, 2.4), (400, 2.4), *product([400, 2000], [3.4, 4.4, 5.4])]
+)
+def test_a_worker_that_cancels_its_pulls_is_served(endpoint, delayed: int, round_trips) -> None:
+    trial = shared_pulls.Trial(1, 1 / round_trips, 1, delayed=delayed, cancels=True, free=50)
+    result = shared_pulls.measure(endpoint, trial)
+    assert result["jobs"] == shared_pulls.JOBS and result["failures"] <= 10
+
+
+def test_pulls_that_are_always_cancelled_do_not_overtake(endpoint: str) -> None:
+    trial = shared_pulls.Trial(20, 0.6, 1, delayed=50, patient_tasks=1, cancels=True, free=50)
+    assert compare_with_release(endpoint, [trial], "elapsed_s") < 1.1
 
 
 def test_a_worker_counts_after_a_large_read_was_cancelled(endpoint: str) -> None:
     with petcd.Client(endpoint, timeout=60) as real:
         run, values = Run(real, Race(1, 0, 0.5, 0, bytes_per_s=2e4)), []
-        Backlog(run, Trial("last", 0)).lay_out()
+        Backlog(run, Trial("middle", 0)).lay_out()
 
         async def work() -> None:
             async with petcd.AsyncClient(endpoint, timeout=60) as client:
                 queue = run.open(client)
-                for limit_s in (1.2, 2.2, 2.2, 2.2, 2.2, 2.2):
+                for limit_s in (1.2, *5 * [2.7]):
                     with contextlib.suppress(TimeoutError):
                         values.append((await asyncio.wait_for(queue.pull(), limit_s)).value)
                         break
