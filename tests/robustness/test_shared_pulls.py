@@ -58,7 +58,7 @@ def test_a_worker_that_holds_or_requeues_jobs_loses_no_claim(endpoint: str) -> N
             queue.push(str(number))
         values = []
         with spy_on(candidates.Candidates, "lost") as lost:
-            for step in 2 * [1, 1, 1, "again", 1, 1, 1, 1, 3, 1, 1, 1, 2]:
+            for step in [*6 * [1], "again", *9 * [1], 3, *10 * [1], 2]:
                 if step == "again":
                     assert queue.pull(0).again()
                     continue
