@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import product
 from random import Random
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
@@ -22,6 +23,8 @@ import petcd
 from petcd.client.aio.recipes.backlog import Backlog as AsyncBacklog
 from petcd.client.aio.recipes.candidates import Candidates
 from petcd.client.aio.recipes.job import Claims
+from petcd.client.aio.recipes.pace import Pace
+from petcd.client.aio.recipes.stale_claims import StaleClaims
 from petcd.client.blocking.recipes import candidates
 
 
@@ -149,6 +152,120 @@ def test_a_worker_that_cancels_its_pulls_is_served(endpoint, delayed: int, round
     assert result["jobs"] == shared_pulls.JOBS and result["failures"] <= 10
 
 
+async def pull_within(queue, limit_s: float | None) -> str | None:
+    """Return the value of a job that was pulled in time, and acknowledge the job."""
+    try:
+        job = await asyncio.wait_for(queue.pull(0), limit_s)
+    except TimeoutError:
+        return None
+    assert await job.done()
+    return job.value
+
+
+@pytest.mark.parametrize(
+    ("delayed", "period", "round_trips"),
+    [(400, 1, 3.7), *product([2000], [1], [4.5, 6, 7.5]), *product([2000], [2, 3], [2.5, 3.3])],
+)
+def test_a_busy_worker_that_cancels_pulls_finds_a_hidden_job(
+    endpoint: str, delayed: int, period: int, round_trips: float
+) -> None:
+    """One in `period` pulls has a time limit."""
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, values = Run(real, Race(1, 0, 0.002, 0.1)), []
+        jobs = Backlog(run, Trial("hidden", 0, delayed))
+        for place in range(delayed * 3 // 4, delayed, delayed // 200):
+            real.delete(jobs.key("claims", place))
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                for number in range(45):
+                    if number == 12:
+                        real.delete(jobs.key("jobs", 199))
+                        real.put(jobs.key("jobs", 200), "hidden", lease=jobs.lease)
+                        real.delete(jobs.key("claims", 200))
+                    if number % 5 == 0:  # An announcement's lease expires only in real time.
+                        key = f"{jobs.name}/writers/verified"
+                        real.transaction([petcd.Key(key).value == "comparing"], [petcd.Delete(key)])
+                    limit_s = None if number % period else round_trips * 0.002
+                    values.append(await pull_within(queue, limit_s))
+                    await asyncio.sleep(1)
+
+        run.in_virtual_time(work())
+    assert "hidden" in values
+
+
+def test_a_worker_does_not_wait_for_its_own_cancelled_announcement(endpoint: str) -> None:
+    store = StaleClaims._store
+
+    async def store_slowly(*given):
+        revision = await store(*given)
+        await asyncio.sleep(2)
+        return revision
+
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, 0.002, 0))
+        Backlog(run, Trial("hidden", 0)).lay_out()
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                with patch.object(StaleClaims, "_store", store_slowly):
+                    assert await pull_within(queue, 1) is None
+                assert await pull_within(queue, None) == "wanted"
+
+        run.in_virtual_time(work())
+
+
+def test_further_cancellations_do_not_renew_an_assumed_limit() -> None:
+    context = SimpleNamespace(io=SimpleNamespace(now=lambda: 0))
+    pace, ends = Pace(context, SimpleNamespace(has_session=True), lambda: 0), []
+    for _ in range(30):
+        pace.begin(SimpleNamespace(began=0, attempt_s=5), 0)
+        ends.append(pace.search_end(5, has_job=True))
+        pace.cancelled_after(1)
+    assert ends == [5, 5, *24 * [1], 5, 5, 1, 1]
+
+
+@pytest.mark.parametrize(("cancelled", "flat_from"), [({0}, 0), ({0, 2, 4}, 0), ({0, 1}, 26)])
+def test_cancellations_hardly_change_the_cost_of_later_pulls(
+    endpoint, cancelled, flat_from
+) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run, sizes = Run(real, Race(1, 0, 0.002, 0)), []
+        jobs = Backlog(run, Trial("last", 0))
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                for number, place in enumerate(Random(0).sample(range(2000), 32)):
+                    real.delete(jobs.key("claims", place))
+                    run.cost.clear()
+                    limit_s = 0.0078 if number in cancelled else None
+                    assert (await pull_within(queue, limit_s) is None) == bool(limit_s)
+                    sizes.append(run.cost["bytes"])
+
+        run.in_virtual_time(work())
+    assert max(sizes[flat_from:]) < 20_000
+
+
+@pytest.mark.parametrize("round_trip_s", [0.55, 0.7, 0.8])
+def test_a_pull_without_time_for_its_claim_returns_at_its_timeout(endpoint, round_trip_s) -> None:
+    with petcd.Client(endpoint, timeout=60) as real:
+        run = Run(real, Race(1, 0, round_trip_s, 0))
+        Backlog(run, Trial("last", 0, delayed=3, pulls=9)).lay_out()
+
+        async def work() -> None:
+            async with petcd.AsyncClient(endpoint, timeout=5) as client:
+                queue = run.open(client)
+                assert await pull_within(queue, None) == "wanted"
+                for _ in range(6):
+                    began = now()
+                    assert await queue.pull(1) is None and now() - began == pytest.approx(1)
+
+        run.in_virtual_time(work())
+
+
 def test_pulls_that_are_always_cancelled_do_not_overtake(endpoint: str) -> None:
     trial = shared_pulls.Trial(20, 0.6, 1, delayed=50, patient_tasks=1, cancels=True, free=50)
     assert compare_with_release(endpoint, [trial], "elapsed_s") < 1.1
@@ -162,7 +279,7 @@ def test_a_worker_counts_after_a_large_read_was_cancelled(endpoint: str) -> None
         async def work() -> None:
             async with petcd.AsyncClient(endpoint, timeout=60) as client:
                 queue = run.open(client)
-                for limit_s in (1.2, *5 * [2.7]):
+                for limit_s in (1.2, 1.2, *6 * [2.7]):
                     with contextlib.suppress(TimeoutError):
                         values.append((await asyncio.wait_for(queue.pull(), limit_s)).value)
                         break

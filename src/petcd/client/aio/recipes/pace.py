@@ -36,8 +36,8 @@ JITTER_SHARE = 0.2
 THROUGHPUT_S, THROUGHPUT_READS = 15, 8
 """A measured throughput expires after both this time and this number of reads, because a read
 during an outage measures far too little."""
-LIMITED_SEARCHES = 8
-"""After a pull was cancelled, this many searches expect that their callers allow no more time."""
+LIMITED_SEARCHES = 24
+"""After two cancellations, this many searches expect that their callers allow no more time."""
 SKIPPED_CLAIMS_MAX = 3
 """The next claim is sent even if it seems too late, which corrects an outdated estimate."""
 
@@ -64,6 +64,7 @@ class Pace:
         self._limit_s, self._limited_searches = inf, 0
         self._cancel_at = inf
         """When the caller is expected to cancel the current search."""
+        self._was_cancelled = False
         self._skipped_claims = 0
         self.refill_round_trips = 0
         """The requests between a search that finds no job and the claim of a new job."""
@@ -83,8 +84,19 @@ class Pace:
 
         A pull cannot read such a deadline. Without this estimate, each pull could start the same
         requests, for which its caller has no time.
+
+        Other pulls may have no limit, and only a search that assumes none can show that. The limit
+        therefore needs two cancellations without a longer pull in between, and it is not renewed.
         """
-        self._limit_s, self._limited_searches = pull_s, LIMITED_SEARCHES
+        self._limit_s = pull_s
+        if self._limited_searches < 0:  # This search has assumed no limit.
+            self._limited_searches = LIMITED_SEARCHES if self._was_cancelled else 0
+            self._was_cancelled = not self._was_cancelled
+
+    def finished_after(self, pull_s: float) -> None:
+        """Record that a pull has finished a search this long after the pull's start."""
+        if pull_s > (1 + JITTER_SHARE) * self._limit_s:
+            self._was_cancelled, self._limited_searches = False, 0
 
     @property
     def is_slow(self) -> bool:

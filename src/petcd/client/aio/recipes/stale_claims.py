@@ -76,6 +76,9 @@ class _Comparison:
     difference: bytes
     revision: int = 0
     """The revision at which this comparison's announcement or progress was stored, or 0."""
+    is_announcing: bool = False
+    """Whether the announcement got no response. The next one that the worker sees counts as its
+    own, so that it does not wait for itself. At worst, two workers compare."""
     is_rejected: bool = False
     """Whether the server rejected the announcement."""
     recent_until: float = inf
@@ -220,13 +223,17 @@ class StaleClaims:
                 return earlier
             return self._new(difference)
         revision = verified.revision if verified else 0
+        if known == _ANNOUNCEMENT and earlier and earlier.is_announcing:
+            earlier.revision, earlier.is_announcing = revision, False
         if known == _ANNOUNCEMENT and not (earlier and earlier.revision == revision):
             return None
         # If the difference has changed, recording the old one causes the next comparison.
         comparison = earlier or self._paused(verified) or self._new(difference)
         if self._pace.allows(budget.end, ANNOUNCEMENT_ROUND_TRIPS):
             unchanged = [Key(self._keys.verified).revision == revision]
+            self._unfinished, comparison.is_announcing = comparison, True
             announced = await self._store(_ANNOUNCEMENT, ANNOUNCED_S, unchanged, budget.until)
+            comparison.is_announcing = False
             if announced == 0:
                 return None
             comparison.is_rejected = announced is None

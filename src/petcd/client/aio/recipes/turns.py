@@ -26,6 +26,8 @@ from petcd.client.aio.recipes.waiting import Wait
 from petcd.client.aio.recipes.writer import Writer
 
 T = TypeVar("T")
+Search = Callable[[float], Awaitable[T | None]]
+"""Takes a deadline, and returns None if it gives up for lack of time."""
 
 PULL_ROUND_TRIPS = 2
 """The time for a search of one request, and for a claim."""
@@ -41,26 +43,33 @@ class Turns:
         self.pace = Pace(context, writer, self._lock.waiters)
         self._has_timed_out = False
 
-    async def take(self, search: Callable[[float], Awaitable[T]], wait: Wait, until: float) -> T:
+    async def take(self, search: Search[T], wait: Wait, until: float) -> T:
         """Wait for a turn, at most until `until`, and then call `search` with a deadline."""
         holder, began = object(), self._now()
         try:
             if not await self._lock.acquire(self._context.finite(until), holder):
                 raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
             self.pace.begin(wait, began)
-            found = await self._search(search, wait, wait.extend(until))
+            until = wait.extend(until)
+            found = await self._search(search, wait, until)
             self._lock.release(holder)
         except BaseException:  # Unlike `finally`, this also covers an interrupted release.
             self._lock.release(holder)
             raise
+        if found is None:  # An immediate retry would repeat the search with even less time.
+            await wait.pause(until - self._now())
+            raise e.DeadlineExceeded("no time is left to claim a job", local=True)
         return found
 
-    async def _search(self, search: Callable[[float], Awaitable[T]], wait: Wait, until: float) -> T:
+    async def _search(self, search: Search[T], wait: Wait, until: float) -> T | None:
         """Call `search`, and choose the pull that goes next."""
         follows_timeout, self._has_timed_out = self._has_timed_out, False
         is_timeout = False
         try:
-            return await search(until)
+            found = await search(until)
+            is_timeout = found is None
+            self.pace.finished_after(self._now() - wait.began)
+            return found
         except Exception as error:
             is_timeout = isinstance(error, e.DeadlineExceeded | e.OutcomeUnknown)
             raise

@@ -380,7 +380,7 @@ class Queue(Stateful, Generic[V]):
         self._error = None
         return found
 
-    def _claim_any(self, sent: Sent, until: float) -> Job[V] | int:
+    def _claim_any(self, sent: Sent, until: float) -> Job[V] | int | None:
         conflicts = 0
         while True:
             self._held.revoke_lost()
@@ -391,8 +391,8 @@ class Queue(Stateful, Generic[V]):
             candidate = self._candidates.choose(self, conflicts, until)
             if isinstance(candidate, int):
                 return candidate
-            if self._pace.skips_claim(until):
-                raise e.DeadlineExceeded("no time is left to claim a job", local=True)
+            if must_search and self._pace.skips_claim(until):  # The search has measured the link.
+                return None
             try:
                 job = self._claim(candidate, sent, until)
             except e.ResourceExhausted:  # At a tenant limit, claims matter more than the plan.
