@@ -121,6 +121,13 @@ def test_a_pull_sends_no_claim_whose_response_would_be_too_late(endpoint: str) -
     assert result["jobs"] == shared_pulls.JOBS and unclaim.call_count <= 4
 
 
+@pytest.mark.parametrize("round_trip_s", [0.35, 0.42, 0.45])
+@pytest.mark.parametrize("tasks", [2, 3, 6])
+def test_late_pulls_do_not_make_each_other_late(endpoint: str, tasks: int, round_trip_s) -> None:
+    trial = shared_pulls.Trial(tasks, round_trip_s, 1, delayed=50, free=50)
+    assert shared_pulls.measure(endpoint, trial)["elapsed_s"] < 5 * shared_pulls.JOBS * round_trip_s
+
+
 def test_one_slow_write_does_not_stop_the_claims_of_a_worker_with_slow_reads(endpoint) -> None:
     with petcd.Client(endpoint, timeout=60) as real:
         run, results, stalls = Run(real, Race(1, 0, 0.01, 0)), [], []
@@ -217,14 +224,18 @@ def test_a_worker_does_not_wait_for_its_own_cancelled_announcement(endpoint: str
         run.in_virtual_time(work())
 
 
-def test_further_cancellations_do_not_renew_an_assumed_limit() -> None:
+@pytest.mark.parametrize(
+    ("cancelled", "limited"),
+    [(range(30), [*range(2, 26), 28, 29]), ([0, 20], [*range(21, 30)]), ([0, 26], [])],
+)
+def test_two_recent_cancellations_limit_the_next_searches(cancelled, limited: list[int]) -> None:
     context = SimpleNamespace(io=SimpleNamespace(now=lambda: 0))
-    pace, ends = Pace(context, SimpleNamespace(has_session=True), lambda: 0), []
-    for _ in range(30):
+    pace = Pace(context, SimpleNamespace(has_session=True), lambda: 0)
+    for number in range(30):
         pace.begin(SimpleNamespace(began=0, attempt_s=5), 0)
-        ends.append(pace.search_end(5, has_job=True))
-        pace.cancelled_after(1)
-    assert ends == [5, 5, *24 * [1], 5, 5, 1, 1]
+        assert pace.search_end(5, has_job=True) == (1 if number in limited else 5)
+        if number in cancelled:
+            pace.cancelled_after(1)
 
 
 @pytest.mark.parametrize(("cancelled", "flat_from"), [({0}, 0), ({0, 2, 4}, 0), ({0, 1}, 26)])

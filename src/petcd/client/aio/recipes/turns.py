@@ -8,7 +8,8 @@ pull could get its turn too late to finish. There are therefore two exceptions:
   cancelled, the pull with the latest deadline goes first. Overtaking more often would make the
   other pulls time out.
 
-An overtaken pull keeps waiting, and gets its turn if no other pull has more time.
+An overtaken pull keeps waiting, and gets its turn if no other pull has more time. If its wait has
+left no time for a search and a claim, it sends no request, which would make the next pull late too.
 
 `petcd.client.blocking.recipes.turns` is generated from this file.
 """
@@ -49,9 +50,11 @@ class Turns:
         try:
             if not await self._lock.acquire(self._context.finite(until), holder):
                 raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
-            self.pace.begin(wait, began)
-            until = wait.extend(until)
-            found = await self._search(search, wait, until)
+            until, found = wait.extend(until), None
+            # A pull that would be late even without the wait searches, which measures the link.
+            if not began <= until - PULL_ROUND_TRIPS * self.pace.fastest_s < self._now():
+                self.pace.begin(wait, began)
+                found = await self._search(search, wait, until)
             self._lock.release(holder)
         except BaseException:  # Unlike `finally`, this also covers an interrupted release.
             self._lock.release(holder)

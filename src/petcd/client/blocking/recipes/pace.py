@@ -86,12 +86,14 @@ class Pace:
         requests, for which its caller has no time.
 
         Other pulls may have no limit, and only a search that assumes none can show that. The limit
-        therefore needs two cancellations without a longer pull in between, and it is not renewed.
+        therefore needs two cancellations within LIMITED_SEARCHES and without a longer pull in
+        between, and it is not renewed.
         """
         self._limit_s = pull_s
         if self._limited_searches < 0:  # This search has assumed no limit.
-            self._limited_searches = LIMITED_SEARCHES if self._was_cancelled else 0
-            self._was_cancelled = not self._was_cancelled
+            is_second = self._was_cancelled and self._limited_searches >= -LIMITED_SEARCHES
+            self._limited_searches = LIMITED_SEARCHES if is_second else 0
+            self._was_cancelled = not is_second
 
     def finished_after(self, pull_s: float) -> None:
         """Record that a pull has finished a search this long after the pull's start."""
