@@ -128,6 +128,11 @@ def test_late_pulls_do_not_make_each_other_late(endpoint: str, tasks: int, round
     assert shared_pulls.measure(endpoint, trial)["elapsed_s"] < 5 * shared_pulls.JOBS * round_trip_s
 
 
+def test_undone_claims_do_not_make_further_claims_late(endpoint: str) -> None:
+    trials = [shared_pulls.Trial(3, 0.2, 1, n % 2, delayed=50, free=50, seed=n) for n in range(8)]
+    assert compare_with_release(endpoint, trials, "elapsed_s") < 1.2
+
+
 def test_one_slow_write_does_not_stop_the_claims_of_a_worker_with_slow_reads(endpoint) -> None:
     with petcd.Client(endpoint, timeout=60) as real:
         run, results, stalls = Run(real, Race(1, 0, 0.01, 0)), [], []
@@ -377,6 +382,12 @@ def test_overloaded_tasks_keep_getting_jobs(endpoint: str, round_trips: float, s
     result = shared_pulls.measure(endpoint, trial)
     assert result["jobs"] == shared_pulls.JOBS
     assert result["elapsed_s"] < 10 * shared_pulls.JOBS * trial.round_trip_s
+
+
+def test_overloaded_tasks_with_handlers_keep_getting_jobs(endpoint: str) -> None:
+    trials = [shared_pulls.Trial(10, 0.2, 1, 0, 0.5, 400, free=50, seed=n) for n in range(80, 90)]
+    longest_s = max(shared_pulls.measure(endpoint, trial)["elapsed_s"] for trial in trials)
+    assert longest_s < 10 * shared_pulls.JOBS * 0.2
 
 
 def test_overloaded_tasks_that_cancel_their_pulls_keep_getting_jobs(endpoint: str) -> None:

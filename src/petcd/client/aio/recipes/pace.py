@@ -120,7 +120,8 @@ class Pace:
 
         Undoing such a claim takes up to three requests, and delays the other pulls.
         """
-        skips = self._now() + self.fastest_s > until and self._skipped_claims < SKIPPED_CLAIMS_MAX
+        is_late = self._writer.next_end(self.fastest_s) > until
+        skips = is_late and self._skipped_claims < SKIPPED_CLAIMS_MAX
         self._skipped_claims = self._skipped_claims + 1 if skips else 0
         return skips
 

@@ -336,6 +336,11 @@ class Writer:
         """Whether the next write needs no new session lease."""
         return (lease := self._lease) is not None and not lease.lost
 
+    def next_end(self, write_s: float) -> float:
+        """Return when a new write would end, if it and each write before it take `write_s`."""
+        free_at = max(self._context.io.now(), self._sent_at + write_s)
+        return free_at + (self._busy.waiters() + 1) * write_s
+
     def is_on(self, lease: Lease) -> bool:
         """Return whether `lease` is the current session lease and is not lost."""
         return self._lease is lease and not lease.lost
