@@ -3,37 +3,30 @@
 import asyncio
 import threading
 import time
-from math import inf
-
-import pytest
 
 from petcd.client.aio.io import Io as AsyncIo
 from petcd.client.blocking.io import Io
 
-TIMEOUTS_S = [60, 80, 100, 60]
-PREFERENCES = [(0, [0, 1, 2, 3]), (70, [1, 0, 2, 3]), (200, [2, 0, 1, 3]), (inf, [2, 0, 1, 3])]
 
-
-@pytest.mark.parametrize(("needed_s", "expected"), PREFERENCES)
-def test_the_first_task_with_enough_time_goes_next(needed_s: float, expected: list[int]) -> None:
+def test_the_task_with_the_latest_deadline_goes_first_once() -> None:
     async def run() -> list[int]:
         lock, order = AsyncIo(tls=None).lock(), []
 
         async def take(number: int) -> None:
-            await lock.acquire(lock._io.now() + TIMEOUTS_S[number])
+            await lock.acquire(lock._io.now() + (90 if number == 2 else 60))
             order.append(number)
             lock.release()
 
-        lock.prefer(inf)  # Without waiters, this has no effect.
+        lock.prefer_latest_deadline()  # Without waiters, this has no effect.
         await lock.acquire()
         tasks = [asyncio.create_task(take(number)) for number in range(4)]
         await asyncio.sleep(0)
-        lock.prefer(lock._io.now() + needed_s)
+        lock.prefer_latest_deadline()
         lock.release()
         await asyncio.gather(*tasks)
         return order
 
-    assert asyncio.run(run()) == expected
+    assert asyncio.run(run()) == [2, 0, 1, 3]
 
 
 def start_threads(lock, order: list[int], timeouts_s: list[float]) -> list[threading.Thread]:
@@ -52,24 +45,23 @@ def start_threads(lock, order: list[int], timeouts_s: list[float]) -> list[threa
     return threads
 
 
-@pytest.mark.parametrize(("needed_s", "expected"), PREFERENCES)
-def test_the_first_thread_with_enough_time_goes_next(needed_s: float, expected: list[int]) -> None:
+def test_the_thread_with_the_latest_deadline_goes_first_once() -> None:
     lock, order = Io(tls=None).lock(), []
-    lock.prefer(inf)  # Without waiters, this has no effect.
+    lock.prefer_latest_deadline()  # Without waiters, this has no effect.
     lock.acquire()
-    threads = start_threads(lock, order, TIMEOUTS_S)
-    lock.prefer(lock._io.now() + needed_s)
+    threads = start_threads(lock, order, [60, 60, 90, 60])
+    lock.prefer_latest_deadline()
     lock.release()
     for thread in threads:
         thread.join()
-    assert order == expected
+    assert order == [2, 0, 1, 3]
 
 
 def test_later_threads_continue_if_the_preferred_thread_times_out() -> None:
     lock, order = Io(tls=None).lock(), []
     lock.acquire()
     (preferred,) = start_threads(lock, order, [0.2])
-    lock.prefer(inf)
+    lock.prefer_latest_deadline()
     preferred.join()
     threads = start_threads(lock, order, [60, 60])
     lock.release()

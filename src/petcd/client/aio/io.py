@@ -271,7 +271,7 @@ def _time_is_up(future: asyncio.Future[bool]) -> None:
 class Lock:
     """A mutex that is free again in a forked child or a new event loop.
 
-    Waiters acquire it in the order of arrival, except after `prefer`.
+    Waiters acquire it in the order of arrival, except after `prefer_latest_deadline`.
     It waits on `Event` objects created by an `Io`, instead of using asyncio directly.
     """
 
@@ -285,14 +285,12 @@ class Lock:
         """Return the number of calls that wait for the lock."""
         return len(self._waiting)
 
-    def prefer(self, until: float) -> None:
-        """Choose the next holder: the first waiter whose deadline is not before `until`, or else
-        the waiter with the latest deadline."""
-        waiting = self._waiting
-        if waiting and (waiting[0][2] or until) < until:
-            chosen = max(waiting, key=lambda waiter: min(waiter[2] or until, until))
-            waiting.remove(chosen)
-            waiting.appendleft(chosen)
+    def prefer_latest_deadline(self) -> None:
+        """Let the waiter with the latest deadline acquire the lock next."""
+        if self._waiting:
+            latest = max(self._waiting, key=lambda waiter: waiter[2] or float("inf"))
+            self._waiting.remove(latest)
+            self._waiting.appendleft(latest)
 
     async def acquire(self, until: float | None = None, holder: object = None) -> bool:
         """Acquire the lock. Return False if the deadline passes first.

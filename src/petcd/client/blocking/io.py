@@ -212,11 +212,10 @@ class Lock:
         """Return the number of calls that wait for the lock."""
         return len(self._deadlines(os.getpid()))
 
-    def prefer(self, until: float) -> None:
-        """Choose the next holder: the first waiter whose deadline is not before `until`, or else
-        the waiter with the latest deadline."""
+    def prefer_latest_deadline(self) -> None:
+        """Let the waiter with the latest deadline acquire the lock next."""
         deadlines = self._deadlines(os.getpid())
-        self._preferred = max(deadlines, key=lambda turn: min(deadlines[turn], until), default=None)
+        self._preferred = max(deadlines, key=deadlines.__getitem__, default=None)
 
     def acquire(self, until: float | None = None, holder: object = None) -> bool:
         """Acquire the lock. Return False if the deadline passes first.

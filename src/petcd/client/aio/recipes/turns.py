@@ -3,13 +3,10 @@
 Pulls take turns in the order of arrival. If their timeouts do not suffice for all of them, each
 pull could get its turn too late to finish. There are therefore two exceptions:
 
-* A pull without time for a search and a claim lets a later pull go first.
+* A pull whose wait has left no time for a search and a claim gives up its turn.
 * A search may need more requests than that. After two searches in a row have timed out or been
   cancelled, the pull with the latest deadline goes first. Overtaking more often would make the
   other pulls time out.
-
-An overtaken pull keeps waiting, and gets its turn if no other pull has more time. If its wait has
-left no time for a search and a claim, it sends no request, which would make the next pull late too.
 
 `petcd.client.blocking.recipes.turns` is generated from this file.
 """
@@ -17,7 +14,6 @@ left no time for a search and a claim, it sends no request, which would make the
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from math import inf
 from typing import Any, TypeVar
 
 from petcd.client import errors as e
@@ -84,5 +80,5 @@ class Turns:
             raise
         finally:
             self._has_timed_out = is_timeout and not follows_timeout
-            needed_s = PULL_ROUND_TRIPS * self.pace.fastest_s
-            self._lock.prefer(inf if is_timeout and follows_timeout else self._now() + needed_s)
+            if is_timeout and follows_timeout:
+                self._lock.prefer_latest_deadline()
