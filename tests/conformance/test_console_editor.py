@@ -42,10 +42,14 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     session.close()
 
 
-def open_keys(browser: Browser, server: petcd.Server) -> None:
+def leave(browser: Browser) -> None:
     if browser.text("nav"):
         browser.run("sessionStorage.clear()")
     browser.go("about:blank")
+
+
+def open_keys(browser: Browser, server: petcd.Server) -> None:
+    leave(browser)
     browser.go(f"{server.endpoint}/console/#/keys")
 
 
@@ -54,7 +58,9 @@ def page(browser: Browser, petcd_server: petcd.Server) -> Iterator[Browser]:
     open_keys(browser, petcd_server)
     browser.see("live", ".state")
     yield browser
-    assert browser.complaints() == []
+    complaints = browser.complaints()
+    leave(browser)  # The next test deletes the open key, which would count as an unsaved change.
+    assert complaints == []
 
 
 def stored(client: Client, prefix: str | bytes = "") -> dict[bytes, tuple[bytes, int]]:
@@ -293,6 +299,7 @@ def test_a_link_reveals_its_key_and_offers_to_delete_only_that_key(
     page.see("249", ".row.chosen")
     petcd_client["a/0"] = "v"
     page.see("251 keys", ".told")
+    page.see("251", ".row .count")  # rows are drawn one frame after the status line
     assert page.text(".rows").split()[:6] == ["a/", "251", "Show", "earlier", "keys", "249"]
     page.click("Show earlier keys")
     page.see("001", ".row")
