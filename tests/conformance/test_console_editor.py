@@ -1,12 +1,14 @@
-"""The console's editor, folder operations and import, in a real browser."""
+"""The console's editor and folder operations, in a real browser."""
 
-import base64
 import json
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from browser import Browser
+from console_keys import BIG_LEASE, INTERCEPT, Client, choose, grant, open_keys, stored
+from console_keys import browser as browser
+from console_keys import page as page
 
 import petcd
 from petcd.cli import etcdutl
@@ -15,56 +17,7 @@ from testkit.ports import free_port
 from tests.support.commands import run
 
 VALUE = "textarea.value"
-BIG_LEASE = (1 << 62) + 1  # a JavaScript number would round this ID
 CONTROL = "\ue009"
-# Counts the page's write transactions, and lets a test hold back or fail the one with a number.
-INTERCEPT = """
-const [number, action] = arguments;
-const send = fetch;
-window.writes = 0;
-window.fetch = async (url, request) => {
-  if (!request.body?.includes("request_put") || ++writes !== number) return send(url, request);
-  if (action === "hold") await new Promise((go) => (window.release = go));
-  const response = await send(url, request);
-  if (action === "lose the response") throw new TypeError("Failed to fetch");
-  return response;
-};
-"""
-
-Client = petcd.Client[str]
-
-
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    session = Browser(tmp_path_factory.mktemp("browser"))
-    session.resize(1440, 900)
-    yield session
-    session.close()
-
-
-def leave(browser: Browser) -> None:
-    if browser.text("nav"):
-        browser.run("sessionStorage.clear()")
-    browser.go("about:blank")
-
-
-def open_keys(browser: Browser, server: petcd.Server) -> None:
-    leave(browser)
-    browser.go(f"{server.endpoint}/console/#/keys")
-
-
-@pytest.fixture
-def page(browser: Browser, petcd_server: petcd.Server) -> Iterator[Browser]:
-    open_keys(browser, petcd_server)
-    browser.see("live", ".state")
-    yield browser
-    complaints = browser.complaints()
-    leave(browser)  # The next test deletes the open key, which would count as an unsaved change.
-    assert complaints == []
-
-
-def stored(client: Client, prefix: str | bytes = "") -> dict[bytes, tuple[bytes, int]]:
-    return {kv.raw_key: (kv.raw_value, kv.lease) for kv in client.range(prefix=prefix)}
 
 
 def put_all(client: Client, keys: list[str]) -> None:
@@ -72,26 +25,9 @@ def put_all(client: Client, keys: list[str]) -> None:
         client.transaction(then=[petcd.Put(key, "v") for key in keys[at : at + 100]])
 
 
-def grant(page: Browser, lease: int) -> int:
-    script = "return fetch('/v3/lease/grant', {method: 'POST', body: arguments[0]}).then(r => r.ok)"
-    assert page.run(script, json.dumps({"ID": str(lease), "TTL": 600}))
-    return lease
-
-
 def open_key(page: Browser, key: str) -> None:
     page.run("location.hash = `#/keys/${arguments[0]}`", key)
     page.wait("document.querySelector('h2.key')?.innerText === arguments[0]", key)
-
-
-def choose(page: Browser, selector: str, value: str) -> None:
-    page.wait("document.querySelector(arguments[0])", selector)
-    page.run(
-        """const select = document.querySelector(arguments[0]);
-        select.value = arguments[1];
-        select.dispatchEvent(new Event("change"))""",
-        selector,
-        value,
-    )
 
 
 def replace_text(page: Browser, old: str, new: str) -> None:
@@ -127,18 +63,6 @@ def preview_transfer(page: Browser, target: str, existing: str = "keep") -> None
     page.type("dialog input", target)
     choose(page, "dialog select", existing)
     page.click("Preview changes", "dialog button")
-
-
-def preview_import(page: Browser, data: bytes) -> None:
-    page.run("location.hash = '#/transfer'")
-    page.wait("document.querySelector('input[type=file]')")
-    page.run(
-        """const files = new DataTransfer();
-        files.items.add(new File([Uint8Array.from(atob(arguments[0]), c => c.charCodeAt(0))], "f"));
-        document.querySelector("input[type=file]").files = files.files""",
-        base64.b64encode(data).decode(),
-    )
-    page.click("Preview changes")
 
 
 def tokens(page: Browser) -> list[list[str]]:
@@ -465,95 +389,6 @@ def test_a_restricted_user_is_offered_only_permitted_actions(
     browser.click("Copy", ".folder button")
     preview_transfer(browser, "app/")
     browser.see("needs read and write permission", "dialog .fault")
-
-
-# -- import ----------------------------------------------------------------------------------------
-
-
-def test_an_import_is_batched_shows_progress_and_can_be_stopped(
-    page: Browser, petcd_client: Client
-) -> None:
-    page.run(INTERCEPT, 2, "hold")
-    preview_import(page, json.dumps({f"k{number}": "v" for number in range(250)}).encode())
-    page.click("Import", "dialog button")
-    page.see("100 of 250 keys", "dialog")
-    page.click("Stop", "dialog button")
-    page.run("release()")
-    page.see("50 keys not processed", "dialog")
-    page.click("Continue", "dialog button")
-    page.click("Import", "dialog button")
-    page.see("50 keys written. 200 keys already up to date.", ".note")
-    assert len(stored(petcd_client)) == 250
-    txns = "performance.getEntriesByType('resource').filter((e) => e.name.endsWith('txn')).length"
-    assert page.run("return writes") == 3
-    assert page.run(f"return {txns}") < 20
-
-
-@pytest.mark.petcd(max_txn_ops=8, max_request_bytes=4000)
-def test_an_import_adapts_to_the_limits_of_the_server(page: Browser, petcd_client: Client) -> None:
-    values = {f"k{number}": "v" * (1500 if number > 15 else 1) for number in range(20)}
-    petcd_client["k0"] = "old"
-    page.run("location.hash = '#/transfer'")
-    choose(page, "select[name=existing]", "replace")
-    preview_import(page, json.dumps({**values, "huge": "v" * 5000, "last": 2**64}).encode())
-    page.click("Import", "dialog button")
-    page.see("request size limit.\nhuge", "dialog")
-    assert {kv.key: kv.value for kv in petcd_client.range(prefix="")} == {
-        **values,
-        "last": str(2**64),
-    }
-
-
-def test_the_output_of_etcdctl_is_imported(page: Browser, petcd_client: Client) -> None:
-    kvs = [
-        {"key": "/w==", "create_revision": 2, "mod_revision": 2, "version": 1, "value": "AP4="},
-        {"key": "YWxpdmU=", "value": "MQ==", "lease": grant(page, BIG_LEASE)},
-        {"key": "ZGVhZA==", "value": "MQ==", "lease": BIG_LEASE + 1},
-    ]
-    header = {"cluster_id": 14841639068965178418, "revision": 4, "raft_term": 2}
-    first = json.dumps({"header": header, "kvs": kvs, "more": True, "count": 9})
-    second = json.dumps({"header": header, "kvs": [{"key": "ZW1wdHk="}], "count": 1}, indent=2)
-    for data, error in (
-        (first[:-9].encode(), "Line 1: The file is truncated"),
-        (json.dumps({"header": header, "count": 3}).encode(), "without --count-only"),
-        (b'{"kvs": [{"key": "YQ==", "lease": 9.095e18}]}', "floating-point number"),
-        ('{"a": "é"}'.encode("latin-1"), "Save it as UTF-8"),
-        (b'\n{"key": "a", "value": "1", "Lease": "7"}', 'Line 2: The field "Lease" is unknown'),
-    ):
-        preview_import(page, data)
-        page.see(error, ".card .fault")
-    preview_import(page, f"{first}\r\n{second}\r\n".encode("utf-16"))
-    page.see("exported with --limit", "dialog")
-    page.click("Import", "dialog button")
-    page.see("the lease has expired.\ndead", "dialog")
-    assert stored(petcd_client) == {
-        b"alive": (b"1", BIG_LEASE),
-        b"empty": (b"", 0),
-        b"\xff": (b"\x00\xfe", 0),
-    }
-
-
-def test_an_import_never_makes_a_leased_key_permanent(page: Browser, petcd_client: Client) -> None:
-    petcd_client["alive"] = "old"
-    petcd_client.put("held", "old", lease=grant(page, BIG_LEASE))
-    dump = [
-        lines.Head(3, 1, ""),
-        *(lines.Lease(BIG_LEASE, 600, 9), lines.Pair(b"alive", b"new", BIG_LEASE)),
-        *(lines.Lease(7, 500, 9), lines.Pair(b"missing", b"new", 7)),
-        *(lines.Lease(8, 0, -1), lines.Pair(b"expired", b"new", 8)),
-        *(lines.Pair(b"held", b"new"), lines.End()),
-    ]
-    expected = dict.fromkeys([b"alive", b"held"], (b"new", BIG_LEASE))
-    page.run("location.hash = '#/transfer'")
-    choose(page, "select[name=existing]", "replace")
-    for leases, skipped, more in (("skip", 2, {}), ("recreate", 1, {b"missing": (b"new", 7)})):
-        choose(page, "select[name=leases]", leases)
-        preview_import(page, b"".join(map(lines.written, dump)))
-        page.click("Import", "dialog button")
-        page.see(f"{skipped} key{'s' * (skipped > 1)} skipped: the lease has expired", "dialog")
-        page.click("Close", "dialog button")
-        assert stored(petcd_client) == expected | more
-    assert petcd_client.leases.status(7).ttl == 500
 
 
 @pytest.fixture
