@@ -114,7 +114,7 @@ def test_stop_ends_all_pulls_within_the_clients_timeout_in_an_outage(endpoint: s
         run.in_virtual_time(work())
 
 
-def test_a_pull_sends_no_claim_whose_response_would_be_too_late(endpoint: str) -> None:
+def test_pulls_that_wait_for_each_other_rarely_undo_a_claim(endpoint: str) -> None:
     trial = shared_pulls.Trial(2, 0.3, 1, delayed=50, free=50)
     with spy_on(Claims, "_unclaim") as unclaim:
         result = shared_pulls.measure(endpoint, trial)

@@ -3,7 +3,7 @@
 Pulls take turns in the order of arrival. If their timeouts do not suffice for all of them, each
 pull could get its turn too late to finish. There are therefore two exceptions:
 
-* A pull whose wait has left no time for a search and a claim gives up its turn.
+* A pull other than `pull(0)` gives up its turn if it has no time left for a search and a claim.
 * A search may need more requests than that. After two searches in a row have timed out or been
   cancelled, the pull with the latest deadline goes first. Overtaking more often would make the
   other pulls time out.
@@ -47,8 +47,7 @@ class Turns:
             if not await self._lock.acquire(self._context.finite(until), holder):
                 raise e.DeadlineExceeded("waiting for an earlier pull on this object", local=True)
             until, found = wait.extend(until), None
-            # A pull that would be late even without the wait searches, which measures the link.
-            if not began <= until - PULL_ROUND_TRIPS * self.pace.fastest_s < self._now():
+            if not self._gives_up(wait, began, until):
                 self.pace.begin(wait, began)
                 found = await self._search(search, wait, until)
             self._lock.release(holder)
@@ -59,6 +58,15 @@ class Turns:
             await wait.pause(until - self._now())
             raise e.DeadlineExceeded("no time is left to claim a job", local=True)
         return found
+
+    def _gives_up(self, wait: Wait, began: float, until: float) -> bool:
+        """Return whether the wait since `began` has left no time for a search and a claim.
+
+        A pull that had too little time from its start still searches, which corrects an outdated
+        measurement. So does `pull(0)`, which may return None only after a search has found no job.
+        """
+        latest_start = until - PULL_ROUND_TRIPS * self.pace.fastest_s
+        return not wait.is_one_try and began <= latest_start < self._now()
 
     async def _search(self, search: Search[T], wait: Wait, until: float) -> T | None:
         """Call `search`, and choose the pull that goes next."""

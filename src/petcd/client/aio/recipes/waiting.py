@@ -54,10 +54,10 @@ class Wait(Lifecycle):
         super().__init__(context.io, what)
         self.until = context.until(timeout)
         self._context = context
-        self._is_one_try = timeout is not None and to_seconds(timeout) <= 0
+        self.is_one_try = timeout is not None and to_seconds(timeout) <= 0
         self._requests_until = (
             context.deadline(None)
-            if self._is_one_try
+            if self.is_one_try
             else max(self.until, context.until(REQUESTS_MIN_S))
         )
         self.began = context.io.now()
@@ -70,7 +70,7 @@ class Wait(Lifecycle):
     @property
     def cleanup_s(self) -> float | None:
         """How long the call waits for its cleanup. None means the client's timeout."""
-        has_time = self._is_one_try and not self._context.is_late(self._requests_until)
+        has_time = self.is_one_try and not self._context.is_late(self._requests_until)
         return None if has_time else GRACE_S
 
     def extend(self, until: float) -> float:
@@ -151,7 +151,7 @@ class Wait(Lifecycle):
                 if not e.is_transient(error):
                     raise
                 if self._context.is_late(self._requests_until):
-                    if self._is_one_try:
+                    if self.is_one_try:
                         raise
                     await self.pause(self.until - self._context.io.now())
                     break

@@ -17,6 +17,7 @@ others.
 Each split takes a round trip. If the timeout of this pull, or of the pulls that wait for it, allows
 no more of them, the search reads the unresolved ranges in one request. It omits a range if there is
 time to split that range, or if the read would take too long at the throughput that `pace` measured.
+A search that finds no job also reads the balanced ranges if there is no time for `stale_claims`.
 
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker
 therefore reads only a window at the front.
@@ -46,6 +47,9 @@ PARTS = 6
 SPLIT_ROUND_TRIPS = 3
 """The time for a split, for reading the part that remains, and for a margin. A split at the last
 claim takes one more request."""
+CHECK_ROUND_TRIPS = 2
+"""The time to learn whether the claims need a comparison, and for its first page. If no job is
+free, a second page can use the time that is reserved for a claim."""
 CUTS_MAX = 4
 """The number of places that a worker remembers. Each adds two reads to a search's request."""
 READ_JOBS_MAX = 512
@@ -141,7 +145,7 @@ class Backlog:
 
         If the splits could leave no time for the caller's `check`, call it before the first split.
         """
-        start, head, since, passed = "", "", 0, 0
+        start, head, since, passed, claims = "", "", 0, 0, 0
         has_skipped, limit = False, max(limit, self._uncut_claims + PROBE_JOBS)
         self._uncut_claims, self._scattered = min(self._uncut_claims, CUT_JOBS), ("", 0)
         if self._after_claims > (last := max(self._cuts, default=END)):
@@ -149,13 +153,13 @@ class Backlog:
             self._remember(self._after_claims)
         self._after_claims = ""
         # Skipped jobs need a check. If there is no time for it, a few jobs are better read.
-        has_time = self._pace.allows(self._pace.hurry_at(has_job=False), 2)
+        has_time = self._pace.allows(self._pace.hurry_at(has_job=False), CHECK_ROUND_TRIPS)
         probe = PROBE_JOBS if has_time else CUT_JOBS
         while True:
             end = self._window_end
             cuts = sorted(cut for cut in self._cuts if start < cut < end)
             spans = self._read([start, *cuts, end], probe, limit, until)
-            since = since or self._revision
+            since, claims = since or self._revision, claims + sum(span.claims for span in spans)
             for span in spans[:-1]:
                 if not span.jobs and not span.claims:
                     self._cuts.remove(span.end)
@@ -170,8 +174,11 @@ class Backlog:
                     return Front(span.free, since, head, available, has_skipped, span.rest, later)
                 if span.stale and span.start:
                     self._remember(span.stale[0])
-                if self._is_unresolved(span):
-                    has_job = any(each.free or each.has_free_job for each in (span, *spans))
+                has_job = any(each.free or each.has_free_job for each in (span, *spans))
+                if span.jobs_left and not (has_job or has_skipped or self._may_skip(span, *spans)):
+                    unread = [each for each in (span, *spans) if each.jobs_left]
+                    spans = self._replace([span, *spans], unread, limit, until)
+                elif self._is_unresolved(span):
                     self._confirm_pace(span, until, has_job=has_job)
                     is_hurried = self._is_hurried([span], has_job=has_job, has_check=bool(check))
                     if check and self._pace.is_slow and not is_hurried:
@@ -188,6 +195,8 @@ class Backlog:
                     passed += span.jobs_left
                     has_skipped = has_skipped or span.jobs_left > 0
             if end == END:
+                if claims < CUT_JOBS:  # Skipping them would cost the next search a check.
+                    self._cuts, self._uncut_claims = [], claims
                 return Front([], since, head, has_skipped=has_skipped)
             start, self._window_end = end, END
 
@@ -255,6 +264,17 @@ class Backlog:
         """Return whether the counts do not suffice to skip the rest of `span`."""
         return span.jobs_left > 0 and (span.end == self._window_end or not span.is_balanced)
 
+    def _may_skip(self, *spans: Span) -> bool:
+        """Return whether a search that finds no job should rely on the counts of `spans`.
+
+        Such a search needs a check for stale claims, which can take more requests than a read.
+        The read may use the time for a claim, because the worker remembers where it finds a job.
+        """
+        pace, end = self._pace, self._pace.hurry_at(has_job=False)
+        if pace.allows(end, CHECK_ROUND_TRIPS):
+            return True
+        return pace.rules_out(end + pace.round_trip_s, sum(span.claims_left for span in spans))
+
     def _is_hurried(self, spans: list[Span], *, has_job: bool, has_check: bool = False) -> bool:
         """Return whether one request should read the rest of `spans`, for lack of time to split."""
         pace, end = self._pace, self._pace.hurry_at(has_job=has_job)
@@ -294,6 +314,12 @@ class Backlog:
                 unread.append(span)
             if span.has_free_job:
                 break
+        return self._replace(spans, unread, limit, until)
+
+    def _replace(
+        self, spans: list[Span], unread: list[Span], limit: int, until: float
+    ) -> list[Span]:
+        """Return `spans`, with each span in `unread` replaced by its rest. Send one request."""
         ranges = [(span.next_job, span.end, span.claims_left + limit) for span in unread]
         with self._pace.transferring(sum(span.claims_left for span in unread)):
             rests = self._read_ranges(ranges, until)
