@@ -89,6 +89,19 @@ def test_brief_pulls_slow_a_task_no_more_than_in_the_last_release(
     assert compare_with_release(endpoint, list(map(generate, range(8))), "elapsed_s") < 1.1
 
 
+@pytest.mark.parametrize("pause_s", [0.3, 0.8, 1.5, 4])
+def test_process_pauses_slow_tasks_no_more_than_in_the_last_release(endpoint, pause_s) -> None:
+    """A pause makes a request look slow, and can make a caller cancel its pull."""
+
+    def generate(seed: int) -> shared_pulls.Trial:
+        choose = Random(f"{pause_s} {seed}").choice
+        timeout_s, cancels = choose([(0, False), (None, False), (1, False), (1, True)])
+        trial = shared_pulls.Trial(choose([1, 4, 10]), 0.02, timeout_s, is_group=seed % 3 == 0)
+        return replace(trial, cancels=cancels, pause_s=pause_s, delayed=50, free=50, seed=seed)
+
+    assert compare_with_release(endpoint, list(map(generate, range(8))), "elapsed_s") < 1.1
+
+
 @pytest.mark.parametrize("timeout_s", [None, 3600])
 def test_waiting_for_a_task_does_not_use_up_the_clients_timeout(endpoint: str, timeout_s) -> None:
     trial = shared_pulls.Trial(2, 5 / 3.3, timeout_s, delayed=50, free=50)

@@ -80,7 +80,7 @@ def test_a_brief_worker_at_a_tenant_limit_finds_a_hidden_job(round_trips: float)
         Trial("middle", 14),
         Trial("last", 16.3, is_group=True),
         Trial("last", 3.3, is_brief=False),
-        Trial("none", 3.3, is_brief=False, pulls=3),
+        Trial("none", 4.3, is_brief=False, pulls=3),  # A comparison needs up to four requests.
     ],
 )
 def test_a_pull_with_time_to_count_reads_few_claims(endpoint: str, trial: Trial) -> None:

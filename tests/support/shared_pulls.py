@@ -12,16 +12,19 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from math import inf
+from random import Random
 
 import slow_pulls
 from queue_races import TIMEOUTS, Race, Run, now
+from skipping_loop import pause_process
 from slow_pulls import TIMEOUT_S, Backlog
 
 import petcd
 
 JOBS = 40
 ROUND_TRIPS_MAX = 30 * JOBS
-"""The tasks give up after this time."""
+"""The tasks give up after this time, without the pauses."""
+PAUSE_ROUND_TRIPS = 15
 
 
 @dataclass
@@ -46,11 +49,19 @@ class Trial:
     """The number of jobs whose delay has ended. Watches do not work in virtual time, so a task
     without a timeout can get stuck if it finds no job."""
     seed: int = 0
+    pause_s: float = 0
+    """The process is paused for this time, after every PAUSE_ROUND_TRIPS on average."""
 
 
 async def work(run: Run, trial: Trial, results: Counter) -> None:
     began = now()
-    end = began + ROUND_TRIPS_MAX * trial.round_trip_s
+    end = began + ROUND_TRIPS_MAX * (trial.round_trip_s + trial.pause_s / PAUSE_ROUND_TRIPS)
+    loop, pauses = asyncio.get_running_loop(), Random(trial.seed)
+
+    def pause(pause_s: float) -> None:
+        pause_process(pause_s)
+        gap_s = PAUSE_ROUND_TRIPS * trial.round_trip_s * pauses.expovariate(1)
+        loop.call_later(gap_s, pause, trial.pause_s)
 
     async def pull(queue, timeout_s: float | None):
         with suppress(TimeoutError, *TIMEOUTS):
@@ -72,7 +83,9 @@ async def work(run: Run, trial: Trial, results: Counter) -> None:
 
     async with petcd.AsyncClient(run.real.endpoints, timeout=TIMEOUT_S) as client:
         queue = run.open(client)
-        asyncio.get_running_loop().call_at(end, queue.stop)
+        loop.call_at(end, queue.stop)
+        if trial.pause_s:
+            pause(0)
         timeouts = trial.tasks * [trial.timeout_s] + trial.patient_tasks * [None]
         gap_s = trial.stagger * min(trial.timeout_s or TIMEOUT_S, TIMEOUT_S) / len(timeouts)
         await asyncio.gather(

@@ -28,6 +28,13 @@ class _Loop(asyncio.SelectorEventLoop):
         return self._skipping.now_s
 
 
+def pause_process(pause_s: float) -> None:
+    """Let time pass while no task runs, as after SIGSTOP."""
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, _Loop)
+    loop._skipping.now_s += pause_s
+
+
 def run_skipping(work: Coroutine[Any, Any, None]) -> None:
     """Run a coroutine to its end; `loop.time()` begins at 0."""
     with asyncio.Runner(loop_factory=_Loop) as runner:

@@ -15,7 +15,8 @@ others.
 Each split takes a round trip. If the timeout of this pull, or of the pulls that wait for it, allows
 no more of them, the search reads the unresolved ranges in one request. It omits a range if there is
 time to split that range, or if the read would take too long at the throughput that `pace` measured.
-A search that finds no job also reads the balanced ranges if there is no time for `stale_claims`.
+A search that finds no job and has no time for `stale_claims` also reads the ranges with equal
+counts, unless that read would take too long.
 
 etcd counts all keys in a range, even if the request has a limit. In a long queue, a worker
 therefore reads only a window at the front.
@@ -195,7 +196,7 @@ class Backlog:
                     passed += span.jobs_left
                     has_skipped = has_skipped or span.jobs_left > 0
             if end == END:
-                if claims < CUT_JOBS:  # Skipping them would cost the next search a check.
+                if claims < CUT_JOBS:  # Reading so few claims saves the next search a check.
                     self._cuts, self._uncut_claims = [], claims
                 return Front([], since, head, has_skipped=has_skipped)
             start, self._window_end = end, END
@@ -267,11 +268,13 @@ class Backlog:
     def _may_skip(self, *spans: Span) -> bool:
         """Return whether a search that finds no job should rely on the counts of `spans`.
 
-        Such a search needs a check for stale claims, which can take more requests than a read.
-        The read may use the time for a claim, because the worker remembers where it finds a job.
+        Counts need a check for stale claims, which can take more requests than reading the spans.
+        The time of earlier searches in this turn does not count, or each lost race could make a
+        worker read all claims. The read may use the time for a claim, because the worker remembers
+        where it finds a job.
         """
         pace, end = self._pace, self._pace.hurry_at(has_job=False)
-        if pace.allows(end, CHECK_ROUND_TRIPS):
+        if pace.turn_allows(end, 1 + CHECK_ROUND_TRIPS):
             return True
         return pace.rules_out(end + pace.round_trip_s, sum(span.claims_left for span in spans))
 

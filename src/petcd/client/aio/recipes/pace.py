@@ -165,12 +165,15 @@ class Pace:
     def _measure(self, claim_s: float) -> None:
         self._claim_s, self._measured_at, self._reads = claim_s, self._now(), 0
 
+    def deadline(self, until: float) -> float:
+        """Return `until`, or the earlier time at which the caller is expected to cancel."""
+        return min(until, self._cancel_at)
+
     def search_end(self, until: float, *, has_job: bool) -> float:
         """Return the time by which a search has to end, so that a claim can end by `until`."""
         claim_round_trips = 1 if self._writer.has_session else 2
         refill_round_trips = 0 if has_job else self.refill_round_trips
-        end = min(until, self._cancel_at)
-        return end - (claim_round_trips + refill_round_trips) * self.round_trip_s
+        return self.deadline(until) - (claim_round_trips + refill_round_trips) * self.round_trip_s
 
     def hurry_at(self, *, has_job: bool) -> float:
         """Like `search_end`, for the decision to read more so as to save round trips.
@@ -192,6 +195,10 @@ class Pace:
     def allows(self, end: float, round_trips: int, claims: int = 0) -> bool:
         """Return whether requests that read `claims` in total should be finished by `end`."""
         return self._now() + round_trips * self.round_trip_s + self.transfer_s(claims) <= end
+
+    def turn_allows(self, end: float, round_trips: int) -> bool:
+        """Like `allows`, but counted from the start of this pull's turn."""
+        return self._searching_since + round_trips * self.round_trip_s <= end
 
     def rules_out(self, end: float, claims: int) -> bool:
         """Return whether a measured throughput is too low to read `claims` by `end`."""

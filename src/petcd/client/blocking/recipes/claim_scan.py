@@ -117,7 +117,7 @@ class Scan:
         allows, page = self.pace.allows, max(min(claims, PAGE_CLAIMS_MAX), PAGE_CLAIMS)
         if allows(finish_by, 2 * ceil(claims / page), claims):  # The factor is a margin.
             return page
-        if allows(finish_by if budget.is_busy else budget.until, 1, claims):
+        if allows(finish_by if budget.is_busy else self.pace.deadline(budget.until), 1, claims):
             return max(claims, page)
         pause_by = budget.share(PAUSE_SHARE)
         while page > PAGE_CLAIMS and not allows(pause_by, 1, page):
