@@ -167,7 +167,7 @@ def test_each_proxy_forwards_a_write(tmp_path: Path) -> None:
 
 
 def test_member_ids_are_checked_for_collisions(tmp_path: Path) -> None:
-    with follow("operating/upgrading.md", tmp_path) as page:
+    with follow("operating/upgrading-early.md", tmp_path) as page:
         page.embed_member()
 
 
