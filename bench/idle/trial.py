@@ -3,6 +3,9 @@
 The namespace's loopback interface carries only the cluster's packets, so its counter includes
 headers, acknowledgements and short connections. A wake-up is a voluntary context switch of any
 thread. Disk writes are the pages that the members dirty, without the file system's journal.
+
+A continuous backup adds about three linearizable reads per second on each member, and renames one
+empty file about once per second.
 """
 
 import asyncio

@@ -5,6 +5,9 @@
 The stamp is the last protobuf field of an InternalRaftRequest, a bare v2 request or a ConfChange.
 etcd and petcd before 0.4.0 skip it as an unknown field, and write no stamps. Applying an entry
 never depends on the stamp. `petcd.server.cycle.request_ids` explains what the stamp guarantees.
+
+A snapshot record in the WAL ends with the stamp of the last stamped entry that it covers, if the
+member knows that stamp.
 """
 
 from typing import Final

@@ -1,12 +1,12 @@
 """The disk sizes that the log, doctor, `petcd install` and the manual give."""
 
+import math
 import shutil
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from petcd.base.go_text.units import format_size
 from petcd.core.member.quota import QUOTA_BYTES_DEFAULT
 from petcd.server.config import disk_sizes
 from petcd.server.config.settings import load_config
@@ -25,9 +25,10 @@ SIZING = Path(__file__).parents[3] / "docs/operating/sizing.md"
         ("Only the WAL", (WAL,)),
     ],
 )
-def test_the_manual_has_the_figures_of_the_plan(row: str, uses: tuple[str, ...]) -> None:
-    size = format_size(planned_bytes(uses, QUOTA_BYTES_DEFAULT))
-    assert f"| {row} | {size} |" in SIZING.read_text()
+def test_the_manual_rounds_the_figures_of_the_plan_up(row: str, uses: tuple[str, ...]) -> None:
+    size_bytes = planned_bytes(uses, QUOTA_BYTES_DEFAULT)
+    unit, unit_bytes = ("GB", 10**9) if size_bytes >= 10**9 else ("MB", 10**6)
+    assert f"| {row} | {math.ceil(size_bytes / unit_bytes)} {unit} |" in SIZING.read_text()
 
 
 def test_a_small_disk_is_logged_once_and_until_it_is_enlarged(tmp_path, monkeypatch) -> None:

@@ -8,6 +8,11 @@
                               key: "petcd/" + ID, value: the member's petcd version and feature
                               level, or "" for etcd (petcd's own keys, which etcd ignores)
 
+While every started member supports them, membership changes carry JSON annotations. `maxLearners`
+is the learner limit that every member applies to the entry. Without it, each member applies its own
+`--max-learners`, as in etcd, so after the last upgrade the members truncate their logs past such
+entries. `automatic` marks a removal that the leader decided on, and not an operator.
+
 Invariants: a removed ID is never reused. Each ID is in exactly one of `members` and
 `members_removed`. The backend always matches the state in memory. The JSON format is etcd's, so
 that etcd can restore a petcd snapshot.

@@ -8,7 +8,8 @@ that ID with its attributes, and all members record it. Directories from before 
     "?M:D"         the claim of member M, whose timeline is pending, and whose directory is D
     "M:D,M:D,..."  the claim of any other member: the directories that have run in its history
 
-    bucket `cluster`, key `petcdDirectories`: the timeline ID, and then M and D for each member
+    bucket `cluster`, key `petcdDirectories`: the timeline ID, and then M and D for each of the
+    first 16 members to start. A member's own D is field 101 of its WAL's metadata.
 
 Two claims conflict if they give one member different directories.
 
