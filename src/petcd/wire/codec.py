@@ -28,10 +28,10 @@ Invariants:
 * Fields are written in field number order. Equal messages therefore encode to equal bytes, which
   are also the bytes that etcd's generated Go code writes.
 * Decoding raises only ``DecodeError``, for any input.
-* etcd can decode everything that this codec decodes, so an accepted request body can go into the
-  Raft log unchanged. The reverse is not true: this codec rejects field numbers above 2**29-1,
-  groups whose end tag has a different field number than their start tag, and STRING fields that
-  are not valid UTF-8.
+* This codec and etcd's decoders disagree about some unusual input, so only what this codec has
+  encoded may enter the Raft log (see ``canonical``). Unlike etcd 3.5, it rejects field numbers
+  above 2**29-1, groups whose end tag has a different field number than their start tag, and STRING
+  fields that are not valid UTF-8.
 * Decoding follows protobuf's merge rules: the last scalar wins, lists are concatenated, repeated
   occurrences of a sub-message are merged, the last member of a oneof wins, and unknown fields are
   skipped.
@@ -283,6 +283,7 @@ def _tables_of(cls: type[Message]) -> Tables:
             target = getattr(sys.modules[cls.__module__], target)
         zero = target().encode() if f.kind == MESSAGE and f.mode == ALWAYS else b""
         tables.is_flat &= f.kind != MESSAGE
+        tables.has_required_fields |= f.mode == ALWAYS
         tables.rows.append((f.name, f.kind, f.mode, f.tag, zero))
         tables.by_name[f.name] = (f.kind, f.mode, f.tag, target)
         siblings = [g.name for g in cls.FIELDS if f.oneof and g.oneof == f.oneof and g is not f]

@@ -62,7 +62,9 @@ FIXED32: Final = 5
 class Tables:
     """The tables needed to encode and decode one message class."""
 
-    __slots__ = ("by_name", "by_tag", "is_flat", "lists", "numbers", "plain", "rows")
+    __slots__ = (
+        "by_name", "by_tag", "has_required_fields", "is_flat", "lists", "numbers", "plain", "rows",
+    )  # fmt: skip
 
     def __init__(self, plain: list[tuple[str, Any]], lists: list[str], numbers: set[int]) -> None:
         self.plain = plain
@@ -72,6 +74,8 @@ class Tables:
         self.numbers = numbers
         self.is_flat = not lists
         """Whether the class has neither lists nor sub-messages."""
+        self.has_required_fields = False
+        """Whether a field has the mode ALWAYS."""
         self.rows: list[tuple[str, int, int, bytes, bytes]] = []
         """One row per field, in encoding order: (attribute, kind, mode, tag, default). For a
         sub-message with mode ALWAYS, `default` is the encoding to write if the value is None.

@@ -2,8 +2,7 @@
 
 A request that is too costly for that (see `wire.stepwise.is_light`) consists of padding: unknown
 fields, repeated scalar fields or endless lists. The gate decodes such a request in steps, and
-passes on its canonical encoding, which has no padding. The Raft log therefore never receives the
-padding either. All other requests pass unchanged.
+passes on its canonical encoding, which has no padding. All other requests pass unchanged.
 
 Txn is the only RPC whose canonical requests can be costly. `api.v3.large_txn` handles those.
 """

@@ -169,7 +169,7 @@ class AuthService:
         """Propose the request of the method `name` as the field `field` of a Raft entry."""
         host = self._host
         _check_names(request)
-        await propose(host, call, field, request.encode())
+        await propose(host, call, field, request)
         return rpcs.AUTH[name].response(header=header_message(host, host.member.store.revision))
 
 

@@ -9,21 +9,20 @@ from petcd.transport.http2.call import UnaryCall
 from petcd.wire.kv import CompactionRequest, CompactionResponse
 
 
-async def compact(host: Host, call: UnaryCall, body: bytes) -> CompactionResponse:
+async def compact(host: Host, call: UnaryCall, request: CompactionRequest) -> CompactionResponse:
     """Handle Compact.
 
     If the request sets `physical`, respond only after the compacted revisions are deleted on disk.
     As in etcd, this wait also applies if the response is the error that the revision is already
     compacted.
     """
-    is_physical = CompactionRequest.decode(body).physical
     try:
-        await propose(host, call, COMPACTION, body)
+        await propose(host, call, COMPACTION, request)
     except Compacted:
-        if is_physical:
+        if request.physical:
             await _wait_for_disk(host)
         raise
-    if is_physical:
+    if request.physical:
         await _wait_for_disk(host)
     return CompactionResponse(header=header_message(host, host.member.store.revision))
 

@@ -55,7 +55,7 @@ async def _start(host: Host, call: Call, request: DowngradeRequest) -> None:
         raise DowngradeInProgress
     if request.action == DowngradeAction.ENABLE:
         record = DowngradeInfoSetRequest(enabled=True, ver=version_text(target))
-        await propose(host, call, DOWNGRADE_INFO_SET, record.encode())
+        await propose(host, call, DOWNGRADE_INFO_SET, record)
 
 
 async def _cancel(host: Host, call: Call) -> None:
@@ -63,6 +63,6 @@ async def _cancel(host: Host, call: Call) -> None:
     membership = host.member.membership
     if membership.downgrade.enabled:
         record = DowngradeInfoSetRequest(enabled=False)
-        await propose(host, call, DOWNGRADE_INFO_SET, record.encode())
+        await propose(host, call, DOWNGRADE_INFO_SET, record)
     elif membership.etcd_version <= OLDEST:
         raise NoDowngrade  # From 3.6 on, etcd reports success if there is nothing to cancel.

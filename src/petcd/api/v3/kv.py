@@ -2,11 +2,10 @@
 
 RangeStream is in the `range_stream` module, and Compact in the `compaction` module.
 
-Three kinds of request have a fast path. The encoded body of a Put is validated and then proposed
-unchanged. A read of one key at the current revision, with no option except `serializable`, is
-served from the index and the backend without building a request object. A transaction that consists
-only of puts without options is also proposed without building a request object. All other requests
-are fully decoded.
+Three kinds of request have a fast path, which builds no request object: a Put, a read of one key at
+the current revision with no option except `serializable`, and a transaction that consists only of
+puts without options. All other requests are fully decoded. A write is checked and proposed in its
+canonical encoding (see `wire.canonical`).
 """
 
 from collections.abc import Callable
@@ -45,6 +44,7 @@ from petcd.core.mvcc.validation import (
 from petcd.transport.http2.call import UnaryCall
 from petcd.transport.router import Router
 from petcd.wire import rpcs
+from petcd.wire.canonical import canonical
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import (
     header_bytes,
@@ -58,7 +58,9 @@ from petcd.wire.fast.hot import (
 from petcd.wire.fast.hot_responses import HeaderFields, key_response
 from petcd.wire.fast.hot_txn import Puts, parse_puts
 from petcd.wire.kv import (
+    CompactionRequest,
     DeleteRangeRequest,
+    PutRequest,
     RangeRequest,
     TxnRequest,
 )
@@ -75,11 +77,6 @@ _NO_MEMORY_FOR_RESPONSE: Final = (
     "petcd: the write was applied, but its response was lost because the member lacked memory; "
     "do not retry the write"
 )
-# The two encodings of a `range_end` field that is present but empty: the first occurs in a range or
-# delete request, the second in a comparison. etcd treats such a field as absent in a client
-# request, but as "all keys from `key` onwards" in a Raft entry. The field must therefore never
-# reach the Raft log, so `KvService.txn` re-encodes a transaction that may contain it.
-EMPTY_RANGE_ENDS: Final = (b"\x12\0", b"\x82\x04\0")
 
 
 class KvService:
@@ -107,7 +104,9 @@ class KvService:
             Put=self.put,
             DeleteRange=self.delete_range,
             Txn=self.txn,
-            Compact=unary_handler(self._host.tasks, bytes, partial(compact, self._host)),
+            Compact=unary_handler(
+                self._host.tasks, CompactionRequest.decode, partial(compact, self._host)
+            ),
             RangeStream=self.range_stream,
         )
 
@@ -260,8 +259,9 @@ class KvService:
     # -- put ----------------------------------------------------------------------------------
 
     def put(self, call: UnaryCall, body: bytes) -> None:
-        """Handle Put. The request body is embedded unchanged in the Raft entry."""
+        """Handle Put."""
         try:
+            body = canonical(PutRequest, body)
             key, value, lease, prev_kv, ignore_value, ignore_lease = parse_put(body)
             if not key or ignore_value or ignore_lease:
                 check_put_fields(key, value, lease, ignore_value, ignore_lease)
@@ -345,14 +345,19 @@ class KvService:
         if not is_light(TxnRequest, body):
             self._prepare_txn(call, body)
             return
+        try:
+            body = canonical(TxnRequest, body)
+        except DecodeError as error:
+            call.fail(*status_of(error))
+            return
         puts = parse_puts(body)
         if puts is not None and are_valid_puts(puts, host.max_txn_ops):
             self._txn_of_puts(call, body, puts)
             return
+        request = TxnRequest.decode(body)
         try:
-            request = TxnRequest.decode(body)
             check_txn(request, host.max_txn_ops)
-        except (DecodeError, MvccError) as error:
+        except MvccError as error:
             call.fail(*status_of(error))
             return
         if is_readonly(request):
@@ -369,10 +374,6 @@ class KvService:
             call, lambda: self.txn(call, body), self._rules.check_txn, request
         ):
             return
-        # Re-encode the request to drop any empty `range_end` field. The searched bytes may also
-        # occur inside a key or value, which only causes an unnecessary re-encoding.
-        if any(end in body for end in EMPTY_RANGE_ENDS):
-            body = request.encode()
         propose_body(host, call, TXN, body, self._respond_txn, (call, body), request)
 
     def _prepare_txn(self, call: UnaryCall, body: bytes) -> None:

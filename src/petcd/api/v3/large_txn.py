@@ -30,7 +30,7 @@ STEP_MEMORY_BYTES: Final = 24 << 10
 
 
 class Write(NamedTuple):
-    """A checked transaction to propose. `body` has no padding and no empty `range_end` field."""
+    """A checked transaction to propose. `body` is its canonical encoding."""
 
     body: bytes
 

@@ -105,7 +105,6 @@ class LeaseService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        # Drop unknown fields. A padded entry would delay the expiry of all leases until applied.
         body = request.encode()
         callers = self._host.callers
         if callers.are_checked:

@@ -21,6 +21,7 @@ def propose_body(
 ) -> None:
     """Propose an encoded request as the field `field_number` of an InternalRaftRequest.
 
+    `body` must be canonical (see `wire.canonical`), so never pass a client's bytes unchecked.
     `finish(context, outcome)` receives the outcome. A request that is too large is rejected inside
     this call. For a transaction, the caller may pass the decoded form of `body` as `decoded`, so
     that this member need not decode the entry again to apply it.

@@ -69,7 +69,7 @@ def unary_handler(
     """Return a handler for `Router.serve` that runs `handler(call, decode(body))` and responds.
 
     Use it instead of `serve_unary` if the handler needs a request type other than the one in
-    `wire.rpcs`, or the encoded request, for which `decode` is `bytes`.
+    `wire.rpcs`.
     """
 
     @wraps(handler)  # The report of a long step names the coroutine.
@@ -99,11 +99,11 @@ def unary_handler(
 # -- what handlers await ---------------------------------------------------------------------------
 
 
-def propose(host: Host, call: UnaryCall, field_number: int, body: bytes) -> Promise[Any]:
-    """Propose an encoded request as `propose_body` does. Return a promise of its result."""
+def propose(host: Host, call: UnaryCall, field_number: int, request: Message) -> Promise[Any]:
+    """Encode a request and propose it as `propose_body` does. Return a promise of its result."""
     applied: Promise[Any] = Promise()
     # The log of slow requests looks for the call in the first item of the context.
-    propose_body(host, call, field_number, body, _applied, (call, applied))
+    propose_body(host, call, field_number, request.encode(), _applied, (call, applied))
     return applied
 
 

@@ -11,7 +11,7 @@ from petcd.core.auth.errors import PermissionDenied
 from petcd.core.member.apply import ALARM
 from petcd.transport.router import Router
 from petcd.wire import rpcs
-from petcd.wire.maintenance import HashKVRequest, HashKVResponse
+from petcd.wire.maintenance import AlarmRequest, HashKVRequest, HashKVResponse
 
 
 class Server:
@@ -93,7 +93,12 @@ def test_a_programming_error_in_a_spawned_operation_is_fatal(server):
 
 def test_a_proposal_that_is_too_large_fails_the_call(server):
     async def handler(call, request):
-        await propose(Mock(next_request_id=int, max_request_bytes=9), call, ALARM, bytes(10))
+        await propose(
+            Mock(next_request_id=int, max_request_bytes=9),
+            call,
+            ALARM,
+            AlarmRequest(memberID=1 << 63),
+        )
 
     call = server.call(handler)
     call.fail.assert_called_once_with(INVALID_ARGUMENT, "etcdserver: request is too large")

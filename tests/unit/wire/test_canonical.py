@@ -1,0 +1,63 @@
+"""`canonical` returns what decoding and encoding would, and proves that for ordinary requests."""
+
+import random
+
+import pytest
+from varied_encodings import requests, varied
+
+from petcd.wire.canonical import canonical, is_canonical
+from petcd.wire.codec import MESSAGE_DEPTH_MAX, DecodeError
+from petcd.wire.kv import Compare, PutRequest, RequestOp, TxnRequest
+from petcd.wire.raftpb import HardState
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_every_encoding_of_a_request_has_the_same_canonical_form(seed):
+    chance, unusual = random.Random(seed), 0
+    for _, request in requests(chance, 400):
+        data = varied(request, chance)
+        unusual += data != request.encode()
+        assert canonical(type(request), data) == request.encode(), data
+    assert unusual > 200
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_damaged_request_is_encoded_again_or_rejected(seed):
+    chance = random.Random(seed)
+    for _, request in requests(chance, 1000):
+        kind, data = type(request), bytearray(request.encode() or b"\0")
+        position = chance.randrange(len(data))
+        data[position : position + chance.randrange(3)] = chance.choice(
+            (b"", b"\0", b"\2", b"\x80")
+        )
+        try:
+            expected = kind.decode(data).encode()
+        except DecodeError:
+            with pytest.raises(DecodeError):
+                canonical(kind, bytes(data))
+        else:
+            assert canonical(kind, bytes(data)) == expected, data
+
+
+def test_ordinary_puts_and_transactions_are_not_encoded_again():
+    drawn = [one for _, one in requests(random.Random(1), 400) if isinstance(one, PutRequest)]
+    puts = [*drawn, PutRequest(key=bytes(200), value=bytes(1 << 20), lease=-1)]
+    guards = [Compare(key=b"k", version=0), Compare(key=b"k", value=b"", range_end=b"l")]
+    operations = [RequestOp(request_put=put) for put in puts]
+    nested = RequestOp(request_txn=TxnRequest(compare=guards, failure=operations))
+    for request in (*puts, TxnRequest(compare=guards, success=[*operations, nested])):
+        data = request.encode()
+        assert canonical(type(request), data) is data
+
+
+def test_a_missing_required_field_is_added():
+    assert canonical(HardState, b"") == HardState().encode() != b""
+
+
+def test_the_proof_has_the_depth_limit_of_the_decoder():
+    request = TxnRequest()
+    for _ in range(MESSAGE_DEPTH_MAX // 2 - 1):
+        request = TxnRequest(success=[RequestOp(request_txn=request)])
+    assert is_canonical(TxnRequest.tables(), request.encode())
+    with pytest.raises(DecodeError, match="nested deeper"):
+        canonical(TxnRequest, TxnRequest(success=[RequestOp(request_txn=request)]).encode())
