@@ -14,8 +14,9 @@ COMMITS = {
     "0.3.0": "79013b06",
     "0.4.0": "c797d4ab",
     "0.5.0": "bd948adc",
+    "0.6.0": "33b455f4",
 }
-LAST_RELEASE = "0.5.0"
+LAST_RELEASE = "0.6.0"
 
 
 def release_command(version: str) -> list[str]:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 ETCD = "etcd-3.7"
-LAST_RELEASE = "0.5.0"
+LAST_RELEASE = "0.6.0"
 RUNS = 3
 CRASH_LOOP = 2  # crashes in one run
 
