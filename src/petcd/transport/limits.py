@@ -108,9 +108,15 @@ IDLE_FRAMES_MAX: Final = 10_000
 IDLE_FRAMES_WITHIN_S: Final = 60.0
 """A peer may send at most `IDLE_FRAMES_MAX` control frames (SETTINGS, PING, PRIORITY, RST_STREAM,
 WINDOW_UPDATE, empty DATA, unknown types) within this many seconds. The count restarts whenever the
-connection carries request or response data. It also restarts at the end of each such period, so
-that a peer that sends control frames slowly never reaches the limit. For example, a client whose
-watch is idle for a day legitimately sends many pings."""
+connection carries part of a request or of a response, including an error. It also restarts at the
+end of each such period, so that a peer that sends control frames slowly never reaches the limit.
+For example, a client whose watch is idle for a day legitimately sends many pings."""
+SPARE_FRAMES_PER_PART: Final = 2
+SPARE_FRAMES_MAX: Final = 200_000
+"""Each part of a request or response allows `SPARE_FRAMES_PER_PART` control frames beyond
+`IDLE_FRAMES_MAX`, up to `SPARE_FRAMES_MAX` in total. gRPC libraries send a WINDOW_UPDATE or a
+RST_STREAM for each call, and the frames of all concurrent calls can arrive together. The total
+covers the 100,000 streams that a connection may have by default."""
 SETTINGS_ENTRIES_MAX: Final = 64
 """The most entries in a SETTINGS frame. The protocol defines eight settings."""
 PING_STRIKES_MAX: Final = 2
@@ -123,7 +129,7 @@ UNSENT_WRITES_MAX: Final = 10_000
 full. Beyond this number, the server stops reading requests."""
 UNSENT_CONTROL_BYTES_MAX: Final = 1 << 20
 """The most bytes of control replies (PING and SETTINGS acknowledgements, resets) that may wait for
-a peer that does not read."""
+a peer that does not read. After as many bytes of rejected calls, the server stops reading."""
 
 # -- output ----------------------------------------------------------------------------------------
 OUTPUT_CHUNK_BYTES: Final = 256 << 10

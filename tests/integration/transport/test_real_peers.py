@@ -6,6 +6,7 @@ One server runs in a thread for the whole module; every wait has an end.
 from __future__ import annotations
 
 import asyncio
+import queue
 import shutil
 import socket
 import subprocess
@@ -20,6 +21,7 @@ import uvloop
 
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http2.call import Call
+from petcd.transport.limits import IDLE_FRAMES_MAX
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, CLIENT_STREAM, SERVER_STREAM, UNARY, Method, Router
@@ -201,6 +203,27 @@ def test_grpcio_reads_codes_and_texts_of_errors(channel: grpc.Channel, text: str
     for code in range(1, 17):
         body = bytes((code,)) + text.encode()
         assert _fault(lambda body=body: fail(body, timeout=WAIT_S)) == (code, text)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["Fail", "Nope"])
+def test_grpcio_keeps_its_stream_through_many_failed_calls(
+    channel: grpc.Channel, method: str
+) -> None:
+    requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+    stream = channel.stream_stream("/t.T/Bidi")(iter(requests.get, None))
+    try:
+        requests.put(b"before")
+        assert next(stream) == b"BEFORE"
+        fail = channel.unary_unary(f"/t.T/{method}")
+        for _ in range(IDLE_FRAMES_MAX // 100 + 20):
+            calls = [fail.future(b"\x05", timeout=WAIT_S) for _ in range(100)]
+            assert all(call.code() != grpc.StatusCode.OK for call in calls)
+        requests.put(b"after")
+        assert next(stream) == b"AFTER"
+    finally:
+        requests.put(None)
+    assert _fault(lambda: next(stream))[0] == 11
 
 
 def test_grpcio_gets_an_error_for_unknown_methods(channel: grpc.Channel) -> None:

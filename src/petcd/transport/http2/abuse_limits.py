@@ -22,8 +22,8 @@ class AbuseLimits:
     Resets of older streams, for example after a deadline, are not counted.
 
     Pings follow grpc-go's rule: a ping counts as a violation (a "strike") if it comes sooner than
-    the allowed interval after the previous ping and the server has sent no response data in
-    between. More than `PING_STRIKES_MAX` strikes close the connection.
+    the allowed interval after the previous ping and the server has sent no headers, data or
+    status in between. More than `PING_STRIKES_MAX` strikes close the connection.
     """
 
     __slots__ = ("_last_ping", "_strikes", "_tokens", "_tokens_at")
@@ -46,7 +46,7 @@ class AbuseLimits:
 
     def ping(self, sent_since_ping: bool, allowed_s: float, now: float) -> None:
         """Record a client's PING. The PING is acceptable if, since the previous PING, `allowed_s`
-        seconds have passed or the server has sent response data."""
+        seconds have passed or the server has sent part of a response."""
         elapsed = now - self._last_ping
         self._last_ping = now
         if sent_since_ping:

@@ -177,7 +177,7 @@ class Http2ClientEngine(CallSender):
             f.MESSAGE_FRAME_HEADER.pack(size << 8 | f.DATA, f.FLAG_END_STREAM, sid, 0, len(body)),
             body,
         )
-        self.idle_frames = 0
+        self.note_traffic()
         if self.idle:
             self.wake()
         return call
@@ -322,7 +322,7 @@ class Http2ClientEngine(CallSender):
             return -1
         assert self.good_head is not None and self.good_end is not None
         self.received += size + PREFIX_BYTES
-        self.idle_frames = 0
+        self.note_traffic()
         call.headers, call.trailers = self.good_head, self.good_end
         call.messages.append(data[at + 14 : stop])
         call.half_closed = True
@@ -357,7 +357,7 @@ class Http2ClientEngine(CallSender):
             return -1
         receiver.window -= size + 5
         self.received += size + 5
-        self.idle_frames = 0
+        self.note_traffic()
         call.take(data[pos + 14 : stop])
         return stop
 
@@ -371,6 +371,7 @@ class Http2ClientEngine(CallSender):
                 raise Http2Error(f.PROTOCOL_ERROR, "HEADERS on an idle stream")
             return
         assert isinstance(stream, ClientCall)
+        self.note_traffic()
         if stream.half_closed:
             self.reset(stream, f.STREAM_CLOSED)
         elif flags & f.FLAG_END_STREAM:

@@ -172,7 +172,7 @@ class CallSender(Http2Connection):
             sender.window -= size
             start = f.frame_start(f.DATA, f.FLAG_END_STREAM, size)
             self.out.append(b"".join((start, call.sid, data)))
-            self.idle_frames = 0
+            self.note_traffic()
             if self.idle:
                 self.wake()
             return

@@ -347,6 +347,7 @@ class Http2Connection(Http2Output):
             self.reset(stream, f.FLOW_CONTROL_ERROR)
             return
         if payload and stream.state != DONE:
+            self.note_traffic()
             stream.feed(payload)
         self._end_data(stream, receiver, flags)
 

@@ -31,6 +31,8 @@ from petcd.transport.limits import (
     DEFAULT_WINDOW,
     FRAME_BYTES_MAX,
     OUTPUT_CHUNK_BYTES,
+    SPARE_FRAMES_MAX,
+    SPARE_FRAMES_PER_PART,
     STREAM_OUTPUT_LOW_BYTES,
     UNSENT_CONTROL_BYTES_MAX,
 )
@@ -88,9 +90,22 @@ class Http2Output:
         count as unsent output, and so trigger backpressure."""
         self.idle_frames = 0
         """The number of control frames that the peer has sent since the connection last carried
-        request or response data. To stop floods of such frames, the number is limited to
-        `IDLE_FRAMES_MAX`."""
-        self.sent_since_ping = False  # whether response data was sent since the peer's last PING
+        part of a request or response, minus the spare frames that `note_traffic` allows. To stop
+        floods of such frames, the number is limited to `IDLE_FRAMES_MAX`."""
+        self.sent_since_ping = False  # whether `note_sent` was called since the peer's last PING
+
+    def note_traffic(self) -> None:
+        """Record that the connection carried part of a request or response, in either direction.
+        This restarts the count of the peer's control frames, and allows a few spare frames."""
+        if self.idle_frames > 0:
+            self.idle_frames = 0
+        if self.idle_frames > -SPARE_FRAMES_MAX:
+            self.idle_frames -= SPARE_FRAMES_PER_PART
+
+    def note_sent(self) -> None:
+        """Record that this side sent headers, data or a status. The peer may then send a PING."""
+        self.note_traffic()
+        self.sent_since_ping = True
 
     def on_drained(self, stream: Stream) -> None:
         """Called when a stream's queue of unsent output has shrunk to `STREAM_OUTPUT_LOW_BYTES` or
@@ -151,6 +166,7 @@ class Http2Output:
         """Send a header block as a HEADERS frame, plus CONTINUATION frames if the block exceeds the
         peer's maximum frame size."""
         self.out.append(f.headers_frames(sid, flags, block, self.peer_frame_bytes))
+        self.note_sent()
         if self.idle:
             self.wake()
 
@@ -181,8 +197,7 @@ class Http2Output:
             sender.window -= size
             self.iteration_bytes += size
             self.out.append(b"".join((size.to_bytes(3, "big"), b"\0\0", sender.sid, data)))
-            self.idle_frames = 0
-            self.sent_since_ping = True
+            self.note_sent()
         elif size:
             sender.chunks.append(memoryview(data))
             sender.queued_bytes += size
@@ -199,6 +214,7 @@ class Http2Output:
             sender.closing = True
         else:
             self.out.append(sender.stream.last_frames())
+            self.note_sent()
             sender.stream.sent()
         if self.idle:
             self.wake()
@@ -262,6 +278,5 @@ class Http2Output:
         self.queued_bytes -= size
         if sender.is_streaming:
             self.streaming_bytes -= size
-        self.idle_frames = 0
-        self.sent_since_ping = True
+        self.note_sent()
         return size

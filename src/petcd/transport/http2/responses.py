@@ -107,8 +107,7 @@ class Http2Responses(Http2Connection):
         del self.streams[sid]
         self.send_window -= size + 5
         self.message_bytes_sent += size
-        self.idle_frames = 0
-        self.sent_since_ping = True
+        self.note_sent()
         self.out.append(
             b"".join(
                 (

@@ -52,6 +52,7 @@ from petcd.transport.limits import (
     HEADER_TABLE_BYTES,
     PING_IDLE_INTERVAL_S,
     UNLIMITED_STREAMS,
+    UNSENT_CONTROL_BYTES_MAX,
     UNSENT_WRITES_MAX,
 )
 from petcd.transport.options import TransportLimits
@@ -102,6 +103,7 @@ class Http2ServerEngine(Http2Dispatcher):
         "router",
         "stop_reason",
         "timeouts",
+        "unsent_rejection_bytes",
         "written_sid",
     )
 
@@ -129,6 +131,7 @@ class Http2ServerEngine(Http2Dispatcher):
         """The newest stream at the last `take_output`. The client cannot have seen a response on a
         later stream."""
         self.timeouts = ClientTimeouts(limits)
+        self.unsent_rejection_bytes = 0
         settings = [
             (f.SETTINGS_HEADER_TABLE_SIZE, ANNOUNCED_TABLE_BYTES),
             (f.SETTINGS_MAX_HEADER_LIST_SIZE, HEADER_LIST_BYTES_MAX),
@@ -329,6 +332,7 @@ class Http2ServerEngine(Http2Dispatcher):
 
     def open(self, sid: bytes, head: RequestHeaders, timeout_s: float | None) -> None:
         """Open or reject a new stream whose headers have arrived."""
+        self.note_traffic()
         method = head.method
         if method is None or len(self.streams) >= self.max_streams or self.draining:
             self._open_other(sid, head)
@@ -354,6 +358,7 @@ class Http2ServerEngine(Http2Dispatcher):
     def _open_other(self, sid: bytes, head: RequestHeaders) -> None:
         if len(self.streams) >= self.max_streams or self.draining:
             self.control(f.rst_stream(sid, f.REFUSED_STREAM))
+            self.note_sent()
         elif head.malformed:
             self.on_stream_error()
             self.control(f.rst_stream(sid, f.PROTOCOL_ERROR))
@@ -367,7 +372,9 @@ class Http2ServerEngine(Http2Dispatcher):
             rejection.code, rejection.text, rejection.http_status
         )
         headers = f.headers_frames(sid, f.FLAG_END_STREAM, block, self.peer_frame_bytes)
-        self.control(headers + f.rst_stream(sid, f.NO_ERROR))
+        self.out.append(headers + f.rst_stream(sid, f.NO_ERROR))
+        self.unsent_rejection_bytes += len(headers)
+        self.note_sent()
 
     def take_output(self) -> bytes:
         """Serve the gRPC calls and HTTP requests that were delayed by unsent output or by the
@@ -376,6 +383,7 @@ class Http2ServerEngine(Http2Dispatcher):
             self.on_queue_shrunk()
         self.exchanges.begin_iteration(self)
         self.written_sid = self.last_sid
+        self.unsent_rejection_bytes = 0
         if self.bdp_ack_due and (self.queued_bytes or self.message_bytes_sent >= self.bdp_ack_due):
             self._ack_bdp_ping()
         data = super().take_output()
@@ -493,11 +501,14 @@ class Http2ServerEngine(Http2Dispatcher):
         """Whether the driver (the code that owns the socket) should keep reading from the socket.
 
         Reading pauses only while the socket's send buffer is full and at least `UNSENT_WRITES_MAX`
-        writes are waiting for it. Pausing is safe then, because no input from the client could
-        unblock the output. If only the flow-control windows are exhausted, reading must continue so
-        that WINDOW_UPDATE frames arrive.
+        writes, or too many bytes of rejections, are waiting for it. Pausing is safe then, because
+        no input from the client could unblock the output. If only the flow-control windows are
+        exhausted, reading must continue so that WINDOW_UPDATE frames arrive.
         """
-        return not self.write_paused or len(self.out) < UNSENT_WRITES_MAX
+        return not self.write_paused or (
+            len(self.out) < UNSENT_WRITES_MAX
+            and self.unsent_rejection_bytes < UNSENT_CONTROL_BYTES_MAX
+        )
 
     def on_pong(self, data: bytes) -> None:
         if data == _DRAIN and not self.draining:

@@ -14,7 +14,12 @@ from petcd.transport.hpack import encode_block
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.client import PONG_PAUSE_S, SID_MAX, Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
-from petcd.transport.limits import CLIENT_STREAM_WINDOW, HEADER_CACHE_ENTRIES_MAX, IDLE_FRAMES_MAX
+from petcd.transport.limits import (
+    CLIENT_STREAM_WINDOW,
+    HEADER_CACHE_ENTRIES_MAX,
+    IDLE_FRAMES_MAX,
+    SPARE_FRAMES_MAX,
+)
 
 PATH = b"/test.Echo/Unary"
 GOOD = [(":status", "200"), ("content-type", "application/grpc")]
@@ -444,8 +449,7 @@ def test_a_server_may_ping_after_every_call() -> None:
         client.take_output()
         client.receive(ping, 1.0)
     assert not client.closed
-    for _ in range(IDLE_FRAMES_MAX + 10):
-        client.receive(ping, 1.0)
+    client.receive(ping * (IDLE_FRAMES_MAX + SPARE_FRAMES_MAX + 10), 1.0)
     assert client.closed and "too many control frames" in str(client.error)
 
 
