@@ -343,3 +343,9 @@ def test_compressed_requests_are_accepted(peers: tuple[Peer, Peer]) -> None:
         answer = peer.call("/etcdserverpb.KV/Range", RangeRequest(key=b"packed"), RangeResponse)
         assert answer.message is not None
         assert answer.message.kvs[0].value == b"again and " * 50_000
+
+
+def test_the_health_list_has_the_bytes_of_etcd(peers: tuple[Peer, Peer]) -> None:
+    path = "/grpc.health.v1.Health/List"
+    first, second = (peer.channel.unary_unary(path)(b"", timeout=20) for peer in peers)
+    assert first == second != b""

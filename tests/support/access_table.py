@@ -26,7 +26,7 @@ from petcd.wire.console import (
     SearchRequest,
 )
 from petcd.wire.doctor import DoctorRequest
-from petcd.wire.health import HealthCheckRequest
+from petcd.wire.health import HealthCheckRequest, HealthListRequest
 from petcd.wire.kv import (
     CompactionRequest,
     Compare,
@@ -191,6 +191,7 @@ OTHERS = (
     Row("Election/Observe", e.LeaderRequest(name=b"w"), READERS),
     Row("Election/Resign", e.ResignRequest(leader=_NOT_NOW), READERS),
     Row("health/Check", HealthCheckRequest(), EVERYBODY),
+    Row("health/List", HealthListRequest(), EVERYBODY),
     Row("health/Watch", HealthCheckRequest(), EVERYBODY),
 )
 _PERMISSION = a.Permission(key=b"a")

@@ -277,6 +277,8 @@ HEALTH: Final = _service(
     "grpc.health.v1.Health",
     Check=(health.HealthCheckRequest, health.HealthCheckResponse,
         UNARY, READ, OPEN, EXEMPT, GLOBAL, UNAUDITED, ANY, URGENT, []),
+    List=(health.HealthListRequest, health.HealthListResponse,
+        UNARY, READ, OPEN, EXEMPT, GLOBAL, UNAUDITED, ANY, NORMAL, []),
     Watch=(health.HealthCheckRequest, health.HealthCheckResponse,
         STREAM, READ, OPEN, EXEMPT, GLOBAL, UNAUDITED, ANY, NORMAL, []),
 )  # fmt: skip

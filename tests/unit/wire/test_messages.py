@@ -65,6 +65,8 @@ def expect(f: FieldDescriptor, twin: Any) -> tuple[Any, ...]:
         mode = codec.IMPLICIT
     target = twin.classes[f.message_type.full_name] if f.message_type else None
     names = {v.number: v.name for v in f.enum_type.values} if f.enum_type else None
+    if oneof == f"_{f.name}":  # protoc wraps an `optional` field of proto3 in a oneof
+        oneof = ""
     return f.name, KINDS[f.type], mode, oneof, target, names
 
 

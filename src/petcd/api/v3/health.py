@@ -7,7 +7,14 @@ from petcd.transport.http2.call import Call
 from petcd.transport.router import Router
 from petcd.wire import rpcs
 from petcd.wire.codec import DecodeError
-from petcd.wire.health import HealthCheckRequest, HealthCheckResponse, ServingStatus
+from petcd.wire.health import (
+    HealthCheckRequest,
+    HealthCheckResponse,
+    HealthListRequest,
+    HealthListResponse,
+    ServingStatus,
+    StatusesEntry,
+)
 
 
 class HealthService:
@@ -22,7 +29,9 @@ class HealthService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        serve_unary(router, self._host.tasks, rpcs.HEALTH, Check=self.check)
+        serve_unary(
+            router, self._host.tasks, rpcs.HEALTH, Check=self.check, List=self.list_statuses
+        )
         router.serve(rpcs.HEALTH, Watch=self.watch)
 
     async def check(self, call: Call, request: HealthCheckRequest) -> HealthCheckResponse:
@@ -30,6 +39,11 @@ class HealthService:
         if request.service:
             raise CallError(NOT_FOUND, "unknown service")
         return HealthCheckResponse(status=ServingStatus.SERVING)
+
+    async def list_statuses(self, call: Call, request: HealthListRequest) -> HealthListResponse:
+        """Handle List. Returns the only status, which belongs to the server as a whole."""
+        serving = HealthCheckResponse(status=ServingStatus.SERVING)
+        return HealthListResponse(statuses=[StatusesEntry(key="", value=serving)])
 
     def watch(self, call: Call) -> None:
         """Handle the health service's Watch method.
