@@ -6,5 +6,5 @@ as. In a cluster of a later version, a member reports that version (see
 """
 
 PETCD_VERSION = "0.7.0"
-ETCD_VERSION = "3.5.33"
+ETCD_VERSION = "3.5.37"
 CLUSTER_VERSION = "3.5.0"

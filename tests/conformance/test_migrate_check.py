@@ -126,7 +126,7 @@ def test_a_member_gets_time_to_apply_the_login(monkeypatch) -> None:
 def test_an_outdated_etcd_blocks_only_with_authentication() -> None:
     with running(["etcd", "etcd"]) as (first, _):
         code, out = check(first)
-        assert code == 0 and "Upgrade to 3.5.33" in out and "short outage" in out
+        assert code == 0 and "Upgrade to 3.5.37" in out and "short outage" in out
         assert "while petcd is running" in out
         assert "Use --method in-place" in check(first, "--method=replace")[1]
         enable_auth(first)

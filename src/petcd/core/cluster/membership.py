@@ -231,7 +231,7 @@ class Membership:
 
     @property
     def server_version(self) -> str:
-        """The etcd release that this member reports to clients, such as "3.6.17"."""
+        """The etcd release that this member reports to clients, such as "3.6.18"."""
         return RELEASES[self.etcd_version]
 
     @property

@@ -23,7 +23,7 @@ from petcd.version import ETCD_VERSION
 Minor = tuple[int, int]
 """A version without its patch number: (major, minor)."""
 
-RELEASES: dict[Minor, str] = {(3, 5): ETCD_VERSION, (3, 6): "3.6.17", (3, 7): "3.7.4"}
+RELEASES: dict[Minor, str] = {(3, 5): ETCD_VERSION, (3, 6): "3.6.18", (3, 7): "3.7.5"}
 """The etcd release that petcd reports for each minor version that petcd can act as."""
 OLDEST, NEWEST = min(RELEASES), max(RELEASES)
 

@@ -6,18 +6,17 @@ from enum import Enum
 from typing import Final
 
 from petcd.base.go_text.units import format_size
-from petcd.core.cluster.versions import NEWEST
+from petcd.core.cluster.versions import NEWEST, RELEASES
 from petcd.server.config.checks import reject_unsupported
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.feature_gates import apply_gates
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.membership.old_members import PATCH_MIN, checks_permissions
 from petcd.server.start.versions import MEMBER_VERSION_MIN
+from petcd.tools.migrate.divergences import DIVERGENCES
 from petcd.tools.migrate.survey import Survey, SurveyedMember
 
 OLDEST: Final = (3, 4)
-NOSPACE_PATCH_MIN: Final = {(3, 5): 33, (3, 6): 14, (3, 7): 1}
-"""The first releases that reject a put in a nested transaction during a NOSPACE alarm."""
 TXN_DEPTH_MAX: Final = 149
 QUOTA_WARNING_RATIO: Final = 0.8
 KEPT_DEFAULTS: Final = (
@@ -124,6 +123,7 @@ def _hashes(survey: Survey) -> Iterator[Finding]:
 
 def _versions(survey: Survey, is_in_place: bool) -> Iterator[Finding]:
     findings = [found for each in survey.etcd_members if (found := _version(each, is_in_place))]
+    findings += _divergences(survey)
     downgrades = [each.status.downgradeInfo for each in survey.members]
     if target := next((each.targetVersion for each in downgrades if each and each.enabled), ""):
         text = (
@@ -156,15 +156,23 @@ def _version(member: SurveyedMember, is_in_place: bool) -> Finding | None:
     if series < MEMBER_VERSION_MIN and not is_in_place:
         text = f"{runs}, whose cluster a new petcd member cannot join. Use --method in-place"
         return Finding(Level.BLOCKER, "versions", text)
-    wanted = max(series, min(NOSPACE_PATCH_MIN))
-    patch = int(version.split(".")[2].partition("-")[0].partition("+")[0])
-    if (series, patch) < (wanted, NOSPACE_PATCH_MIN[wanted]):
-        text = (
-            f"{runs}, which applies nested transactions during a NOSPACE alarm that petcd rejects. "
-            f"Upgrade to {dotted(wanted)}.{NOSPACE_PATCH_MIN[wanted]} or later first if you can"
-        )
-        return Finding(Level.WARNING, "versions", text)
     return None
+
+
+def _divergences(survey: Survey) -> Iterator[Finding]:
+    for member in survey.etcd_members:
+        if not OLDEST <= member.series <= NEWEST:
+            continue
+        version = member.status.version
+        patch = int(version.split(".")[2].partition("-")[0].partition("+")[0])
+        behaviors = [known.behavior for known in DIVERGENCES if known.affects(member.series, patch)]
+        if behaviors:
+            text = (
+                f"{member.name} runs etcd {version}, which {', and '.join(behaviors)}. petcd "
+                "rejects those writes, so the members' data can diverge. Upgrade to "
+                f"{RELEASES[max(member.series, min(RELEASES))]} or later first if you can"
+            )
+            yield Finding(Level.WARNING, "versions", text)
 
 
 def _authentication(survey: Survey) -> Iterator[Finding]:

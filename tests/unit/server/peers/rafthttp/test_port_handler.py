@@ -102,7 +102,7 @@ def rig(bench: Bench, tmp_path: Path) -> Rig:
 def test_a_stream_stays_open_and_goes_to_its_peer(rig: Rig, path: str, kind: str) -> None:
     respond = rig.ask("GET", f"/raft/stream/{path}/b2")
     assert respond.status == 200 and not respond.closed
-    assert respond.headers[b"x-server-version"] == b"3.5.33"
+    assert respond.headers[b"x-server-version"] == b"3.5.37"
     assert respond.headers[b"x-etcd-cluster-id"] == f"{CLUSTER_ID:x}".encode()
     assert rig.network.attached == [(f"stream {kind}", respond)]
 

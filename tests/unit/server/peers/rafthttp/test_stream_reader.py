@@ -59,7 +59,7 @@ def test_the_dial_identifies_the_local_member_and_the_target(rig: Rig) -> None:
     )
     assert stream.headers == {
         b"x-server-from": f"{LOCAL_ID:x}".encode(),
-        b"x-server-version": b"3.5.33",
+        b"x-server-version": b"3.5.37",
         b"x-min-cluster-version": b"3.0.0",
         b"x-etcd-cluster-id": f"{CLUSTER_ID:x}".encode(),
         b"x-raft-to": b"b2",
