@@ -28,7 +28,7 @@ DATA_BYTES, BACKUP_BYTES, WAL_BYTES = (
     5 * QUOTA_BYTES,
     493 * 10**6,
 )
-# The names in docs/reference/backup-format.md, with their first and last revisions.
+# The names in contributing/backup-files.md, with their first and last revisions.
 SNAPSHOT = re.compile(r"snapshot-\d+-r(\d+)-.*\.backup")
 SEGMENT = re.compile(r"segment-\d+-\d+-r(\d+)-(\d+)-.*\.backup")
 WAIT_S = 120.0

@@ -139,7 +139,7 @@ def test_the_guide_connects_the_python_client_and_the_console(cluster: Productio
     assert cluster.operator.run("/usr/lib/petcd/bin/python", stdin=program.script) == "hello\n"
     cluster.admin("etcdctl role delete app")  # authentication.md adds it
 
-    [command] = re.findall(r"`(ssh [^`]*petcd console)`", manual.section("Connect"))
+    [command] = re.findall(r"(?m)^ssh .*petcd console$", manual.section("Connect"))
     cluster.operator.run(f"{command.replace('HOST', '10.0.0.2')} >url 2>&1 & echo $! >pid")
     url, key = cluster.operator.wait_for("grep -o 'http:.*#key=.*' url").split("/console/#key=")
     request = f"curl -sd {{}} -H 'X-Console-Key: {key.strip()}' {url}/v3/auth/user/list"

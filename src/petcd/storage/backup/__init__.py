@@ -3,7 +3,7 @@
 A backup stores the effects of Raft entries (database rows), not the entries themselves. A backup
 therefore restores to the same state even if a later release applies entries differently.
 
-    records, framing, encryption, names     the format: docs/reference/backup-format.md
+    records, framing, encryption, names     the format: contributing/backup-files.md
     writing, reading                        one snapshot or segment
     catalog, retention                      a backup directory, from its file names
     ancestry, samples, key_checks           which files form one history, and can be decrypted

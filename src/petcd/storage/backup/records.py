@@ -1,6 +1,6 @@
 """The records in snapshots and segments, and their binary encoding.
 
-The encoding is part of the backup format (docs/reference/backup-format.md).
+The encoding is part of the backup format (contributing/backup-files.md).
 The `framing` module adds lengths, checksums and encryption.
 """
 

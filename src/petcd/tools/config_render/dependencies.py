@@ -9,6 +9,9 @@ A single key also links two resources if one resource fails, the other gets new 
 key's change is the only possible cause of both. That excludes a resource that was outdated or whose
 template was edited, and the first update.
 
+The first update, and so `--onetime`, knows only the latest write to each resource's keys, and no
+deletions.
+
 The dependency lasts until one of the files is up to date. Other resources stay independent, so
 that one broken virtual host does not stop the updates of a web server's other files.
 """

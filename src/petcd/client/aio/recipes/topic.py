@@ -5,7 +5,7 @@
     NAME/groups/GROUP/...        a consumer group (see `group`)
 
 A message's position is the create revision of its key, so positions increase and all subscribers
-see the same order.
+see the same order. Deletions are batched, so a topic can keep 2% more than `max_messages`.
 
 `petcd.client.blocking.recipes.topic` is generated from this file.
 """

@@ -7,7 +7,7 @@
     NAME/groups/GROUP/...        a consumer group (see `group`)
 
 A message's position is the create revision of its key, so positions increase and all subscribers
-see the same order.
+see the same order. Deletions are batched, so a topic can keep 2% more than `max_messages`.
 """
 
 from __future__ import annotations

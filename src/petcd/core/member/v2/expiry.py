@@ -8,6 +8,9 @@ same nodes in the same order, and a leader change does not extend any TTL.
 
 Invariant: the expiration times are replicated state, identical on all members. Nodes with equal
 expiration times expire in the order of their lease IDs.
+
+The leader confirms its leadership with a quorum before it proposes a SYNC, and the deletion never
+overtakes a refresh that reached the leader in time.
 """
 
 from collections.abc import Iterator
