@@ -87,6 +87,10 @@ class Stream:
             self._receive(response)
         self._maybe_stall()
 
+    def preview(self, events: bytes) -> bool:
+        """Skip the preview of a response that arrives in parts."""
+        return False
+
     def begin(self, head: bytes, events_bytes: int) -> None:
         """Start a response that arrives in parts."""
         assert not self._missing_bytes, "a response interrupts another response"

@@ -4,11 +4,13 @@ Prints one line per observation. test_python_clients.py runs this script in the 
 environment, with PORT as argument.
 """
 
+import queue
 import sys
 import threading
 
 from etcd3gw.client import Etcd3Client
 from etcd3gw.exceptions import Etcd3Exception
+from etcd3gw.watch import Watcher
 from tooz import coordination
 
 WAIT_S = 10
@@ -52,6 +54,29 @@ def watches(client):
     threading.Timer(0.2, client.put, ("later", "now")).start()
     event = client.watch_once("later", timeout=WAIT_S)
     show("once", event["kv"]["value"])
+
+
+def large_watch_responses(client):
+    """etcd3gw parses each HTTP chunk as one response, and silently stops if that fails."""
+    for number in range(300):
+        client.put(f"large/{number:03d}", "v" * 300)
+    events = queue.SimpleQueue()
+    watcher = Watcher(
+        client, "large/", events.put, range_end="large0", start_revision=1, prev_kv=True
+    )
+
+    def take(count):
+        return [events.get(timeout=WAIT_S) for _ in range(count)]
+
+    try:
+        show("history", [event["kv"]["key"] for event in take(300)])
+        for size in (70_000, 1_000_000):
+            client.put("large/value", "v" * size)
+            show("large value", len(take(1)[0]["kv"]["value"]))
+        client.delete_prefix("large/")
+        show("large revision", sum(len(event["prev_kv"]["value"]) for event in take(301)))
+    finally:
+        watcher.stop()
 
 
 def leases_and_locks(client):
@@ -101,6 +126,7 @@ def main():
     show("path", client.api_path)
     keys_and_values(client)
     watches(client)
+    large_watch_responses(client)
     leases_and_locks(client)
     coordinators(port)
 

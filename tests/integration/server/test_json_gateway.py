@@ -7,12 +7,8 @@ from collections.abc import Callable, Iterator
 import pytest
 from running_member import Running
 
-from petcd.api.json_gateway.shapes import shape_of
-from petcd.api.json_gateway.writing import write_message
 from petcd.base.steps import STEP_BYTES
 from petcd.transport.http1.web_socket import CLOSE, PING, PONG, TEXT
-from petcd.wire.kv import Event, KeyValue
-from petcd.wire.watch import WatchResponse
 from tests.unit.transport.test_web_socket import sent
 
 FOO, BAR = "Zm9v", "YmFy"
@@ -46,14 +42,10 @@ class Client:
         return json.loads(body)
 
     def line(self) -> dict | None:
-        """The next line of a stream, which starts with a new chunk here; None at its end."""
-        line = b""
-        while not (line.endswith(b"\n") or line.startswith(b'{"error"')):
-            size = int(self.file.readline(), 16)
-            line += self.file.read(size + 2)[:size]
-            if not size:
-                return None
-        return json.loads(line)
+        """The next line of a stream, which must be one chunk; None at its end."""
+        size = int(self.file.readline(), 16)
+        line = self.file.read(size + 2)[:size]
+        return json.loads(line) if size else None
 
     def message(self) -> tuple[int, bytes]:
         """The next message of a WebSocket."""
@@ -317,30 +309,3 @@ def test_gateway_calls_are_in_the_audit_log(start, connect, tmp_path) -> None:
     lines = [json.loads(line) for line in (tmp_path / "audit").read_text().splitlines()]
     assert [line["call"].rpartition("/")[2] for line in lines] == ["Put", "Watch"]
     assert [line["keys"][0]["key"] for line in lines] == ["foo", "foo"]
-
-
-@pytest.mark.parametrize("query", ["", "?plain"])
-def test_a_watch_response_in_parts_is_one_line_or_one_message(start, connect, query: str) -> None:
-    running = start()
-    lines, socket = connect(running), connect(running)
-    key, end = ("t", "u") if query else ("dA==", "dQ==")
-    create = json.dumps({"create_request": {"key": key, "range_end": end}})
-    lines.ask("/v3/watch" + query, create)
-    socket.ask("/v3/watch" + query, "", "GET", *SOCKET)
-    socket.say(create)
-    assert lines.line()["result"]["created"] and socket.hear()["result"]["created"]
-    events = [Event(kv=KeyValue(key=b"t%d" % n, mod_revision=2)) for n in range(3)]
-    parts = [WatchResponse(watch_id=4), *[WatchResponse(events=events[n : n + 2]) for n in (0, 2)]]
-    whole = WatchResponse(watch_id=4, events=events).encode()
-
-    async def send() -> None:
-        for stream in running.server._services._gateway._streams:
-            stream.begin_message(len(whole))
-            for part in parts:
-                stream.send_part(part.encode())
-
-    running.on_loop(send())
-    expected = {"result": json.loads(write_message(shape_of(WatchResponse, bool(query)), whole))}
-    assert lines.line() == expected
-    opcodes, payloads = zip(*[socket.message() for _ in parts], strict=True)
-    assert opcodes == (TEXT, 0, 0) and json.loads(b"".join(payloads)) == expected

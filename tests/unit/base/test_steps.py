@@ -209,6 +209,9 @@ class Sink:
     def send_many(self, *responses: object) -> None:
         """Discard the responses."""
 
+    def preview(self, events: bytes) -> bool:
+        return False
+
     begin = send_part = send_many
 
 

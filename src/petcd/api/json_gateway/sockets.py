@@ -1,4 +1,4 @@
-"""Serves the gateway paths over a WebSocket, with one message for each JSON line.
+"""Serves the gateway paths over a WebSocket, with one unfragmented message for each JSON line.
 
     GET /v3/watch, Upgrade: websocket    101
     {"create_request":{"key":"Zm9v"}}    {"result":{...,"created":true}}
@@ -25,7 +25,6 @@ from petcd.transport.http import Header, HttpRequest
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.http1.web_socket import (
     CLOSE,
-    CONTINUATION,
     NORMAL,
     PING,
     PONG,
@@ -35,6 +34,7 @@ from petcd.transport.http1.web_socket import (
     accept_key,
     close_frame,
     frame,
+    frame_header,
 )
 from petcd.transport.router import UNARY
 
@@ -97,8 +97,10 @@ class _Socket:
 
     __slots__ = (
         "_has_request",
+        "_is_in_frame",
         "_loop",
         "_message_bytes_max",
+        "_pong",
         "_reader",
         "_request",
         "_respond",
@@ -123,6 +125,10 @@ class _Socket:
         self._message_bytes_max = message_bytes_max
         self._reader = WebSocketReader(json_bytes_max(message_bytes_max))
         self._has_request = False
+        self._is_in_frame = False
+        """Whether a frame is partly sent. No control frame can interrupt its payload."""
+        self._pong = b""
+        """The response to the latest ping, until the partly sent frame is complete."""
 
     # -- from the client ---------------------------------------------------------------------------
 
@@ -138,6 +144,8 @@ class _Socket:
                 return
             if opcode == CLOSE:
                 self._abort(NORMAL)
+            elif opcode == PING and self._is_in_frame:
+                self._pong = frame(PONG, payload)
             elif opcode == PING:
                 self._respond.write(frame(PONG, payload))
             elif opcode != PONG:
@@ -161,8 +169,11 @@ class _Socket:
             on_close()
 
     def _close(self, status: int, why: str = "") -> None:
-        self._respond.write(close_frame(status, why))
-        self._respond.end()
+        if self._is_in_frame:
+            self._respond.cut()
+        else:
+            self._respond.write(close_frame(status, why))
+            self._respond.end()
 
     # -- to the client -----------------------------------------------------------------------------
 
@@ -170,9 +181,17 @@ class _Socket:
         """Send each line as a text message."""
         self._respond.write(b"".join([frame(TEXT, line) for line in lines]))
 
-    def write_part(self, text: bytes, is_first: bool, is_last: bool) -> None:
-        """Send a part of one line as a fragment of a text message."""
-        self._respond.write(frame(TEXT if is_first else CONTINUATION, text, is_last))
+    def begin_line(self, size: int) -> None:
+        """Start a text frame of `size` bytes."""
+        self._is_in_frame = True
+        self._respond.write(frame_header(TEXT, size))
+
+    def write_part(self, text: bytes, is_last: bool) -> None:
+        """Send the next part of the started frame."""
+        self._respond.write(text)
+        if is_last:
+            self._respond.write(self._pong)
+            self._is_in_frame, self._pong = False, b""
 
     def end(self) -> None:
         """Close the WebSocket normally."""

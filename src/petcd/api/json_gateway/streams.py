@@ -6,6 +6,11 @@
 
 The lines are sent in a streamed HTTP response or over a WebSocket. Both transports implement the
 `Lines` protocol.
+
+As in etcd, each line is exactly one HTTP/1.1 chunk or one WebSocket frame, because clients such as
+etcd3gw and Vitastor parse each chunk or frame by itself. Both start with their length. A large
+watch response is therefore converted twice, part by part: first to measure it, and then to send it
+at the client's pace. Its JSON is never held in memory as a whole.
 """
 
 from __future__ import annotations
@@ -40,6 +45,7 @@ from petcd.transport.router import SERVER_STREAM
 # The cost of delivering one request, apart from its length, in `StepBudget` items.
 _REQUEST_ITEMS: Final = 32
 _EVENTS: Final = b'"events":['
+_EVENTS_END: Final = b"]}}"
 
 
 class Lines(Protocol):
@@ -49,8 +55,12 @@ class Lines(Protocol):
         """Send lines, which are given without trailing newlines."""
         ...
 
-    def write_part(self, text: bytes, is_first: bool, is_last: bool) -> None:
-        """Send a part of one line."""
+    def begin_line(self, size: int) -> None:
+        """Start a line of `size` bytes, without its newline. `write_part` sends these bytes."""
+        ...
+
+    def write_part(self, text: bytes, is_last: bool) -> None:
+        """Send the next part of the line that `begin_line` started."""
         ...
 
     def end(self) -> None:
@@ -91,11 +101,17 @@ class HttpLines:
     def write(self, lines: list[bytes]) -> None:
         """Send the lines, preceded by the response headers on first use."""
         self._begin(200, RESPONSE_HEADERS)
-        self._respond.write(b"\n".join([*lines, b""]))
+        for line in lines:
+            self._respond.write(line + b"\n")
 
-    def write_part(self, text: bytes, is_first: bool, is_last: bool) -> None:
-        """Send a part of one line, preceded by the response headers on first use."""
+    def begin_line(self, size: int) -> None:
+        """Start a line of `size` bytes, preceded by the response headers on first use."""
         self._begin(200, RESPONSE_HEADERS)
+        if isinstance(self._respond, Http1Responder):
+            self._respond.begin_chunk(size + 1)
+
+    def write_part(self, text: bytes, is_last: bool) -> None:
+        """Send the next part of the started line."""
         self._respond.write(text + b"\n" if is_last else text)
 
     def end(self) -> None:
@@ -104,9 +120,13 @@ class HttpLines:
         self._respond.end()
 
     def fail(self, code: int, text: str) -> None:
-        """End the response with an error line, and an error status if no headers were sent yet."""
+        """End the response with an error line, and an error status if no headers were sent yet.
+
+        Only etcd 3.6 and later send a newline after the error.
+        """
         self._begin(http_status(code), [JSON])
-        self._respond.write(error_line(code, text, self._has_short_errors))
+        line = error_line(code, text, self._has_short_errors)
+        self._respond.write(line + b"\n" if self._has_short_errors else line)
         self._respond.end()
 
     def reject(self, code: int, text: str) -> None:
@@ -138,6 +158,7 @@ class JsonStream(StreamCall):
         "_is_feeding",
         "_is_last",
         "_lines",
+        "_measured_bytes",
         "_pos",
         "_route",
         "_separator",
@@ -156,6 +177,8 @@ class JsonStream(StreamCall):
         self._route = route
         self._lines = lines
         self._separator = b""
+        self._measured_bytes = 0
+        """The JSON size of the next large response's events, with one comma after each part."""
         self._input: deque[bytes] = deque()
         """The buffered JSON input. Each item holds any number of complete requests."""
         self._pos = 0
@@ -287,14 +310,21 @@ class JsonStream(StreamCall):
         else:
             self._lines.write([_line(shape, body) for body in bodies])
 
+    def measure_part(self, data: bytes) -> None:
+        """Measure events. Every part with events must be measured before `begin_message`."""
+        self._measured_bytes += len(converted(_events, self._route.response, data)) + 1
+
     def _write_part(self, data: bytes, is_first: bool, is_last: bool) -> None:
         shape = self._route.response
         if is_first:
             text, self._separator = _line(shape, data), b""
             text = text.removesuffix(b"}}").removesuffix(b"," + _EVENTS + b"]") + b"," + _EVENTS
+            assert self._measured_bytes > 0, "the events were not measured"
+            self._lines.begin_line(len(text) + self._measured_bytes - 1 + len(_EVENTS_END))
+            self._measured_bytes = 0
         else:
             text, self._separator = self._separator + converted(_events, shape, data), b","
-        self._lines.write_part(text + b"]}}" if is_last else text, is_first, is_last)
+        self._lines.write_part(text + _EVENTS_END if is_last else text, is_last)
 
     def _close(self, code: int, text: str) -> None:
         if code == OK and self._fault:

@@ -64,6 +64,10 @@ class KeyChanges:
         for response in responses:
             self._queue(response)
 
+    def preview(self, events: bytes) -> bool:
+        """Skip the preview of a large response."""
+        return False
+
     def begin(self, head: bytes, events_bytes: int) -> None:
         """Start a large response. The callback receives each of its parts as a response."""
         self._head = head

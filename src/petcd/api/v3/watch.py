@@ -69,6 +69,13 @@ class CallSink:
         """Send several encoded responses, in order."""
         self._call.send_many(responses)
 
+    def preview(self, events: bytes) -> bool:
+        """Show the events of a large response to a call that must measure them as JSON."""
+        measure = getattr(self._call, "measure_part", None)
+        if measure is not None:
+            measure(events)
+        return measure is not None
+
     def begin(self, head: bytes, events_bytes: int) -> None:
         """Start a large response with its encoded fields other than the events."""
         self._call.begin_message(len(head) + events_bytes)

@@ -188,6 +188,7 @@ class Http1Responder:
 
     __slots__ = (
         "_bodiless",
+        "_chunk_left_bytes",
         "_chunked",
         "_engine",
         "_started",
@@ -203,6 +204,7 @@ class Http1Responder:
         self._engine = engine
         self._started = False
         self._chunked = False
+        self._chunk_left_bytes = 0
         self._bodiless = False
         self.closed = False
         self.cancelled = False
@@ -251,12 +253,26 @@ class Http1Responder:
         if not self.closed:
             self._head(status, headers, -1)
 
+    def begin_chunk(self, size: int) -> None:
+        """Send the next `size` bytes as one chunk, however many calls of `write` provide them."""
+        assert size > 0 and not self._chunk_left_bytes, (size, self._chunk_left_bytes)
+        if self._chunked and not (self.closed or self._bodiless):
+            self._chunk_left_bytes = size
+            self._engine.put(b"%x\r\n" % size)
+
     def write(self, data: bytes) -> None:
+        """Send a part of the body as one chunk, or continue the chunk of `begin_chunk`."""
         if self.closed or self._bodiless or not data:
             return
         if self.metered is not None:
             self.metered.streamed(len(data))
-        if self._chunked:
+        if self._chunk_left_bytes:
+            assert len(data) <= self._chunk_left_bytes, (len(data), self._chunk_left_bytes)
+            self._chunk_left_bytes -= len(data)
+            self._engine.put(data)
+            if not self._chunk_left_bytes:
+                self._engine.put(b"\r\n")
+        elif self._chunked:
             self._engine.put(b"%x\r\n" % len(data))
             self._engine.put(data)
             self._engine.put(b"\r\n")
@@ -277,6 +293,7 @@ class Http1Responder:
 
     def end(self) -> None:
         if not self.closed:
+            assert not self._chunk_left_bytes, self._chunk_left_bytes
             if self._chunked and not self._bodiless:
                 self._engine.put(b"0\r\n\r\n")
             self._finish()

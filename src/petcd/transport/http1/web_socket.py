@@ -2,7 +2,7 @@
 
     accept_key             computes the handshake's response header
     WebSocketReader.feed   reassembles messages from the client's frames
-    frame                  encodes a message for the client
+    frame                  encodes a message for the client, always as one frame
 
 A protocol violation raises `WebSocketError` with the status for the close frame. Extensions,
 including compression, are not supported. Source: RFC 6455.
@@ -45,16 +45,19 @@ def accept_key(key: bytes) -> bytes:
     return b64encode(sha1(key + _GUID, usedforsecurity=False).digest())
 
 
-def frame(opcode: int, payload: bytes, is_final: bool = True) -> bytes:
-    """Encode a frame. `is_final` is false for all fragments of a message except the last."""
-    size, first = len(payload), _FINAL | opcode if is_final else opcode
+def frame_header(opcode: int, size: int) -> bytes:
+    """Encode the header of a frame that holds a whole message of `size` bytes."""
+    first = _FINAL | opcode
     if size < 126:
-        head = bytes((first, size))
-    elif size < 1 << 16:
-        head = bytes((first, 126)) + size.to_bytes(2, "big")
-    else:
-        head = bytes((first, 127)) + size.to_bytes(8, "big")
-    return head + payload
+        return bytes((first, size))
+    if size < 1 << 16:
+        return bytes((first, 126)) + size.to_bytes(2, "big")
+    return bytes((first, 127)) + size.to_bytes(8, "big")
+
+
+def frame(opcode: int, payload: bytes) -> bytes:
+    """Encode a message as one frame."""
+    return frame_header(opcode, len(payload)) + payload
 
 
 def close_frame(status: int, why: str = "") -> bytes:

@@ -88,6 +88,9 @@ class Link:
     def send_many(self, responses):
         self.responses.extend(responses)
 
+    def preview(self, events):
+        return False
+
     def begin(self, head, events_bytes):
         self.begun, self.size = head, len(head) + events_bytes
 

@@ -1,7 +1,7 @@
 """The sending side of a watch stream: batches small responses, and sends large ones in chunks.
 
     small response -> batch ---------------------------> sink.send_many
-    large response -> backlog -> one chunk at a time --> sink.begin, sink.send_part
+    large response -> backlog -> one chunk at a time --> sink.preview, sink.begin, sink.send_part
 
 Invariants:
 
@@ -24,7 +24,7 @@ from petcd.core.mvcc.watch.events import FRAGMENT_FIELD, Events
 # Once a batch has this many bytes, it is passed to the sink, and the sink is asked again whether it
 # can accept more.
 FLUSH_BYTES: Final = 64 * 1024
-# One call of `send_backlog` sends at most this many chunks.
+# One call of `send_backlog` previews or sends at most this many chunks.
 CHUNKS_PER_STEP: Final = 4
 # The responses that may wait for a busy stream before its watchers are parked, as in etcd. They let
 # a watcher survive a compaction while its client is still reading a large response.
@@ -49,6 +49,14 @@ class WatchSink(Protocol):
         """Accept encoded WatchResponses, even if the sink is not ready, and keep the list."""
         ...
 
+    def preview(self, events: bytes) -> bool:
+        """Inspect the next events of the response that `begin` is about to start.
+
+        A sink that converts the response can thus learn its converted size without holding it.
+        Return False to skip the preview of the remaining events.
+        """
+        ...
+
     def begin(self, head: bytes, events_bytes: int) -> None:
         """Start a response with the encoded fields `head`. Its events follow in `send_part`."""
         ...
@@ -64,32 +72,36 @@ class _Queued:
     If `events` is None, `head` is the whole response.
     """
 
-    __slots__ = ("chunk", "events", "fragment", "head")
+    __slots__ = ("chunk", "events", "fragment", "head", "previewed")
 
     def __init__(self, head: bytes, events: Events | None) -> None:
         self.head = head
         self.events = events
-        self.fragment = self.chunk = 0
+        self.fragment = self.chunk = self.previewed = 0
 
     @property
     def size(self) -> int:
         return len(self.head) + (0 if self.events is None else self.events.size)
 
     def send_next(self, sink: WatchSink) -> bool:
-        """Send the next chunk. Return whether the whole response has now been sent."""
+        """Preview or send the next chunk. Return whether the whole response has now been sent."""
         if self.events is None:
             sink.send_many([self.head])
             return True
         fragments = self.events.fragments
         fragment = fragments[self.fragment]
         if self.chunk == 0:
+            chunks = fragment.chunks
+            if self.previewed < len(chunks) and sink.preview(chunks[self.previewed]):
+                self.previewed += 1
+                return False
             is_last = fragment is fragments[-1]
             sink.begin(self.head if is_last else self.head + FRAGMENT_FIELD, fragment.size)
         sink.send_part(fragment.chunks[self.chunk])
         self.chunk += 1
         if self.chunk == len(fragment.chunks):
             self.fragment += 1
-            self.chunk = 0
+            self.chunk = self.previewed = 0
         return self.fragment == len(fragments)
 
 

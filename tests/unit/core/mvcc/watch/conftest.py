@@ -96,6 +96,9 @@ class Sink:
         self.asked_in_vain = self.asked_in_vain or not ready
         return ready
 
+    def preview(self, events: bytes) -> bool:
+        return False
+
     def begin(self, head: bytes, events_bytes: int) -> None:
         assert not self.missing
         self.begun, self.missing = head, events_bytes

@@ -1,12 +1,16 @@
 """Large revisions and very many watchers: bounded steps, shared responses and bounded memory."""
 
+from itertools import accumulate
+
 import pytest
 
 from petcd.base.memory_budget import MemoryBudget
 from petcd.core.mvcc.revision import DELETE, Change
 from petcd.core.mvcc.watch import delivery as watch_delivery
 from petcd.core.mvcc.watch import events as watch_events
+from petcd.core.mvcc.watch.output import CHUNKS_PER_STEP
 from petcd.wire.fast.hot import encode_kv
+from petcd.wire.watch import WatchResponse
 
 KEYS = 20_000
 PREFIX = {"key": b"k", "range_end": b"l"}
@@ -31,6 +35,31 @@ def encoded(monkeypatch):
         watch_events, "watch_event", lambda *what: events.append(what) or encode(*what)
     )
     return events
+
+
+@pytest.mark.parametrize("fragment", [False, True])
+def test_a_sink_can_preview_each_message_in_small_steps_before_it_begins(world, fragment):
+    world.hub.fragment_bytes = 100_000
+    client, previews, sizes = world.client(), [], []
+    begin = client.sink.begin
+
+    def note_sizes(head, events_bytes):
+        sizes.append((sum(map(len, previews)), events_bytes))
+        begin(head, events_bytes)
+
+    client.sink.preview = lambda events: previews.append(events) or True
+    client.sink.begin = note_sizes
+    client.created(**PREFIX, fragment=fragment)
+    delete_many(world)
+    before = 0
+    while world.hub.catch_up_step():
+        assert len(previews) - before <= CHUNKS_PER_STEP
+        before = len(previews)
+    assert (len(sizes) > 1) == fragment
+    previewed, announced = zip(*sizes, strict=True)
+    assert list(previewed) == list(accumulate(announced))
+    received = [event for response in client.take() for event in response.events]
+    assert len(received) == KEYS and WatchResponse.decode(b"".join(previews)).events == received
 
 
 def test_a_large_revision_is_encoded_once_in_small_steps_and_arrives_whole(world, encoded):
