@@ -102,6 +102,7 @@ GENERATED_ONLY = """
     Defragment Hash HashKV Snapshot MoveLeader Downgrade AuthEnable AuthDisable AuthStatus
     Authenticate UserAdd UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole RoleAdd
     RoleList RoleGrantPermission RoleRevokePermission Unlock Campaign Proclaim Resign Check
+    List
 """.split()  # noqa: SIM905
 
 # These routes may never complete their response.
