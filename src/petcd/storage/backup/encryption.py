@@ -51,7 +51,10 @@ def create_key_file(path: str) -> None:
 
 def load_keys(path: str) -> Keys:
     """Read a key file, skipping empty lines and `#` comments. Raises KeyRejected."""
-    advice = "create a key file with `petcd backup keygen FILE`"
+    advice = (
+        "check the path, or restore the file from another member or from your copy; "
+        "existing backups can be decrypted only with their original key"
+    )
     try:
         with open(path, "rb") as file:
             text = decode(file.read(_KEY_FILE_BYTES_MAX))

@@ -201,5 +201,6 @@ def test_a_key_file_may_have_comments_and_come_from_windows(tmp_path: Path, enco
 @pytest.mark.parametrize("data", [b"", b"password\n", b"\xff" * 32, "é".encode(), b"00" * 32])
 def test_a_file_without_a_valid_key_is_rejected_with_advice(tmp_path: Path, data: bytes) -> None:
     (tmp_path / "k").write_bytes(data)
-    with pytest.raises(KeyRejected, match="petcd backup keygen"):
+    with pytest.raises(KeyRejected, match="restore the file") as caught:
         load_keys(str(tmp_path / "k"))
+    assert "keygen" not in str(caught.value)
