@@ -144,7 +144,7 @@ def test_nothing_is_taken_over_with_an_unsupported_certificate(
         code, output = take_over(*words)
         assert code == 1 and "same subject as its CA" in output and "reissue" in output
     monkeypatch.setenv("ETCD_PEER_CERT_FILE", bad.cert_file)
-    monkeypatch.setenv("ETCD_PEER_KEY_FILE", good.key_file)
+    monkeypatch.setenv("ETCD_PEER_KEY_FILE", f"{good.key_file}\r")  # as from a Windows file
     code, output = take_over("--dry-run")
     assert code == 1 and "does not match the certificate" in output
 

@@ -8,6 +8,7 @@ from petcd.base.go_text.numbers import parse_uint
 from petcd.base.go_text.redaction import redact_argument
 from petcd.base.go_text.units import SECOND
 from petcd.base.guards import LENIENT
+from petcd.base.saved_text import variables
 from petcd.cli.framework.flags import (
     BOOL,
     DURATION,
@@ -143,7 +144,7 @@ def warn_of_mistakes(flags: FlagSet, log: Logger) -> None:
     """Log the mistakes in protective flags. etcd's proxies accept all of these mistakes."""
     for flag in flags.flags.values():
         variable = "ETCD_" + flag.name.upper().replace("-", "_")
-        if os.environ.get(variable) and flag.name not in flags.given:
+        if variables(os.environ, "ETCD_").get(variable) and flag.name not in flags.given:
             flags.note_mistake(flag, f"a proxy ignores {variable}; use --{flag.name}")
     for text in dict.fromkeys(text for _, text in flags.mistakes):
         log.warn(text)

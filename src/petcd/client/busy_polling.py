@@ -76,7 +76,7 @@ class BusyPoller:
 def should_busy_poll(sock: socket.socket) -> bool:
     """Return whether the client may busy-poll `sock`: the server must be on this host, and the
     environment must contain `PETCD_CLIENT_POLL=1`."""
-    if os.environ.get("PETCD_CLIENT_POLL") != "1":
+    if os.environ.get("PETCD_CLIENT_POLL", "").strip() != "1":
         return False
     try:
         peer = sock.getpeername()

@@ -12,6 +12,7 @@ from typing import Any
 from petcd.base.go_text.numbers import NumberFault, parse_bool
 from petcd.base.go_text.units import DurationFault, parse_duration
 from petcd.base.near_names import nearest
+from petcd.base.saved_text import variables
 from petcd.client.errors import invalid
 from petcd.client.protection import check_path
 from petcd.client.settings import DEFAULT_ENDPOINT, SRV, Tls, endpoints_of
@@ -29,6 +30,7 @@ _OTHER_NAMES = {"USERNAME": "USER", "PEERS": "ENDPOINTS"}
 
 def client_arguments(environment: Mapping[str, str]) -> dict[str, Any]:
     """Return the keyword arguments of a client. Raises InvalidArgument."""
+    environment = variables(environment, "")  # `_check_names` also needs the misspelled names.
     _check_names(environment)
     given = {
         name: environment[PREFIX + name]

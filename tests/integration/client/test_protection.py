@@ -158,6 +158,23 @@ def test_the_other_variables_of_etcdctl_are_no_mistake() -> None:
     assert environment.client_arguments(variables)["tls"].ca == "1"
 
 
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"ENDPOINTS": "https://a:1,https://b:1", "CACERT": "ca", "CERT": "cert", "KEY": "key"},
+        {"USER": "ann:secret", "COMMAND_TIMEOUT": "3s", "INSECURE_TRANSPORT": "true"},
+        {"USER": "ann", "PASSWORD": " secret ", "INSECURE_SKIP_TLS_VERIFY": "true"},
+        {"DISCOVERY_SRV": "example.org", "INSECURE_DISCOVERY": "false", "DISCOVERY_SRV_NAME": ""},
+    ],
+)
+def test_an_environment_file_from_windows_gives_the_same_client(values: dict[str, str]) -> None:
+    clean = {f"ETCDCTL_{name}": value for name, value in values.items()}
+    text = "\ufeff" + "".join(f"{name}={value}\r\n" for name, value in clean.items())
+    saved = dict(line.split("=") for line in text.split("\n") if line)
+    found, wanted = environment.client_arguments(saved), environment.client_arguments(clean)
+    assert repr(found) == repr(wanted)
+
+
 def test_secure_discovery_finds_only_tls_endpoints() -> None:
     variables = {"ETCDCTL_DISCOVERY_SRV": "example.org", "ETCDCTL_INSECURE_DISCOVERY": "false"}
     assert environment.client_arguments(variables)["tls"] is not None

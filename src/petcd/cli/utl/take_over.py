@@ -107,7 +107,7 @@ def _tls_settings(session: Session, prefix: str) -> TlsSettings:
 
     def value(name: str) -> str:
         variable = "ETCD_" + name.upper().replace("-", "_")
-        return session.flags.string(name) or os.environ.get(variable, "")
+        return session.flags.string(name) or session.env.get(variable, "")
 
     cert_file, key_file = value(f"{prefix}cert-file"), value(f"{prefix}key-file")
     if cert_file and not key_file:
