@@ -4,13 +4,18 @@
 | --- | --- |
 | A, AAAA, TXT | the values at or under the name; aliases among these records are followed |
 | SRV, MX | one record for each host, with the addresses in the additional section |
-| CNAME, PTR | the target of the queried name itself; names under it are ignored |
+| CNAME | the target, if the name is an alias |
+| PTR | the target of the queried name itself; names under it are ignored |
 | NS | at the zone apex: the hosts registered under `ns.dns.ZONE` |
 | SOA | at the zone apex: the zone's SOA record |
 
 If the queried name is an alias for exactly one other name, the answer contains the CNAME chain and
 the records of the last name in the chain. If a CNAME points outside the served zones, its target is
 not resolved, and the answer ends with that CNAME.
+
+Whether a name is an alias does not depend on the query type, because a name with a CNAME record may
+have no other records (RFC 2181, section 10.1). The one exception follows CoreDNS: SRV, MX and PTR
+queries for a SkyDNS alias get records of those types, which no other name could provide.
 
 An answer has all matching records, in key order. `ordering` and `encoding` choose those that one
 response contains.
@@ -43,6 +48,7 @@ MAILBOX: Final = Name([b"hostmaster"])
 of the zone apex, `ns.dns.ZONE` holds the zone's name servers, and `hostmaster.ZONE` is the mailbox
 in the zone's SOA record."""
 PROTOCOLS: Final = (b"_tcp", b"_udp")
+REVERSE_DOMAINS: Final = ((b"in-addr", b"arpa", b""), (b"ip6", b"arpa", b""))
 REFRESH_S, RETRY_S, EXPIRE_S = 7200, 1800, 86400
 """The timers in the SOA record, with the values that CoreDNS uses. They have no effect: only
 secondary name servers read them, and this server does not support zone transfers."""
@@ -126,9 +132,11 @@ class Answers:
             return Answer(records=pointers) if pointers else Answer(REFUSED, is_authoritative=False)
         if kind in (A, AAAA, TXT):
             answer = self._followed(self._start(name, kind), name, kind)
+        elif kind == CNAME or (name != zone and self._is_registered_alias(name)):
+            answer = Answer(records=_cnames(name, self._aliases(name, self._find(name) or [])))
         elif kind in (SRV, MX):
             answer = self._hosts(name, kind)
-        elif kind in (CNAME, PTR):
+        elif kind == PTR:
             answer = Answer(records=self._exactly(name, kind))
         elif kind == NS and name == zone:
             answer = self._name_servers(zone)
@@ -187,6 +195,30 @@ class Answers:
                 return found
         return self._find(name) or []
 
+    def _aliases(self, name: Name, found: list[Record]) -> list[Record]:
+        """Return the records in `found` that make `name` an alias, or [] if it is not an alias.
+
+        A name that has an address is not an alias. Neither is a name that exists for other records:
+        a zone apex, a reverse name, or an RFC 2782 name such as `_web._tcp`. Of several hosts,
+        those in the served zones are replaced with their addresses.
+        """
+        labels = labels_of(name)
+        if labels in self._zones or labels[-3:] in REVERSE_DOMAINS or labels[1] in PROTOCOLS:
+            return []
+        if any(each.has_address for each in found):
+            return []
+        hosts = [each for each in found if each.host is not None]
+        if len(hosts) == 1:
+            return hosts
+        if any(self._values(hosts, kind, {labels}).values for kind in (A, AAAA)):
+            return []
+        return [each for each in hosts if each.host and self._zone_of(each.host) is None]
+
+    def _is_registered_alias(self, name: Name) -> bool:
+        if labels_of(name)[-len(self._domain) :] != self._domain:
+            return False
+        return any(each.is_registered for each in self._aliases(name, self._find(name) or []))
+
     # -- records by query type ---------------------------------------------------------------------
 
     def _followed(self, found: list[Record], name: Name, kind: RdataType) -> Answer:
@@ -194,21 +226,16 @@ class Answers:
         records of type `kind`. The caller passes the records of `name` in `found`."""
         chain: list[ResourceRecord] = []
         seen = {labels_of(name)}
-        while len(known := _of_kind(found, kind)) == 1 and (host := known[0].host) is not None:
-            if self._zone_of(host) is None:
-                break
+        while aliases := self._aliases(name, found):
+            host = aliases[0].host
+            if host is None or self._zone_of(host) is None:  # The client's resolver follows it.
+                return Answer(chain=chain, records=_cnames(name, aliases))
             if labels_of(host) in seen or len(seen) > CHAIN_MAX:
                 return Answer()
-            chain.append(ResourceRecord(wire_of(name), CNAME, known[0].ttl_s, target=wire_of(host)))
+            chain += _cnames(name, aliases)
             seen.add(labels_of(host))
             name, found = host, self._find(host) or []
-        values = self._values(found, kind, seen)
-        if not values.values:  # The client's resolver must follow an alias that leaves the zones.
-            values = Values(CNAME)
-            for each in known:
-                if each.host and self._zone_of(each.host) is None:
-                    values.add(each.ttl_s, target=wire_of(each.host))
-        records = values.named(wire_of(name))
+        records = self._values(found, kind, seen).named(wire_of(name))
         return Answer(chain=chain, records=records) if records else Answer()
 
     def _values(self, found: list[Record], kind: RdataType, seen: set[Labels]) -> Values:
@@ -317,12 +344,10 @@ def _weights(records: Iterable[Record]) -> dict[Record, int]:
     return found
 
 
-def _of_kind(records: Iterable[Record], kind: RdataType) -> list[Record]:
-    """Return the records that can answer a query of type `kind`.
-
-    For a TXT query, these are the aliases and TXT records. For any other query, they are the
-    aliases and the addresses, both IPv4 and IPv6.
-    """
-    if kind == TXT:
-        return [each for each in records if each.value is None or not each.has_address]
-    return [each for each in records if each.has_address or each.host is not None]
+def _cnames(name: Name, aliases: Iterable[Record]) -> list[ResourceRecord]:
+    """Return the CNAME records of `name`, of which a response contains one."""
+    values = Values(CNAME)
+    for each in aliases:
+        if each.host is not None:
+            values.add(each.ttl_s, target=wire_of(each.host))
+    return values.named(wire_of(name))

@@ -105,8 +105,35 @@ def test_an_srv_response_has_the_addresses_as_additional_records() -> None:
     ],
 )
 def test_addresses_are_read_as_people_register_them(address: str, wanted: str) -> None:
-    answer = ask([registered("prod/api", address)], "api.prod.services.petcd.local", "SRV")
-    assert lines(answer.records) == [f"api.prod.services.petcd.local. 5 SRV {wanted}"]
+    name = "_api._tcp.prod.services.petcd.local"
+    answer = ask([registered("prod/api", address)], name, "SRV")
+    assert lines(answer.records) == [f"{name}. 5 SRV {wanted}"]
+
+
+def kinds_at(pairs: list[KeyValue], name: str) -> set[str]:
+    """The types of the records that `name` owns, in the answers to queries of every type."""
+    queries = ("A", "AAAA", "TXT", "SRV", "MX", "CNAME", "PTR", "NS", "SOA")
+    found = [line.split() for kind in queries for line in lines(ask(pairs, name, kind).records)]
+    return {words[2] for words in found if words[0] == f"{name}."}
+
+
+@pytest.mark.parametrize(
+    ("addresses", "name", "wanted"),
+    [
+        (["10.0.0.7:80", "a.example.org:80"], "web.", {"A", "SRV", "TXT"}),
+        (["[fd00::8]:80", "a.example.org:80"], "web.", {"AAAA", "SRV", "TXT"}),
+        (["10.0.0.7:80", "a.example.org:80"], "a-example-org.web.", {"CNAME"}),
+        (["a.example.org:80"], "web.", {"CNAME"}),
+        (["a.example.org:80", "b.example.org:80"], "web.", {"CNAME"}),
+        (["a.example.org:80"], "_web._tcp.", {"SRV", "TXT"}),
+        (["a.example.org:80"], "", {"SOA", "SRV", "TXT"}),
+    ],
+)
+def test_a_service_name_is_an_alias_for_every_query_type_or_for_none(
+    addresses: list[str], name: str, wanted: set[str]
+) -> None:
+    pairs = [registered("web", address, version="1") for address in addresses]
+    assert kinds_at(pairs, f"{name}services.petcd.local") == wanted
 
 
 @pytest.mark.parametrize(
@@ -180,6 +207,19 @@ def test_a_cname_is_returned_with_the_address_of_its_target() -> None:
     assert (
         lines(ask(keys, "a.skydns.local", "SRV").additional)[-1] == "c.skydns.local. 300 A 1.2.3.4"
     )
+
+
+@pytest.mark.parametrize(
+    "others",
+    [
+        {"web_b": {"host": "1.2.3.4"}},
+        {"web_b": {"host": "x.skydns.local"}, "x": {"host": "1.2.3.4"}},
+        {"web_b": {"host": "1.2.3.4"}, "web": {"host": "shadowed.example.org"}},
+    ],
+)
+def test_a_skydns_name_with_an_address_is_never_an_alias(others: dict[str, dict]) -> None:
+    keys = skydns(web_a={"host": "elsewhere.example.org"}, **others)
+    assert kinds_at(keys, "web.skydns.local") & {"A", "CNAME"} == {"A"}
 
 
 def test_a_cname_loop_has_no_address() -> None:
