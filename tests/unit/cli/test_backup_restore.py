@@ -11,7 +11,7 @@ import pytest
 from petcd.cli import petcd_runner
 from petcd.cli.backup.times import parse_time
 from petcd.cli.framework.commands import UsageError
-from petcd.server.start.offline_checks import hash_snapshot, verify
+from petcd.server.start.offline_checks import hash_file, verify
 from petcd.storage.backup.encryption import load_keys
 from petcd.storage.backup.replay import State
 from petcd.storage.snapshots.file import check_digest
@@ -167,7 +167,7 @@ def test_a_snapshot_file_has_the_recorded_hash_and_is_never_overwritten(files: l
     words = ("restore", "backups", "--snapshot", "s.db", "--bump-revision", 0)
     assert backup(*words).code == 0
     check_digest("s.db")
-    assert hash_snapshot("s.db", 0).hash == HISTORY[60].hash.value
+    assert hash_file("s.db", 0).hash == HISTORY[60].hash.value
     assert os.stat("s.db").st_mode & 0o777 == 0o600
     assert "s.db already exists" in backup(*words).err
 

@@ -9,7 +9,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import INT, Flag
 from petcd.cli.utl.verify import reported
 from petcd.core.mvcc.errors import Compacted, FutureRevision
-from petcd.server.start.offline_checks import hash_snapshot
+from petcd.server.start.offline_checks import hash_file
 from petcd.storage.bbolt.page import BoltCorrupt
 
 
@@ -20,7 +20,7 @@ def run(session: Session) -> None:
     path = session.args[0]
     with reported(path):
         try:
-            found = hash_snapshot(path, session.flags.integer("rev"))
+            found = hash_file(path, session.flags.integer("rev"))
         except Compacted:
             raise CommandError(ERROR, "mvcc: required revision has been compacted") from None
         except FutureRevision:
@@ -37,10 +37,13 @@ HASHKV = Command(
     "hashkv <filename>",
     run,
     """
-Prints a hash of the keys and their history in a snapshot file, the revision that was hashed,
-and the compaction revision. `etcdctl endpoint hashkv` prints the same hash for a member with
-the same history.""",
-    (("% hashkv backup.db", "hash a snapshot up to its latest revision"),),
+Prints a hash of the keys and their history in a snapshot file or a stopped member's database,
+the revision that was hashed, and the compaction revision. `etcdctl endpoint hashkv` prints the
+same hash for a member with the same history.""",
+    (
+        ("% hashkv backup.db", "hash a snapshot up to its latest revision"),
+        ("% hashkv default.etcd/member/snap/db --rev 42", "hash a stopped member's database"),
+    ),
     (
         Flag(
             "rev",

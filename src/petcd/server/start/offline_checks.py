@@ -27,6 +27,8 @@ from petcd.storage.datadir import DataDir, stopped_member
 from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database
+from petcd.storage.lmdb.pages import is_lmdb
+from petcd.storage.snapshots.database_copy import read_database_copy
 from petcd.storage.snapshots.file import read_buckets
 from petcd.storage.snapshots.raft_file import newest_snapshot
 from petcd.storage.wal.reader import read_wal, valid_snapshots
@@ -51,15 +53,19 @@ class Verified(NamedTuple):
     hash: HashKV
 
 
-def hash_snapshot(path: str, revision: int) -> HashKV:
-    """Return the HashKV that a member would report for a saved snapshot.
+def hash_file(path: str, revision: int) -> HashKV:
+    """Return the HashKV of a saved snapshot, a stopped member's database, or a copy of either.
 
     Raises BoltCorrupt, StorageError, MvccError, OSError.
     """
     with TemporaryDirectory(prefix="etcdutl-") as directory:
         database = os.path.join(directory, "db")
-        with BoltFile(path) as file:
-            write_database(database, read_buckets(file))
+        if is_lmdb(path):
+            with read_database_copy(path) as buckets:
+                write_database(database, buckets)
+        else:
+            with BoltFile(path) as file:
+                write_database(database, read_buckets(file))
         with closing(LmdbBackend(database)) as backend:
             return _load(backend).hash_kv(revision)[0]
 

@@ -56,6 +56,22 @@ def test_a_saved_snapshot_has_the_hash_of_its_member(member: Any, tmp_path: Path
     assert etcdutl("hashkv", tmp_path / "none")[2].endswith("none: no such file or directory\n")
 
 
+def test_a_stopped_members_database_has_the_hash_of_its_member(member: Any, tmp_path: Path) -> None:
+    database = Path(member.server.config.data_dir) / "member" / "snap" / "db"
+    wanted = {revision: hashed(member, revision).hash for revision in (45, 61)}
+    member.stop()
+    before = database.read_bytes()
+    (tmp_path / "copy").write_bytes(before)
+    (tmp_path / "link").symlink_to(database)
+    for path in (database, tmp_path / "copy", tmp_path / "link"):
+        assert etcdutl("hashkv", path) == (0, f"{wanted[61]}, 61, 30\n", "")
+        assert etcdutl("hashkv", path, "--rev", 45) == (0, f"{wanted[45]}, 45, 30\n", "")
+        assert path.read_bytes() == before
+    for damaged in (before.replace(b"k3", b"j3"), before[:5000]):
+        database.write_bytes(damaged)
+        assert etcdutl("hashkv", database)[:2] == (1, "")
+
+
 def test_a_stopped_members_files_are_verified(member: Any, tmp_path: Path) -> None:
     directory, wanted = Path(member.server.config.data_dir), hashed(member).hash
     member.stop()
