@@ -127,6 +127,17 @@ def test_the_status_table_has_the_columns_of_3_7(server: Server) -> None:
     assert [row[0][n] for n in stable] == [row[1][n] for n in stable]
 
 
+@pytest.mark.parametrize(
+    "line", ["endpoint status", "endpoint status --hex", "endpoint hashkv", "endpoint health"]
+)
+def test_the_endpoint_commands_print_the_fields_of_3_7(server: Server, line: str) -> None:
+    words = f"--endpoints=127.0.0.1:{server.port} --user=root:p {line} -w fields".split()
+    changing = r'(?m)^("(Took|Raft\w*Index|DBSize|DBSizeInUse)" : )[1-9].*'
+    got, wanted = run(etcdctl, *words), real("etcdctl", *words)
+    assert got.code == wanted.code == 0
+    assert re.sub(changing, r"\1", got.out) == re.sub(changing, r"\1", wanted.out)
+
+
 def test_etcdutl_waits_for_the_lock(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     member = Server("petcd", folder=tmp_path)
     asyncio.run(member.start())

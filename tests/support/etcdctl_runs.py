@@ -38,6 +38,12 @@ ALWAYS_HIDDEN = (
     r'"Took" : \S+',
     r"(?s).\x08(?=<(?:cluster|member)_id>)",  # the length of a message with ids, as protobuf
 )
+# The lines of `-w fields` that etcdctl 3.5.1 and 3.7 do not both print. petcd follows 3.7, and
+# test_commands_of_3_7.py compares these lines.
+FIELDS_OF_ONE_RELEASE = re.compile(
+    r'"(StorageVersion|DBSizeInUse|DBSizeQuota|Downgrade\w+|HashRevision)" : .*\n'
+    r'|"RaftTerm" : \d+\n(?="RaftAppliedIndex")'
+)
 
 DIFFERENCES_SHOWN = 8
 # With these words, etcdctl starts programs, handles signals or configures logging.
@@ -157,7 +163,7 @@ class Run:
             code, out, err = self._once(words, step.stdin, self._env(step), timeout_s)
         for varint, name in self.binary_names:
             out = out.replace(varint, f"<{name}>".encode())
-        text = out.decode("utf-8", "backslashreplace")
+        text = FIELDS_OF_ONE_RELEASE.sub("", out.decode("utf-8", "backslashreplace"))
         if step.save is not None:
             self._remember(step.save[0], re.search(step.save[1], text))
         if step.kind == HELP:

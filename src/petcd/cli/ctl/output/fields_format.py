@@ -151,14 +151,21 @@ class FieldsPrinter(Printer):
         for endpoint, status in found:
             self._header(status.header)
             self._field("Version", quote(status.version))
+            self._field("StorageVersion", quote(status.storageVersion))
             self._field("DBSize", status.dbSize)
+            self._field("DBSizeInUse", status.dbSizeInUse)
+            self._field("DBSizeQuota", status.dbSizeQuota)
             self._field("Leader", status.leader)
             self._field("IsLearner", status.isLearner)
             self._field("RaftIndex", status.raftIndex)
-            self._field("RaftTerm", status.raftTerm)
             self._field("RaftAppliedIndex", status.raftAppliedIndex)
             self._field("Errors", f"[{' '.join(status.errors)}]")
             self._field("Endpoint", quote(endpoint))
+            downgrade = status.downgradeInfo
+            self._field(
+                "DowngradeTargetVersion", quote(downgrade.targetVersion if downgrade else "")
+            )
+            self._field("DowngradeEnabled", downgrade is not None and downgrade.enabled)
             self.console.line()
 
     def endpoint_hashkv(self, found: Sequence[tuple[str, HashKVResponse]]) -> None:
@@ -166,6 +173,7 @@ class FieldsPrinter(Printer):
             self._header(response.header)
             self._field("Endpoint", quote(endpoint))
             self._field("Hash", response.hash)
+            self._field("HashRevision", response.hash_revision)
             self.console.line()
 
     def snapshot_hash(self, hash: int, revision: int, compact_revision: int) -> None:
