@@ -1,9 +1,14 @@
 """`etcdctl user add` and `user passwd`: where the password comes from."""
 
+import subprocess
+import sys
+
 import pytest
 
 from petcd.client import methods
 from petcd.wire.auth import (
+    AuthenticateRequest,
+    AuthenticateResponse,
     AuthUserAddRequest,
     AuthUserAddResponse,
     AuthUserChangePasswordRequest,
@@ -27,13 +32,17 @@ def user(serve, etcdctl):
         asked.append(AuthUserChangePasswordRequest.decode(body))
         call.reply(AuthUserChangePasswordResponse().encode())
 
-    server = serve().unary(methods.USER_ADD, add)
+    def log_in(call, body: bytes) -> None:
+        asked.append(AuthenticateRequest.decode(body))
+        call.reply(AuthenticateResponse(token="t").encode())
+
+    server = serve().unary(methods.USER_ADD, add).unary(methods.AUTHENTICATE, log_in)
     server.unary(methods.USER_CHANGE_PASSWORD, change).start()
 
     def run(*words: str, stdin: bytes = b""):
         return etcdctl("user", *words, stdin=stdin, ENDPOINTS=server.endpoint.text)
 
-    run.asked = asked
+    run.asked, run.endpoint = asked, server.endpoint.text
     return run
 
 
@@ -46,6 +55,8 @@ def user(serve, etcdctl):
         (("u", "--interactive=false"), "a b\r\n".encode("utf-8-sig"), "u", "a b", ""),
         (("u", "--interactive=false"), "a b\r\n".encode("utf-16"), "u", "a b", ""),
         (("u", "--interactive=false"), b"\nlater\n", "u", "later", ""),
+        (("u", "--interactive=false"), b"pw\n\npw\n \n", "u", "pw", ""),
+        (("u",), "pw\r\npw\r\n".encode("utf-8-sig"), "u", "pw", ASKED_TWICE),
         (("u:p:q",), b"", "u", "p:q", ""),
         (("u:x", "--new-user-password=pw"), b"", "u:x", "pw", ""),
         (("u:x", "--no-password", "--new-user-password=pw"), b"", "u:x", "", ""),
@@ -95,3 +106,37 @@ def test_a_placeholder_as_a_password_is_used_with_a_warning(user, words) -> None
     ran = user(*words, stdin=b"${PW}\n")
     assert (ran.code, user.asked[0].password) == (0, "${PW}")
     assert "looks like a placeholder" in ran.err
+
+
+SEVERAL_LINES = [
+    b'{\n\t"data": "ENC[c2FtcGxl]"\n}\n',
+    b"# a comment\r\n\r\nsecret",
+    b"# a comment\rsecret\r",
+    b"# a comment\rsecret\n",
+    "# a comment\nsecret\n".encode("utf-16"),
+]
+
+
+@pytest.mark.parametrize("command", ["add", "passwd"])
+@pytest.mark.parametrize("stdin", SEVERAL_LINES)
+def test_a_file_of_several_lines_is_not_a_password(user, etcdctl, command, stdin) -> None:
+    ran = user(command, "u", "--interactive=false", stdin=stdin)
+    assert (ran.code, ran.out, user.asked) == (128, "", [])
+    assert "several lines" in ran.err and "secret" not in ran.err
+    words = ("--no-sync", "user", command, "u")
+    ran = etcdctl(*words, stdin=stdin, API="2", ENDPOINTS=f"http://{user.endpoint}")
+    assert ran.code == 1 and "several lines" in ran.err
+
+
+def test_the_login_password_may_follow_the_new_password(user) -> None:
+    ran = user("passwd", "u", "--interactive=false", "--user=root", stdin=b"new\nlogin\n")
+    assert (ran.code, [request.password for request in user.asked]) == (0, ["login", "new"])
+
+
+def test_a_pipe_may_stay_open_after_the_password(user) -> None:
+    words = f"--endpoints={user.endpoint} user passwd u --interactive=false".split()
+    command = [sys.executable, "-m", "petcd.cli.etcdctl", *words]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0) as process:
+        process.stdin.write(b"new\n")
+        assert process.wait(60) == 0
+    assert user.asked[0].password == "new"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
-from petcd.cli.ctl.password import ask_password, read_password
+from petcd.cli.ctl.password import ask_password, read_new_password
 from petcd.cli.ctl.role import role_get
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
@@ -85,7 +85,7 @@ def _new_user(session: Session) -> tuple[str, str]:
 
 def _new_password(session: Session, name: str) -> str:
     if not session.flags.boolean("interactive"):
-        return read_password(session.console)
+        return read_new_password(session.console, session.prepare)
     password = ask_password(session.console, f"Password of {name}: ")
     if not password:
         raise CommandError(BAD_ARGUMENTS, "empty password")

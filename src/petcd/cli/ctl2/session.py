@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.environment import variable_of
+from petcd.cli.ctl.exits import CommandError
 from petcd.cli.ctl.protection import check_plaintext, check_variables
 from petcd.cli.ctl2.connection import TLS_FLAGS, ConnectionSettings
 from petcd.cli.ctl2.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, SERVER_ERROR, CommandFailed
@@ -157,15 +158,20 @@ class Session:
 
     def _credentials(self) -> tuple[str, str] | None:
         text = self._connection.user
-        return self.name_and_password(text, "Password: ") if text else None
+        return self.name_and_password(text, is_new=False) if text else None
 
-    def name_and_password(self, text: str, prompt: str) -> tuple[str, str]:
+    def name_and_password(self, text: str, *, is_new: bool) -> tuple[str, str]:
         """Split `name:password`, and prompt for the password if it is omitted."""
         name, colon, password = text.partition(":")
         if not colon:
-            from petcd.cli.ctl.password import ask_password
+            from petcd.cli.ctl.password import ask_new_password, ask_password
 
-            password = ask_password(self.console, prompt)
+            try:
+                if is_new:
+                    return name, ask_new_password(self.console, "New password: ")
+                return name, ask_password(self.console)
+            except CommandError as error:
+                raise CommandFailed(str(error)) from None
         return name, password
 
     def _tls(self) -> ClientTls:

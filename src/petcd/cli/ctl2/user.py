@@ -20,7 +20,7 @@ def _warn_of_placeholder(session: Session, password: str) -> None:
 def run_add(session: Session) -> None:
     text = _name(session)
     auth = session.auth()
-    name, password = session.name_and_password(text, "New password: ")
+    name, password = session.name_and_password(text, is_new=True)
     _warn_of_placeholder(session, password)
     with plain_errors():
         auth.add_user(name, password)
@@ -67,7 +67,7 @@ def run_revoke(session: Session) -> None:
 def run_passwd(session: Session) -> None:
     name = _name(session)
     auth = session.auth()
-    _, password = session.name_and_password(name, "New password: ")
+    _, password = session.name_and_password(name, is_new=True)
     _warn_of_placeholder(session, password)
     with plain_errors():
         auth.change_password(name, password)
