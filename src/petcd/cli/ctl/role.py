@@ -115,6 +115,40 @@ def run_grant_permission(session: Session) -> None:
         timed=False,
     )
     session.printer.access_changed(f"Role {name} updated", response)
+    _warn_of_wider_access(session, name, permission)
+
+
+def _warn_of_wider_access(session: Session, name: str, granted: Permission) -> None:
+    """Warn if the role keeps access that the user may have meant to replace with `granted`.
+
+    Permissions add up. A grant even fails to replace the permission on the same range if another
+    range of the role starts at the same key. The server keeps that rule of etcd, because all
+    members of a mixed cluster must store the same roles.
+    """
+    request = AuthRoleGetRequest(role=name)
+    role = session.try_read(methods.ROLE_GET, request, AuthRoleGetResponse, session.timeout_s)
+    for held in role.perm if role else ():
+        if _is_wider(held, granted):
+            access = "write" if granted.permType == PermissionType.READ else "read"
+            session.warn(
+                f"role {name} still has {access} access through its permission on "
+                f"{range_text(held.key, held.range_end)}; to remove that access, run "
+                "`role revoke-permission` for that range, and then grant the permission again"
+            )
+            return
+
+
+def _is_wider(held: Permission, granted: Permission) -> bool:
+    """Return whether `held` is a leftover on the range of `granted`, or makes it redundant."""
+    if granted.permType in (held.permType, PermissionType.READWRITE):
+        return False
+    if (held.key, held.range_end) == (granted.key, granted.range_end):
+        return True
+    if held.permType != PermissionType.READWRITE or held.key > granted.key:
+        return False
+    if FROM_KEY in (held.range_end, granted.range_end):
+        return held.range_end == FROM_KEY
+    return (granted.range_end or granted.key + b"\0") <= held.range_end
 
 
 def run_revoke_permission(session: Session) -> None:

@@ -363,6 +363,19 @@ class Session:
             raise
         return decode(response, body)
 
+    def try_read(
+        self, path: bytes, request: Message, response: type[_Response], timeout_s: float
+    ) -> _Response | None:
+        """Send a read that serves only a hint or warning. Return None, silently, if it fails."""
+        channel = self.channel
+        log, channel.log = channel.log, silent
+        try:
+            return response.decode(channel.unary(path, request.encode(), timeout_s))
+        except (ClientError, DecodeError):
+            return None
+        finally:
+            channel.log = log
+
     def call_endpoint(
         self,
         endpoint: str,
