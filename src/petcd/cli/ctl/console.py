@@ -32,6 +32,10 @@ class Console:
         """Return whether stdout is a terminal."""
         return self._out.isatty()
 
+    def is_interactive(self) -> bool:
+        """Return whether both stdout and stderr are terminals."""
+        return self._out.isatty() and self._err.isatty()
+
     def write(self, data: bytes) -> None:
         """Write raw bytes to stdout."""
         self._out.write(data)

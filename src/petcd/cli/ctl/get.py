@@ -10,6 +10,7 @@ from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_FEATURE, CommandError
 from petcd.cli.ctl.output.simple_format import SimplePrinter
 from petcd.cli.ctl.session import Session, decode
+from petcd.cli.ctl.v2_hints import hint_at_missing_key, wants_hints
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, Flag, FlagSet
 from petcd.client import methods
@@ -213,8 +214,12 @@ def run(session: Session) -> None:
             raise CommandError(BAD_ARGUMENTS, "print-value-only is only for `--write-out=simple`")
         printer.value_only = True
     if isinstance(printer, SimplePrinter):
+        is_empty = True
         for chunk in chunks:
             printer.get(chunk)
+            is_empty = is_empty and not chunk.kvs
+        if is_empty and wants_hints(session):
+            hint_at_missing_key(session)
     else:
         printer.get(joined(chunks))
 

@@ -12,6 +12,7 @@ from petcd.cli.ctl.exits import (
     Ended,
 )
 from petcd.cli.ctl.session import Session
+from petcd.cli.ctl.v2_hints import hint_at_absolute_name, wants_hints
 from petcd.cli.ctl.watch_input import (
     END_VARIABLE,
     FLAGS,
@@ -98,6 +99,9 @@ def run(session: Session) -> None:
         _run_interactive(watching, env_keys)
         return
     watching.add(line)
+    if wants_hints(session):
+        watching.watcher.opened()  # The watch starts first, so that it misses no event.
+        hint_at_absolute_name(session, line.request.key)
     while watching.commands:
         watching.show(watching.watcher.wait())
     raise CommandError(INTERRUPTED, "watch is canceled by the server")
