@@ -12,6 +12,8 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from petcd.server.process.process_name import show_as_etcd
+
 
 @contextmanager
 def permanent_objects() -> Iterator[None]:
@@ -48,6 +50,7 @@ def run(arguments: list[str]) -> int:
 
 def main() -> None:
     """Run the command line in `sys.argv` and exit."""
+    show_as_etcd(sys.argv[0], sys.argv[1:])
     with permanent_objects():
         program = _import_program(sys.argv[1:])
     sys.exit(program())

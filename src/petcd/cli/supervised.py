@@ -26,6 +26,7 @@ with permanent_objects():
     from petcd.embedded.exits import REMOVED, START_ERRORS, STOP_S, Exit, failed_start
     from petcd.server.config.settings import load_config
     from petcd.server.observability.log import Logger
+    from petcd.server.process.process_name import show_as_etcd
     from petcd.server.start.config_problems import report_problems
     from petcd.storage.errors import BackendCorrupt, WalCorrupt, WalNotFound
 
@@ -70,6 +71,7 @@ def run(control: socket.socket, arguments: list[str]) -> Exit | None:
 
 def main() -> None:
     """Run the member whose flags arrive on the control socket."""
+    show_as_etcd(sys.argv[0], sys.orig_argv[1:])
     control = socket.socket(fileno=int(sys.argv[1]))
     control.set_inheritable(False)
     control.setblocking(True)

@@ -227,6 +227,7 @@ def test_a_killed_member_restarts_with_its_data_once_its_port_is_free(
         first = server.pid
         if sys.platform == "linux":
             assert b"secret" not in Path(f"/proc/{first}/cmdline").read_bytes()
+            assert Path(f"/proc/{first}/cmdline").read_bytes().startswith(b"etcd\0")
         taken = []
 
         def take_port(record):
