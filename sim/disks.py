@@ -2,7 +2,8 @@
 
 After each change, the cluster has some time to settle. A model then says whether a write must
 succeed or must get a NOSPACE error. While no more than a minority has ever been full or down, no
-write at all may be rejected. A simulated disk only reports its limits, and never fails a write.
+write at all may be rejected. A short disk lowers the quota and makes the WAL delete its old
+segments. On a full disk, commits fail too. No acknowledged write may be lost.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from petcd.client import methods
 from petcd.client.errors import ResourceExhausted
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import default_config
-from petcd.storage.disk_space import NO_LIMIT, UNLIMITED, DiskQuota
+from petcd.storage.disk_space import NO_LIMIT
 from petcd.wire import kv
 from sim.check.invariants import InvariantViolation
 from sim.cluster import Slot
@@ -22,8 +23,9 @@ from sim.outcome import Outcome
 from sim.static_cluster import StaticCluster
 
 CHANGES, STEP_S, SETTLE_STEPS = 8, 3, 14
-TOO_SMALL, FULL = DiskQuota(1, NO_LIMIT), DiskQuota(1, 1)
+ROOMY, SHORT, FULL = NO_LIMIT, 1, 0  # the unused bytes of a disk
 STOPPED = "a minority's disks stop the writes"
+LOST = "an acknowledged write is lost"
 NOT_STOPPED = "writes continue although no quorum has room"
 # Rare timers keep the run short.
 _CONFIG = default_config("/", heartbeat_ms=500, election_ms=2500, backend_batch_interval_s=1.0)
@@ -40,10 +42,10 @@ class Disks(StaticCluster):
             config = replace(_CONFIG, name=each.name, initial_advertise_peer_urls=each.peer_urls)
             self.create(config, each, 1, members).start()
         self._quorum = self.size // 2 + 1
-        self._disks = dict.fromkeys(self.slots, UNLIMITED)
+        self._disks = dict.fromkeys(self.slots, ROOMY)
         self._down: Slot | None = None
         self._untouched = set(self.slots)
-        self._ever_short: set[Slot] = set()
+        self._acknowledged_revision = 0
 
     def run(self) -> None:
         """Raises InvariantViolation."""
@@ -57,9 +59,8 @@ class Disks(StaticCluster):
         self._untouched.discard(slot)
         slot.wall_offset_s += self.random.choice((-86_400, 0, 86_400))
         if self.size < 3 or self.random.random() < 0.65:
-            is_short = self._disks[slot] is UNLIMITED
-            self._disks[slot] = self.random.choice((TOO_SMALL, FULL)) if is_short else UNLIMITED
-            self._ever_short.add(slot)
+            is_short = self._disks[slot] == ROOMY
+            self._disks[slot] = self.random.choice((SHORT, FULL)) if is_short else ROOMY
         elif self._down is not None:
             self.partition(set())
             self._down.start()
@@ -71,7 +72,10 @@ class Disks(StaticCluster):
             else:
                 slot.end(power_lost=True)
         for each, disk in self._disks.items():
-            each.disk.store.disk_quota = disk
+            each.disk.store.unused_bytes = disk
+            each.disk.store.disk_quota = NO_LIMIT if disk == ROOMY else 1
+            if each.engine is not None:
+                each.engine.opened.wal.reserve.is_short = disk != ROOMY
 
     def _write(self) -> object:
         outcomes: list[object] = [None]
@@ -79,22 +83,29 @@ class Disks(StaticCluster):
         if run is not None and run.ready:
             self.call(run, methods.PUT, kv.PutRequest(key=b"key").encode(), outcomes.append)
         self.schedule.run(self.schedule.now_s + STEP_S)
+        if isinstance(outcomes[-1], bytes):
+            self._check_revision(outcomes[-1])
         return outcomes[-1]
+
+    def _check_revision(self, response: bytes) -> None:
+        header = kv.PutResponse.decode(response).header
+        assert header is not None, response
+        if header.revision <= self._acknowledged_revision:
+            raise InvariantViolation(LOST, f"revision {header.revision} is used again")
+        self._acknowledged_revision = header.revision
 
     def _judge(self, outcomes: list[object]) -> None:
         disks = [disk for slot, disk in self._disks.items() if slot is not self._down]
-        roomy, not_full = disks.count(UNLIMITED), len(disks) - disks.count(FULL)
-        is_down = self._down is not None
-        had_room = is_down and self._down not in self._ever_short and FULL not in disks
+        roomy, is_down = disks.count(ROOMY), self._down is not None
         detail = f"{roomy} of {self.size} have room, {int(is_down)} down: {outcomes[-1]!r}"
         is_rejected = [isinstance(each, ResourceExhausted) for each in outcomes]
         if any(is_rejected) and len(self._untouched) >= self._quorum:
             raise InvariantViolation(STOPPED, detail)
-        if roomy + had_room >= self._quorum:
+        if roomy >= self._quorum:
             self.counts["writable states"] += 1
             if not isinstance(outcomes[-1], bytes):
                 raise InvariantViolation(STOPPED, detail)
-        elif roomy + is_down < self._quorum or not_full < self._quorum:
+        else:
             self.counts["full states"] += 1
             if not is_rejected[-1]:
                 raise InvariantViolation(NOT_STOPPED, detail)

@@ -163,6 +163,7 @@ class RecordingWal:
         self.rewrite = wal.rewrite
         self.close = wal.close
         self._wal = wal
+        self.reserve = wal.reserve
 
     @property
     def bytes_written(self) -> int:

@@ -96,6 +96,10 @@ class Buckets(Lookup, Rows, Protocol):
         """Delete a key. Deleting a missing key is not an error."""
         ...
 
+    def deletes_left(self) -> int:
+        """Return how many more old rows a compaction may delete before the next commit begins."""
+        ...
+
     def scan(self, bucket: bytes, start: bytes, end: bytes | None, limit: int = 0) -> Iterator[Row]:
         """Yield the rows with ``start <= key < end`` in key order, including uncommitted writes.
 

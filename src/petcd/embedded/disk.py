@@ -165,6 +165,7 @@ class DelayedWal:
         self.purge = wal.purge
         self.verify = wal.verify
         self.rewrite = wal.rewrite
+        self.reserve = wal.reserve
         self.close = wal.close
 
     @property

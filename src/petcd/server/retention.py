@@ -174,7 +174,7 @@ class Retention:
             v2_bytes=self._v2_bytes,
             settled_bytes=self._settled_bytes,
             quota_bytes=self._target_bytes,
-            disk_quota_bytes=min(runtime.disk_quota),
+            disk_quota_bytes=runtime.disk_quota,
             configured_quota_bytes=member.applier.quota.configured_bytes,
             has_retention=self._is_fixed,
             holds=list(runtime.backup_holds.report(runtime.monotonic_s())),
@@ -186,7 +186,9 @@ class Retention:
     @property
     def _target_bytes(self) -> int:
         """The size below which this member wants compaction to keep the data."""
-        return min(self._runtime.quota_bytes, self._runtime.disk_quota.planned_bytes)
+        runtime = self._runtime
+        planned_bytes = self._backend.planned_quota(self._member.applier.quota.configured_bytes)
+        return min(runtime.quota_bytes, runtime.disk_quota, planned_bytes)
 
     @property
     def _is_migrated(self) -> bool:

@@ -1,14 +1,10 @@
 """Decides whether a member's full disk may stop the cluster's writes, and clears NOSPACE alarms.
 
 A NOSPACE alarm stops the whole cluster, whereas a full disk stops only its own member. A member's
-disk therefore lowers its quota (`storage.disk_space.DiskQuota`) no further than to the size that a
-quorum can reach without this member. While its disk is short, the member asks the other voters.
-
-    limit     a voter that does not respond      reason
-    planned   counts with its last report, if    A restart of one member must not let the disk
-              any, and otherwise as having room  of a second member stop the cluster.
-    last      counts as having no room           This member is about to exit, which would also
-                                                 stop the reads and the deletes that free space.
+disk therefore lowers its quota (`durability.reserves`) no further than to the size that a quorum
+can reach without this member. While its disk is short, the member asks the other voters. A voter
+that does not respond counts as having no room: this member would otherwise use up its reserve and
+exit, which would also stop the reads and the deletes that free space.
 
 A missing response counts only while this member is connected to a quorum. Otherwise, this member
 may be the one that is partitioned, and its alarm would stop a healthy cluster when the partition
@@ -17,7 +13,7 @@ missing responses: its exit costs no quorum, and it keeps its leader ID during a
 
 etcd and petcd before 0.5.0 cannot report, and count as having room once they have started, which
 publishes their client URLs. No report affects how an entry is applied. A report that is too high
-lets the member exit on a full disk, as etcd does. A report that is too low raises an alarm, which
+lets the member use up its reserve and exit. A report that is too low raises an alarm, which
 clears after the next report.
 
 etcd keeps an alarm until an operator disarms it, so that no member exceeds its quota. Here, the
@@ -34,12 +30,13 @@ from petcd.core.cluster import format_id
 from petcd.core.cluster.kinds import HISTORY_LEVEL, level_of
 from petcd.core.member.apply import ALARM
 from petcd.core.member.quota import CLEAR_SHARE
+from petcd.server.durability.reserves import Reserves
 from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.network import PeerCalls, call_peer
-from petcd.server.retention import BURST_SHARE, HISTORY_PATH, POLL_TIMEOUTS
+from petcd.server.retention import HISTORY_PATH, POLL_TIMEOUTS
 from petcd.server.runtime import Runtime
-from petcd.storage.disk_space import NO_LIMIT, UNLIMITED, DiskQuota
+from petcd.storage.disk_space import NO_LIMIT
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
@@ -49,6 +46,8 @@ from petcd.wire.retention import HistoryReport
 # delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find an
 # alarm to disarm.
 ALARM_PAUSE_S: Final = 10.0
+# On a short disk, this much new data makes the member ask its peers before the next check.
+POLL_BYTES: Final = 256 << 10
 WARNING_INTERVAL_S: Final = 600.0
 _LOWERED: Final = "lowered the space quota, because the disk has little room for the database file"
 _OUTGROWN: Final = "the database is outgrowing this member's disk; the other members have more room"
@@ -69,9 +68,16 @@ class SpaceQuota:
     """Maintains `Runtime.quorum_quota`. Call `check` twice per second."""
 
     def __init__(
-        self, *, runtime: Runtime, calls: PeerCalls, election_timeout_s: float, log: LogLines
+        self,
+        *,
+        runtime: Runtime,
+        reserves: Reserves,
+        calls: PeerCalls,
+        election_timeout_s: float,
+        log: LogLines,
     ) -> None:
         self._runtime = runtime
+        self._reserves = reserves
         self._member = runtime.member
         self._quota = runtime.member.applier.quota
         self._calls = calls
@@ -80,27 +86,28 @@ class SpaceQuota:
         self._log = log
         self._peers: dict[int, _Peer] = {}
         self._asking: set[int] = set()
-        self._poll_due_bytes = 0.0
+        self._poll_due_bytes = 0
         self._clearable_since_s: dict[int, float] = {}  # by the member ID of the alarm
         self._warning, self._warning_due_s = "", 0.0
 
     def check(self) -> None:
         """Renew the evidence, and act on it."""
         runtime, member = self._runtime, self._member
-        is_short = runtime.disk_quota is not UNLIMITED
-        if is_short:
-            runtime.maintenance.measure_disk()  # Space can return although nothing is written.
-        if is_short or (member.is_leader and member.alarms.nospace):
+        runtime.measure_headroom()
+        is_short = runtime.disk_quota != NO_LIMIT
+        self._reserves.check(is_quota_lowered=is_short)
+        if is_short or member.alarms.nospace:
             self._poll()
         else:
-            self._peers, self._poll_due_bytes, runtime.quorum_quota = {}, 0.0, UNLIMITED
+            self._peers, self._poll_due_bytes = {}, 0
+            runtime.quorum_quota, runtime.is_quorum_full = NO_LIMIT, False
         self._warn()
         self._clear_alarms()
 
     def check_after_burst(self) -> None:
         """Ask the peers early if the data grows on a short disk. Call this after each cycle."""
         runtime = self._runtime
-        is_short = runtime.disk_quota is not UNLIMITED
+        is_short = runtime.disk_quota != NO_LIMIT
         if is_short and runtime.maintenance.in_use_bytes() > self._poll_due_bytes:
             self._poll()
 
@@ -108,7 +115,7 @@ class SpaceQuota:
 
     def _poll(self) -> None:
         membership = self._member.membership
-        self._poll_due_bytes = (1 + BURST_SHARE) * self._runtime.maintenance.in_use_bytes()
+        self._poll_due_bytes = self._runtime.maintenance.in_use_bytes() + POLL_BYTES
         reporting = [
             each.id
             for each in membership.members()
@@ -152,11 +159,12 @@ class SpaceQuota:
         others = self._other_voters()
         is_learner = self._member.id not in self._voter_ids()
         remaining = [each for each in others if is_learner or not each.is_silent]
-        self._runtime.quorum_quota = DiskQuota(
-            planned_bytes=self._quorum_bytes(each.room_bytes for each in others),
-            last_bytes=self._quorum_bytes(each.room_bytes for each in remaining),
-        )
-        self._runtime.measure_headroom()
+        runtime = self._runtime
+        runtime.quorum_quota = self._quorum_bytes(each.room_bytes for each in remaining)
+        sizes = [each.room_bytes for each in others] + ([] if is_learner else [runtime.disk_quota])
+        is_full = self._quorum_bytes(sizes) <= runtime.in_use_bytes
+        runtime.is_quorum_full = is_full and self._member.alarms.nospace
+        runtime.measure_headroom()
 
     def _voter_ids(self) -> list[int]:
         return [each.id for each in self._member.membership.members() if not each.is_learner]
@@ -173,8 +181,8 @@ class SpaceQuota:
     def _warn(self) -> None:
         runtime, quota, now_s = self._runtime, self._quota, self._runtime.monotonic_s()
         warning = ""
-        if min(runtime.disk_quota) < quota.configured_bytes:
-            warning = _LOWERED if quota.bytes_max < quota.configured_bytes else _OUTGROWN
+        if runtime.disk_quota != NO_LIMIT:
+            warning = _LOWERED if quota.bytes_max != quota.configured_bytes else _OUTGROWN
         if warning != self._warning:
             if self._warning:
                 end_condition(self._log, self._warning)
@@ -231,6 +239,6 @@ class SpaceQuota:
         if member.membership.get(member_id) is None:
             return True
         sizes = [each.room_bytes for each in self._other_voters() if not each.is_silent]
-        room_bytes = self._quorum_bytes([*sizes, min(self._runtime.disk_quota)])
+        room_bytes = self._quorum_bytes([*sizes, self._runtime.disk_quota])
         is_silent = self._peers.get(member_id, _Peer()).is_silent
         return is_silent and used_bytes < CLEAR_SHARE * room_bytes

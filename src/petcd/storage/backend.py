@@ -25,9 +25,9 @@ from typing import Final, Protocol
 
 from petcd.base.buckets import Buckets, Rows
 from petcd.storage.checksums import Verifier
-from petcd.storage.disk_space import DiskQuota
 from petcd.storage.journal import Journal
 from petcd.storage.overlay import Overlay
+from petcd.storage.reserve import Reserve
 
 KEY: Final = b"key"
 BUCKETS: Final = (
@@ -88,6 +88,10 @@ class Backend(Buckets, Protocol):
     """Receives every write, if continuous backup has attached a journal."""
 
     @property
+    def reserve(self) -> Reserve:
+        """The space for commits on a full disk."""
+
+    @property
     def pending(self) -> int:
         """The number of puts and deletes since the last ``begin_commit``."""
 
@@ -97,6 +101,10 @@ class Backend(Buckets, Protocol):
 
     def pending_bytes(self) -> int:
         """Estimate the file space needed by pending writes, including a commit in progress."""
+        ...
+
+    def pending_data_bytes(self) -> int:
+        """Return the most that pending writes, including a commit in progress, add to the data."""
         ...
 
     def backlog_bytes(self) -> int:
@@ -114,7 +122,10 @@ class Backend(Buckets, Protocol):
         """
 
     def write_commit(self, batch: Batch) -> None:
-        """Write and sync the batch in one transaction, on any thread. Raises StorageFailed."""
+        """Write and sync the batch in one transaction, on any thread. Raises StorageFailed.
+
+        After DiskFull, reads still see the batch, and the caller may write it again.
+        """
 
     def end_commit(self, batch: Batch) -> None:
         """Drop `batch` from memory after `write_commit` has written it.
@@ -134,11 +145,20 @@ class Backend(Buckets, Protocol):
     def size_packed(self) -> int:
         """Estimate the size of a copy of the file. Any thread."""
 
-    def disk_quota(self, quota_bytes: int) -> DiskQuota:
-        """Return the sizes below `quota_bytes` at which the disk is full, or UNLIMITED."""
+    def disk_quota(self) -> int:
+        """Return the size of the data at which the disk is full."""
 
-    def measure_disk(self) -> None:
-        """Update the disk space that `disk_quota` uses, as each commit does. Any thread."""
+    def planned_quota(self, quota_bytes: int) -> int:
+        """Estimate the size of the data for which the disk is large enough."""
+
+    def working_bytes(self) -> int:
+        """Return the part of a complete reserve that is for ordinary commits."""
+
+    def reserve_bytes(self, *, keys: int, key_bytes: int) -> int:
+        """Return the size that the reserve needs for this many keys of this total length."""
+
+    def keep_reserve(self, size_bytes: int) -> None:
+        """Allocate the reserve as far as the disk allows, and update the quotas. Any thread."""
 
     def snapshot_view(self) -> View:
         """Return a view of the last commit that later writes do not affect."""

@@ -1,16 +1,16 @@
 """The space plan: how a member and its backup divide a file system.
 
-A member exits if its WAL or its database cannot grow, so the space goes to these uses, in order:
+The space goes to these uses, in order:
 
     use                               rule
-    a reserve, for the next writes    `reserve_bytes`; no copy and no backup takes it
+    a margin, for the next writes     `reserve_bytes`; no copy and no backup takes it
     the WAL                           `wal_bytes`
-    the database                      `pages_bytes_max`, which `lmdb.file_space` enforces
+    the database                      `pages_bytes_max`, for early compaction
     one copy of the database          `DiskSpace`: defragmentation, catch-up, download, verification
     the backup                        what `member_claim` leaves; see `backup.space`
 
 `planned_bytes` gives the disk that holds all of these at a full quota. The plan consists only of
-thresholds: no space is allocated, and other programs can still fill the disk.
+estimates, which never reject a write. `reserve` has the space that a member really owns.
 """
 
 from __future__ import annotations
@@ -39,29 +39,10 @@ _BACKUP_RATIO: Final = 5  # a snapshot, changes of twice its size, and room for 
 
 
 class Disk(NamedTuple):
-    """The size and the free space of a disk, without the blocks that are reserved for root.
-
-    `privileged_bytes` is how many of those reserved blocks this process may still use.
-    """
+    """The size and the free space of a disk, without the blocks that are reserved for root."""
 
     total_bytes: int = NO_LIMIT
     free_bytes: int = NO_LIMIT
-    privileged_bytes: int = 0
-
-
-class DiskQuota(NamedTuple):
-    """Two sizes of the data at which a disk is full.
-
-    Attributes:
-        planned_bytes: Beyond this size, the disk is too small for a copy of the database.
-        last_bytes: Beyond this size, the next writes would fail, and the member would exit.
-    """
-
-    planned_bytes: int
-    last_bytes: int
-
-
-UNLIMITED: Final = DiskQuota(NO_LIMIT, NO_LIMIT)
 
 
 class Claim(NamedTuple):
@@ -104,10 +85,8 @@ def measure(directory: str) -> Disk:
         total, used, free = shutil.disk_usage(directory)
         if 0 < total < NO_LIMIT:  # Some FUSE file systems report no size, or the largest.
             hidden = max(0, total - used - free)
-            # btrfs, which reports no inodes, hides the space of its metadata from root too.
-            is_privileged = hidden and not os.geteuid() and os.statvfs(directory).f_files
             # ext4 reserves a twentieth. More than that can be other volumes' use of a shared pool.
-            return Disk(total - min(hidden, total // 20), free, hidden if is_privileged else 0)
+            return Disk(total - min(hidden, total // 20), free)
     return Disk()
 
 

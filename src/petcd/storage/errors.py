@@ -35,6 +35,10 @@ class StorageFailed(StorageError):
         self.why = why
 
 
+class DiskFull(StorageFailed):
+    """A commit found no space, even in the reserve. It changed nothing, and can be repeated."""
+
+
 class WalError(StorageError):
     """Base class of the errors from creating or reading a WAL."""
 

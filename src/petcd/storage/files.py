@@ -21,7 +21,6 @@ import fcntl
 import os
 import shutil
 import sys
-import threading
 from typing import Final, Protocol
 
 from petcd.base.file_systems import sync_directory as sync_directory
@@ -35,8 +34,6 @@ DIRECTORY_MODE: Final = 0o700
 # Byte ranges are aligned to this size before they are evicted from the page cache. It must be at
 # least the system's page size.
 PAGE_BYTES: Final = 1 << 16
-# Held while `disk_limit` may be using up a disk quota.
-ALLOCATION_TRIAL: Final = threading.Lock()
 
 
 class File(Protocol):
@@ -115,16 +112,6 @@ class OsFile:
 
     def write(self, offset: int, data: bytes) -> None:
         """Write all of `data`, continuing after short writes caused by a full disk or a signal."""
-        try:
-            self._write_all(offset, data)
-        except OSError as error:
-            if error.errno != errno.EDQUOT:
-                raise
-            # Unlike a failed sync, a refused write loses no earlier data, so it can be repeated.
-            with ALLOCATION_TRIAL:
-                self._write_all(offset, data)
-
-    def _write_all(self, offset: int, data: bytes) -> None:
         written = os.pwrite(self._fd, data, offset)
         while written < len(data):
             rest = memoryview(data)[written:]

@@ -1,4 +1,4 @@
-"""Frees the disk space of parts of a file, with fallocate(2). Only Linux has this call."""
+"""Allocates and frees the disk space of parts of a file. Only Linux has fallocate(2)."""
 
 import ctypes
 import errno
@@ -9,6 +9,8 @@ from typing import Final
 from petcd.storage.anchors import confirm
 
 _PUNCH_HOLE: Final = 3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
+_UNSUPPORTED: Final = (errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
+_ZEROS_BYTES: Final = 1 << 20
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _FALLOCATE: Final = getattr(_LIBC, "fallocate64", None) or getattr(_LIBC, "fallocate", None)
 
@@ -25,6 +27,18 @@ def fallocate(fd: int, mode: int, start: int, size_bytes: int) -> None:
             raise OSError(number, os.strerror(number))
 
 
+def allocate(fd: int, start: int, size_bytes: int) -> None:
+    """Allocate a range that holds no data, by writing zeros if necessary. Raises OSError."""
+    try:
+        fallocate(fd, 0, start, size_bytes)
+    except OSError as error:
+        if error.errno not in _UNSUPPORTED:
+            raise
+        end = start + size_bytes
+        while start < end:
+            start += os.pwrite(fd, bytes(min(_ZEROS_BYTES, end - start)), start)
+
+
 def punch_hole(fd: int, start: int, size_bytes: int) -> None:
     """Free a range of a file, which then reads as zeros. Raises OSError."""
     fallocate(fd, _PUNCH_HOLE, start, size_bytes)
@@ -36,5 +50,5 @@ def can_punch_holes(directory: str) -> bool:
         with TemporaryFile(dir=confirm(directory)) as file:
             punch_hole(file.fileno(), 0, 1)
     except OSError as error:
-        return error.errno not in (errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
+        return error.errno not in _UNSUPPORTED
     return True

@@ -17,26 +17,32 @@ from petcd.base.steps import take_rows
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.checksums import CHECKSUM_BYTES, Verifier, seal
 from petcd.storage.data_size import counted_bytes
-from petcd.storage.disk_space import UNLIMITED, DiskQuota
-from petcd.storage.errors import BackendBusy
+from petcd.storage.disk_space import NO_LIMIT
+from petcd.storage.errors import BackendBusy, DiskFull
 from petcd.storage.overlay import RowBatch, written_rows
 from petcd.storage.pending_writes import PendingWrites, flatten
+from petcd.storage.reserve import Reserve
 
 # The size of a store without data. Clients divide by the size, so it must not be 0.
 EMPTY_BYTES: Final = 256
 
 
 class MemoryStore:
-    """The simulated disk: each bucket's sealed rows and manifest, and the size of the data."""
+    """The simulated disk: each bucket's sealed rows and manifest, and the size of the data.
 
-    __slots__ = ("buckets", "commits", "data_bytes", "disk_quota", "manifests", "staged")
+    A simulation sets `disk_quota` and `unused_bytes`. Commits fail while `unused_bytes` is 0.
+    """
+
+    __slots__ = (
+        "buckets", "commits", "data_bytes", "disk_quota", "manifests", "staged", "unused_bytes",
+    )  # fmt: skip
 
     def __init__(self) -> None:
         self.buckets: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.manifests: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.commits = 0
         self.data_bytes = 0
-        self.disk_quota: DiskQuota = UNLIMITED
+        self.disk_quota = self.unused_bytes = NO_LIMIT
         self.staged: MemoryStore | None = None  # A snapshot that is waiting to be installed.
 
     def apply(self, batch: Batch) -> None:
@@ -131,14 +137,17 @@ class MemoryBackend(PendingWrites):
     """An in-memory implementation of ``backend.Backend``. It keeps its committed rows in `store`,
     or in a new ``MemoryStore`` if `store` is omitted."""
 
-    __slots__ = ("store",)
+    __slots__ = ("reserve", "store")
 
     def __init__(self, store: MemoryStore | None = None) -> None:
         super().__init__(Verifier("memory"))
         self.store = MemoryStore() if store is None else store
+        self.reserve = Reserve()
 
     def write_commit(self, batch: Batch) -> None:
-        """Apply the batch to the store."""
+        """Apply the batch to the store. Raises DiskFull."""
+        if not self.store.unused_bytes:
+            raise DiskFull("memory", "the simulated disk is full")
         self.store.apply(batch)
         self._batch_data_bytes = 0  # The store's size includes the batch now.
         batch.written = True
@@ -159,11 +168,27 @@ class MemoryBackend(PendingWrites):
         """Return the size of the committed data, since memory has no pages."""
         return self.size()
 
-    def disk_quota(self, quota_bytes: int) -> DiskQuota:
-        """Return the limits of the simulated disk."""
+    def disk_quota(self) -> int:
+        """Return the limit of the simulated disk."""
         return self.store.disk_quota
 
-    def measure_disk(self) -> None:
+    def planned_quota(self, quota_bytes: int) -> int:
+        """Return the limit of the simulated disk."""
+        return self.store.disk_quota
+
+    def working_bytes(self) -> int:
+        """Return NO_LIMIT, since there is no disk."""
+        return NO_LIMIT
+
+    def unused_bytes(self) -> int:
+        """Return the space of the simulated disk."""
+        return self.store.unused_bytes
+
+    def reserve_bytes(self, *, keys: int, key_bytes: int) -> int:
+        """Return 0, since there is no disk."""
+        return 0
+
+    def keep_reserve(self, size_bytes: int) -> None:
         """Do nothing, since there is no disk."""
 
     def snapshot_view(self) -> MemoryView:

@@ -13,15 +13,21 @@ from typing import Final
 
 from petcd.base.buckets import CHUNK_ROWS, Row, RowRun
 from petcd.base.steps import STEP_BYTES
-from petcd.storage.backend import BUCKETS, Batch
+from petcd.storage.backend import BUCKETS, KEY, Batch
 from petcd.storage.checksums import Verifier
 from petcd.storage.data_size import counted_bytes
+from petcd.storage.disk_space import NO_LIMIT
 from petcd.storage.journal import Journal
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowBatch, merge
 
 # A scan reads rows in chunks. Most scans need few rows, so the first chunk has only this many rows,
 # and later chunks are larger.
 _FIRST_ROWS: Final = 64
+# A deleted row can make LMDB copy a page of rows and a page of the manifest. The old pages become
+# free two commits later, so the space must hold the copies of three commits. A fourth is to spare.
+_DELETE_BYTES: Final = 4 * 2 * 4096
+_DELETES_MIN: Final = 8
+_DELETES_MAX: Final = 200_000  # bounds the memory of a commit
 
 
 def flatten(chunks: Iterator[list[Row]]) -> Iterator[Row]:
@@ -135,6 +141,23 @@ class PendingWrites:
         self.pending += 1
         if self.journal is not None:
             self.journal.delete(bucket, key)
+
+    def deletes_left(self) -> int:
+        """Return how many more old rows a compaction may delete before the next commit begins.
+
+        A failed commit cannot be split, so each commit must fit even if the disk is full by then.
+        Without a reserve, as in an offline command that commits only once, there is no limit.
+        """
+        unused_bytes = self.unused_bytes()
+        if unused_bytes == NO_LIMIT:
+            return NO_LIMIT
+        unused_bytes -= 2 * self.pending_bytes()  # Pages can be half empty.
+        rows = min(max(unused_bytes // _DELETE_BYTES, _DELETES_MIN), _DELETES_MAX)
+        return rows - len(self._active[KEY].deletes)
+
+    def unused_bytes(self) -> int:
+        """Return the space that commits have on a full disk, or NO_LIMIT without a reserve."""
+        return NO_LIMIT
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None, limit: int = 0) -> Iterator[Row]:
         """Yield the rows with ``start <= key < end`` in key order. A `limit` of 0 means all."""

@@ -9,7 +9,7 @@ from petcd.client.errors import ResourceExhausted
 from petcd.core.cluster import MemberInfo
 from petcd.wire.cluster import MemberAddRequest, MemberAddResponse
 from sim import disks as suite
-from sim.disks import FULL, Disks
+from sim.disks import Disks
 
 
 def test_a_full_member_raises_no_alarm_when_its_partition_ends() -> None:
@@ -28,7 +28,7 @@ def test_a_restart_clears_no_alarm_while_the_third_member_is_partitioned(
     disks = Disks(seed)
     disks.schedule.run(disks.schedule.now_s + 30)
     full, roomy, disks._down = disks.slots
-    full.disk.store.disk_quota = FULL
+    full.disk.store.disk_quota = 1
     disks.partition({disks._down.info.name})
     assert isinstance([disks._write() for _ in range(70)][-1], ResourceExhausted)
     restarting = full if restarts_full else roomy
@@ -45,7 +45,7 @@ def test_a_voter_that_never_started_has_no_room_to_replace_a_full_member() -> No
     disks._down.end(power_lost=True)
     disks.schedule.run(disks.schedule.now_s + 30)
     assert isinstance(disks._write(), bytes)
-    full.disk.store.disk_quota = FULL
+    full.disk.store.disk_quota = 1
     assert isinstance([disks._write() for _ in range(14)][-1], ResourceExhausted)
 
 
@@ -64,7 +64,7 @@ def test_a_full_learner_raises_no_alarm_after_a_partition_with_one_voter(seed: i
     learner.start()
     disks.schedule.run(disks.schedule.now_s + 30)
     assert learner.run.ready
-    learner.disk.store.disk_quota = FULL
+    learner.disk.store.disk_quota = 1
     for isolated in (set(), {"m4", "m1"}, set()):
         disks.partition(isolated)
         assert ResourceExhausted not in {type(disks._write()) for _ in range(14)}

@@ -73,8 +73,8 @@ class Compactor:
     """Runs compactions: records their progress, deletes old rows and computes their hashes."""
 
     __slots__ = (
-        "_failure", "_hashes_on", "_space", "_steps", "_sums", "_trimmed", "finished", "hashes",
-        "rows_dropped",
+        "_failure", "_hashes_on", "_rows_max", "_space", "_steps", "_sums", "_trimmed", "finished",
+        "hashes", "rows_dropped",
     )  # fmt: skip
 
     def __init__(self, space: KeySpace, hash_compactions: bool) -> None:
@@ -89,6 +89,7 @@ class Compactor:
         self._trimmed = self.finished  # the revision of the last complete pass over the keys
         self.hashes: list[HashKV] = []  # ascending by revision
         self.rows_dropped = 0
+        self._rows_max = 0  # the value of `rows_dropped` that ends the current step
 
     @property
     def running(self) -> bool:
@@ -118,10 +119,10 @@ class Compactor:
     def step(self) -> bool:
         """Run the compaction for about 2 ms. Return False if no work is left.
 
-        While a read in progress still needs the rows to be deleted, or while a revision is partly
-        written, this returns True without making progress. If the backend raises an exception,
-        every later call raises that exception again. The compaction is then retried only after the
-        member restarts.
+        While a read in progress still needs the rows to be deleted, a revision is partly written,
+        or the backend must commit first, this returns True without making progress. If the backend
+        raises an exception, every later call raises that exception again. The compaction is then
+        retried only after the member restarts.
         """
         if self._failure is not None:
             raise self._failure
@@ -137,6 +138,9 @@ class Compactor:
         if self._space.sub:
             return True  # The backend cannot commit now, so deletes would only fill its buffer.
         space = self._space
+        self._rows_max = self.rows_dropped + min(space.backend.deletes_left(), STEP_KEYS)
+        if self._rows_max <= self.rows_dropped:
+            return True
         if self._steps is None:
             self._steps = self._trim_steps(space.compact_revision)
         for _ in self._steps:
@@ -182,7 +186,7 @@ class Compactor:
                 for key, dropped in self._space.index.trim_steps(until, KEY_ROWS_MAX):
                     if dropped:
                         self._drop(key, dropped)
-                    if budget.spend(1 + len(dropped)):
+                    if budget.spend(1 + len(dropped)) or self.rows_dropped >= self._rows_max:
                         yield
                 self._trimmed = until
 

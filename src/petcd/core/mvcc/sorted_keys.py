@@ -43,6 +43,7 @@ FEW_KEYS = 32
 _SCATTER: Final = 197
 # The number of blocks whose keys `parts` returns individually.
 _LAST_RUNS: Final = 16
+_SAMPLES: Final = 64
 
 
 class Run:
@@ -141,6 +142,16 @@ class SortedKeys:
         return self.following(b"")
 
     # ------------------------------------------------------------ reading
+
+    def estimate_bytes(self) -> int:
+        """Estimate the total length of the keys from evenly spaced blocks, in constant time."""
+        runs = self._runs[:: 1 + len(self._runs) // _SAMPLES]
+        per_list = _SAMPLES // len(runs)
+        lengths: list[int] = []
+        for run in runs:
+            for keys in (run.keys, run.fresh):
+                lengths += map(len, keys[:: 1 + len(keys) // per_list])
+        return self._size * sum(lengths) // max(1, len(lengths))
 
     def rank(self, key: bytes) -> int:
         """Return the number of keys below ``key``, which does not have to be in the set."""

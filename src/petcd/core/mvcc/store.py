@@ -267,6 +267,11 @@ class Store:
         first = self.keys_from(prefix, b"", 1)
         return bool(first) and first[0].startswith(prefix)
 
+    def live_key_sizes(self) -> tuple[int, int]:
+        """Return the number of keys, and an estimate of their total length."""
+        ordered = self._space.index.ordered
+        return len(ordered), ordered.estimate_bytes()
+
     def keys_below(self, prefix: bytes) -> list[bytes]:
         """Return the sorted keys that start with ``prefix``, whose last byte must be below 255."""
         return self.keys_from(prefix, prefix[:-1] + bytes((prefix[-1] + 1,)), len(self))

@@ -34,6 +34,7 @@ from petcd.server.start.force_new_cluster import force_single_member, removed_by
 from petcd.storage.backend import BUCKETS, KEY, Backend, verify_buckets
 from petcd.storage.datadir import DataDir
 from petcd.storage.files import Files
+from petcd.storage.reserve import Reserve
 from petcd.storage.wal.reader import Replay, valid_snapshots
 from petcd.wire.internal import Metadata
 
@@ -63,6 +64,9 @@ class WriteAheadLog(Protocol):
 
     @property
     def bytes_written(self) -> int: ...
+
+    @property
+    def reserve(self) -> Reserve: ...
 
     def save(self, hard_state: HardState | None, entries: list[Entry]) -> None: ...
 

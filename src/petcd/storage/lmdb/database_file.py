@@ -12,6 +12,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Any, Final
 
 import lmdb
@@ -36,6 +37,7 @@ from petcd.storage.lmdb.tables import (
     write_commits,
 )
 from petcd.storage.overlay import ROW_BYTES
+from petcd.storage.reserve import Reserve
 
 # Maximum concurrent read transactions: the backend's own, plus one per view.
 READERS_MAX: Final = 126
@@ -75,15 +77,23 @@ def rows_bytes(rows: list[Row]) -> int:
 
 
 def open_environment(
-    path: str, sync: bool = True, read_only: bool = False, planned_bytes: int = 0
+    path: str,
+    sync: bool = True,
+    read_only: bool = False,
+    planned_bytes: int = 0,
+    reserve: Reserve | None = None,
 ) -> Any:
     """Open the LMDB environment at `path`.
 
     `sync` controls whether commits are synced. `planned_bytes` is the size that a new file will
-    reach. Raises BackendCorrupt for a corrupt file and DataDirUnusable for other failures.
+    reach. On a full disk, `reserve` makes room for the lock file. Raises BackendCorrupt for a
+    corrupt file and DataDirUnusable for other failures.
     """
     if not read_only:
-        _make_lock_file(path + LOCK)
+        try:
+            (reserve or Reserve()).retry(partial(_make_lock_file, path + LOCK))
+        except OSError as error:
+            raise DataDirUnusable(path + LOCK, error.strerror or str(error)) from error
     file_bytes = os.path.getsize(path) if os.path.exists(path) else planned_bytes
     for map_bytes in address_space.map_sizes(file_bytes):
         try:
@@ -130,7 +140,7 @@ def hold_inodes(path: str) -> ExitStack:
 
 
 def _make_lock_file(path: str) -> None:
-    """Create the lock file with all its blocks allocated. Raises DataDirUnusable.
+    """Create the lock file with all its blocks allocated. Raises OSError.
 
     LMDB writes to the file through a map, so a sparse file on a full disk would cause SIGBUS.
     """
@@ -139,9 +149,9 @@ def _make_lock_file(path: str) -> None:
             file.write(bytes(_LOCK_BYTES))
     except FileExistsError:
         return
-    except OSError as error:
+    except OSError:
         remove(path)
-        raise DataDirUnusable(path, error.strerror or str(error)) from error
+        raise
 
 
 def extend_to_last_page(path: str, env: Any) -> None:

@@ -1,46 +1,23 @@
 """How the size of the data (`storage.data_size`) relates to the pages of the file and to the disk.
 
 The pages that hold the data can be several times its size, so the quota alone does not keep the
-file on its disk. `FileSpace.disk_quota` therefore finds two smaller quotas, and
-`server.space_quota` decides whether they apply:
+file on its disk. `FileSpace` finds two smaller quotas:
 
-* The planned quota keeps the pages within their part of the disk's size (`storage.disk_space`). The
-  operator can then still delete keys, which writes tombstones, and defragment. This quota applies
-  only once the pages reach the configured quota. Until then, the file is no larger than a quota on
-  pages, like etcd's, would allow.
-* The last quota stops the growth just before the free space runs out, where etcd would exit. Only
-  this quota depends on other programs' files.
-
-A limit that the disk does not show, such as a user's disk quota, counts as the size of the disk.
-Such a limit is sought by trial (`storage.disk_limit`) as the pages near the quota, and again as
-they grow. A trial that has found a limit is not repeated until the file is replaced or reopened,
-because each such trial briefly leaves the user's other programs without space.
+* `disk_quota` is the size at which the disk is full. It exists only once the disk has refused
+  space (see `storage.reserve`), and follows from space that the member owns. `server.space_quota`
+  decides whether it applies.
+* `planned_quota` is an estimate that only makes the automatic compaction start early.
 """
 
 from typing import Final
 
-from petcd.storage.disk_limit import find_limit
-from petcd.storage.disk_space import (
-    NO_LIMIT,
-    PACKED_RATIO_MAX,
-    RESERVE_BYTES_MAX,
-    UNLIMITED,
-    Disk,
-    DiskQuota,
-    disk_bytes_for,
-    pages_bytes_max,
-    reserve_bytes,
-)
-from petcd.storage.holes import can_punch_holes
+from petcd.storage.disk_space import NO_LIMIT, PACKED_RATIO_MAX, Disk, pages_bytes_max
+from petcd.storage.reserve import working_bytes
 
 # The size of a database without data. It is less than the pages of an empty LMDB or bbolt file.
 EMPTY_BYTES: Final = 16 << 10
-# The quota is lowered only once less than this part of it is left. Alerts on the share of the quota
-# then warn before the alarm.
-_WARNING_PART: Final = 4
-# The size of the disk never lowers the quota below this part of it. So little data fills that many
-# pages only if they are sparse or hold tombstones, and the newest tombstones can be compacted only
-# after a later write.
+# The size of the disk never lowers the planned quota below this part of the quota. So little data
+# fills that many pages only if they are sparse or hold tombstones, which no compaction changes.
 _FLOOR_PART: Final = 3
 # The data is about half of the size of full pages, for the row sizes that suit LMDB least.
 _DENSITY_MIN: Final = 0.5
@@ -48,12 +25,8 @@ _DENSITY_MIN: Final = 0.5
 _LEAF_RATIO_MAX: Final = 1.55
 # The pages of the trees' roots and of the rows that count as no data.
 _FIXED_BYTES: Final = 128 << 10
-# The last quota leaves this part of the pages free, for tombstones and for the writes that Raft has
-# already accepted. A fixed margin would stop a small database on a disk that still has room for
-# many of its writes, and so would a margin that follows the size of a delayed commit.
-_MARGIN_PART: Final = 12
-# The last quota does not apply while the data can still double, and a large commit fits.
-_COMMIT_BYTES: Final = 32 << 20
+# A tombstone takes this much in its row and in the manifest, in addition to its key.
+_TOMBSTONE_BYTES: Final = 72
 
 
 class FileSpace:
@@ -65,71 +38,50 @@ class FileSpace:
         manifest_bytes: The part of `live_bytes` that holds the manifests.
         overflow_bytes: The part of `live_bytes` in which large values have their own pages.
         file_bytes: All pages.
-        map_bytes: The size of the memory map, which the file cannot outgrow.
-        disk: The disk of the file. Any thread may replace this attribute.
-        limit_bytes: The size to which a limit that the disk does not show lets the file grow.
+        disk: The disk of the file.
+        limit_bytes: The size of the memory map or `ulimit -f`, which the file cannot outgrow.
+        owned_bytes: The space of the file and of its reserve.
+        is_short: Whether the disk has no more space than `owned_bytes`.
+        tombstone_bytes: The space that deleting all keys would take.
+
+    Any thread may set the last five attributes.
     """
 
     __slots__ = (
-        "_committed_disk",
-        "_has_holes",
-        "_quota_bytes",
-        "_tried_live_bytes",
         "_unpackable_bytes",
         "data_bytes",
         "disk",
         "file_bytes",
+        "is_short",
         "limit_bytes",
         "live_bytes",
         "manifest_bytes",
-        "map_bytes",
         "overflow_bytes",
+        "owned_bytes",
+        "tombstone_bytes",
     )
 
     def __init__(self, data_bytes: int) -> None:
         self.data_bytes = data_bytes
-        self.live_bytes = self.manifest_bytes = self.file_bytes = self.map_bytes = 0
-        self.overflow_bytes = self._unpackable_bytes = 0
-        self._has_holes = True
-        self.disk = self._committed_disk = Disk()
-        self.limit_bytes = NO_LIMIT
-        self._quota_bytes = self._tried_live_bytes = 0
-
-    @property
-    def is_disk_short(self) -> bool:
-        """Whether a large commit may depend on the free pages inside the file."""
-        growth_bytes = min(self.limit_bytes, self.map_bytes) - self.file_bytes
-        return min(self.disk.free_bytes, growth_bytes) < RESERVE_BYTES_MAX
+        self.live_bytes = self.manifest_bytes = self.file_bytes = 0
+        self.overflow_bytes = self._unpackable_bytes = self.tombstone_bytes = 0
+        self.disk = Disk()
+        self.limit_bytes = self.owned_bytes = NO_LIMIT
+        self.is_short = False
 
     def note_new_file(self) -> None:
         """Call this before `note_pages` for a file that has just been written, and so is packed."""
         self._unpackable_bytes = NO_LIMIT
-        # `seek_limit` tries again, because the operator may have raised the limit.
-        self.limit_bytes, self._tried_live_bytes = NO_LIMIT, 0
 
     def note_pages(self, *, live_bytes: int, manifest_bytes: int, overflow_bytes: int) -> None:
         """Record the pages in use, after `data_bytes` has been updated."""
         self.live_bytes, self.manifest_bytes = live_bytes, manifest_bytes
-        self.overflow_bytes, self._committed_disk = overflow_bytes, self.disk
+        self.overflow_bytes = overflow_bytes
         self._unpackable_bytes = min(self._unpackable_bytes, self._excess_bytes())
 
-    def seek_limit(self, directory: str) -> None:
-        """Update `limit_bytes` if the last quota of `disk_quota` needs it. Blocks.
-
-        Call this before a commit, on its thread.
-        """
-        step_bytes = self._quota_bytes // _WARNING_PART
-        due_bytes = max(self._quota_bytes - step_bytes, self._tried_live_bytes)
-        if step_bytes <= 0 or self.live_bytes < due_bytes or self.limit_bytes != NO_LIMIT:
-            return
-        self._tried_live_bytes = self.live_bytes + step_bytes
-        # A disk of this size would not lower the quota before the next trial.
-        pages_bytes = self._tried_live_bytes + step_bytes
-        self._has_holes = can_punch_holes(directory)
-        wanted_bytes = disk_bytes_for(pages_bytes, has_holes=self._has_holes)
-        self.limit_bytes = find_limit(
-            directory, file_bytes=self.file_bytes, wanted_bytes=wanted_bytes
-        )
+    def note_keys(self, *, count: int, key_bytes: int) -> None:
+        """Record the number of live keys and their total length."""
+        self.tombstone_bytes = min(count * _TOMBSTONE_BYTES + key_bytes, self.live_bytes)
 
     def in_use_bytes(self) -> int:
         """Return the size that the quota limits."""
@@ -155,38 +107,42 @@ class FileSpace:
         density = min(1.0, max(_DENSITY_MIN, self.in_use_bytes() / packed_bytes))
         return int(density * (self.file_bytes - packed_bytes))
 
-    def disk_quota(self, quota_bytes: int, is_committing: bool = False) -> DiskQuota:
-        """Return the sizes at which the data fills the disk or the map, or UNLIMITED.
+    def working_bytes(self) -> int:
+        """Return the part of the reserve that is for the steps of compactions and other commits."""
+        disk_bytes = min(self.disk.total_bytes, self.limit_bytes)
+        return working_bytes(data_bytes=self.data_bytes, disk_bytes=disk_bytes)
 
-        A commit in progress takes free space while its rows still count as pending. To count those
-        rows only once, this method uses the last measurement from before the commit.
+    def reserve_bytes(self) -> int:
+        """Return the size of a complete reserve.
+
+        A delete is one Raft entry, so its tombstones cannot be committed in steps, and a compaction
+        can free the deleted rows only afterwards. The reserve therefore holds all tombstones.
         """
-        if not is_committing:
-            self._committed_disk = self.disk
-        self._quota_bytes = quota_bytes
-        disk, near_bytes = self._committed_disk, quota_bytes // _WARNING_PART
-        left_bytes = quota_bytes - (self.live_bytes - self.manifest_bytes)
-        has_room = disk.free_bytes > quota_bytes + RESERVE_BYTES_MAX
-        if quota_bytes < 0 or (left_bytes > near_bytes and has_room):
-            return UNLIMITED
-        total_bytes = min(disk.total_bytes, self.limit_bytes)
-        pages_bytes = pages_bytes_max(total_bytes, has_holes=self._has_holes)
-        planned_bytes = min(
-            self.map_bytes - reserve_bytes(self.map_bytes) - self.live_bytes,
-            max(pages_bytes - self.live_bytes, quota_bytes // _FLOOR_PART - self.in_use_bytes()),
-        )
-        # The margin is below what a copy leaves free (`DiskSpace`), so no copy raises an alarm.
-        margin_bytes = min(reserve_bytes(total_bytes) * 3 // 8, self.live_bytes // _MARGIN_PART)
-        end_bytes = self.file_bytes + disk.free_bytes + disk.privileged_bytes
-        last_bytes = (
-            min(end_bytes, self.limit_bytes, self.map_bytes) - self.live_bytes - margin_bytes
-        )
-        soon_bytes = max(self.data_bytes, _COMMIT_BYTES)
-        found = DiskQuota(
-            self._quota_with(max(left_bytes, planned_bytes), near_bytes),
-            self._quota_with(int(_DENSITY_MIN * last_bytes), min(near_bytes, soon_bytes)),
-        )
-        return found if min(found.planned_bytes, found.last_bytes) < quota_bytes else UNLIMITED
+        return self.working_bytes() + self.tombstone_bytes
 
-    def _quota_with(self, left_bytes: int, near_bytes: int) -> int:
-        return max(1, self.in_use_bytes() + left_bytes) if left_bytes <= near_bytes else NO_LIMIT
+    def unused_bytes(self) -> int:
+        """Return the space that commits have without the disk: the free pages and the reserve."""
+        return min(self.owned_bytes, self.limit_bytes) - self.live_bytes
+
+    def disk_quota(self) -> int:
+        """Return the size of the data that leaves as much space unused as a complete reserve.
+
+        Free pages replace the reserve, so deleting keys cures a full disk although the file does
+        not shrink. A compaction may be unable to use the pages beside an open view, but then waits.
+        """
+        end_bytes = min(self.owned_bytes, self.limit_bytes) if self.is_short else self.limit_bytes
+        left_bytes = end_bytes - self.live_bytes - self.reserve_bytes()
+        return max(1, self.in_use_bytes() + int(_DENSITY_MIN * left_bytes))
+
+    def planned_quota(self, quota_bytes: int) -> int:
+        """Estimate the size of the data at which the disk is full, or has no room for a copy.
+
+        The second limit never keeps the pages below `quota_bytes`, which etcd would allow too.
+        """
+        with_copy_bytes = max(
+            pages_bytes_max(self.disk.total_bytes, has_holes=True) - self.live_bytes,
+            quota_bytes - (self.live_bytes - self.manifest_bytes),
+            quota_bytes // _FLOOR_PART - self.in_use_bytes(),
+        )
+        free_bytes = self.file_bytes - self.live_bytes + self.disk.free_bytes
+        return self.in_use_bytes() + min(with_copy_bytes, int(_DENSITY_MIN * free_bytes))

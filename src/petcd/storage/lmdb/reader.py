@@ -25,9 +25,9 @@ from petcd.storage.errors import (
     PidConflict,
     StorageError,
 )
-from petcd.storage.lmdb.backend import LmdbView, Views
 from petcd.storage.lmdb.database_file import LOCK, open_environment
 from petcd.storage.lmdb.tables import open_tables
+from petcd.storage.lmdb.views import LmdbView, Views
 
 
 class ReadInterrupted(StorageError):

@@ -28,9 +28,9 @@ import lmdb
 
 from petcd.storage.disk_space import DiskSpace
 from petcd.storage.errors import CopyFailed
-from petcd.storage.lmdb.backend import LmdbView
 from petcd.storage.lmdb.file_space import FileSpace
 from petcd.storage.lmdb.pages import ENDS, ENDS_AT, FREE_PAGES_AT, PAGE_BYTES, TREE
+from petcd.storage.lmdb.views import LmdbView
 from petcd.storage.writeback import start_writeback
 
 GROWTH_PART: Final = 16

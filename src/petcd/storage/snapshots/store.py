@@ -42,9 +42,10 @@ from petcd.storage.anchors import confirm
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.disk_space import FULL_ERRORS, DiskSpace
 from petcd.storage.errors import CopyFailed
-from petcd.storage.lmdb.backend import LmdbBackend, LmdbView
+from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import replace_database
 from petcd.storage.lmdb.pages import is_lmdb
+from petcd.storage.lmdb.views import LmdbView
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.file import LOCAL_KEYS, write_snapshot
 from petcd.storage.snapshots.page_copy import should_copy_pages, stage_pages

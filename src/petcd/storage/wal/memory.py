@@ -11,6 +11,7 @@ data is retained unless a power loss is simulated.
 from collections.abc import Iterator
 
 from petcd.core.raft.types import ConfState, Entry, HardState
+from petcd.storage.reserve import Reserve
 from petcd.storage.wal.reader import Replay
 
 
@@ -26,6 +27,7 @@ class MemoryWal:
         self.start = (0, 0)
         self._start_stamp = b""
         self.bytes_written = 0
+        self.reserve = Reserve()
         self._unsynced: list[tuple[HardState | None, list[Entry]]] = []
         self._entries: list[Entry] = []  # Their indexes are consecutive.
         self._hard_state = HardState()

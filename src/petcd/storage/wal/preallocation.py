@@ -22,7 +22,7 @@ full-size spare in small steps and syncs each step, so a WAL sync never waits fo
 step. The WAL rotates to the spare when its preallocated space is used up.
 
 Failing to create a spare (on a full disk) is not an error. The WAL grows its current file instead,
-and fails only if that file cannot grow. No spare is created if it would leave less than one segment
+if necessary into its reserve. No spare is created if it would leave less than one segment
 of free space. The `wal` module names the segments and decides when to rotate.
 """
 

@@ -36,7 +36,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "core/raft/tracking": ("inflights", "progress", "quorum", "tracker"),
     "storage": ("overlay", "pending_writes", "memory", "journal", "checksums", "data_size"),
     "storage/bbolt": ("reader", "writer"),
-    "storage/lmdb": ("backend", "database_file", "file_space", "pages", "tables"),
+    "storage/lmdb": ("backend", "database_file", "file_space", "pages", "tables", "views"),
     "storage/wal": ("log", "reader", "record"),
     "transport": (
         "hpack", "huffman", "router", "http", "listener", "server_connection",

@@ -28,7 +28,8 @@ from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.verification import verify
 from petcd.storage.backup.writing import FileWriter, TimelineWriter
 from petcd.storage.disk_space import Disk
-from petcd.storage.lmdb.backend import LmdbBackend, LmdbView
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.views import LmdbView
 from petcd.wire.kv import KeyValue
 from testkit.polling import wait_until
 from tests.support.commands import run

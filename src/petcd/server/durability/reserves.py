@@ -1,0 +1,70 @@
+"""Keeps the reserves of the database and the WAL complete, and tells when the disk is full.
+
+`petcd.storage.reserve` explains the reserves, and `petcd.server.space_quota` what a full disk means
+for the cluster.
+"""
+
+from functools import partial
+from typing import Final
+
+from petcd.api.tasks import Tasks
+from petcd.core.mvcc.store import Store
+from petcd.server.durability.committer import Committer
+from petcd.server.durability.long_jobs import LongJobs
+from petcd.storage.backend import Backend
+from petcd.storage.reserve import Reserve
+
+FULL: Final = 1  # The disk quota that no data fits. In a member's report, 0 means "unknown".
+# The reserves grow in steps of this part of their size, so most checks need no disk access.
+GROWTH_PART: Final = 32
+
+
+class Reserves:
+    """The two reserves of one member. All methods run on the loop thread."""
+
+    def __init__(
+        self,
+        *,
+        store: Store,
+        backend: Backend,
+        wal_reserve: Reserve,
+        committer: Committer,
+        jobs: LongJobs,
+        tasks: Tasks,
+    ) -> None:
+        self._store = store
+        self._backend = backend
+        self._wal = wal_reserve
+        self._committer = committer
+        self._jobs = jobs
+        self._tasks = tasks
+        self._is_keeping = False
+
+    def disk_quota(self) -> int:
+        """Return the size of the data at which this member's disks are full.
+
+        The WAL cannot use the free pages of the database. It stays within the first half of its
+        reserve by deleting old segments, and needs the second half for the writes during an alarm.
+        """
+        wal = self._wal
+        is_wal_full = wal.is_short and 2 * wal.size_bytes < wal.wanted_bytes
+        if is_wal_full or self._committer.stall is not None:
+            return FULL
+        return self._backend.disk_quota()
+
+    def check(self, *, is_quota_lowered: bool = False) -> None:
+        """Start allocating what the reserves lack. Space can return without any write."""
+        keys, key_bytes = self._store.live_key_sizes()
+        reserve = self._backend.reserve
+        size_bytes = self._backend.reserve_bytes(keys=keys, key_bytes=key_bytes)
+        is_due = reserve.is_short or self._wal.is_short or is_quota_lowered
+        is_due = is_due or not reserve.wanted_bytes or reserve.size_bytes < reserve.wanted_bytes
+        is_due = is_due or abs(size_bytes - reserve.wanted_bytes) > size_bytes // GROWTH_PART
+        if size_bytes and is_due and not self._is_keeping:
+            self._tasks.start(self._keep(size_bytes))
+
+    async def _keep(self, size_bytes: int) -> None:
+        self._is_keeping = True
+        await self._jobs.run(partial(self._wal.keep, self._backend.working_bytes() // 2))
+        await self._jobs.run(partial(self._backend.keep_reserve, size_bytes))
+        self._is_keeping = False

@@ -1,0 +1,169 @@
+"""The reserve: disk space that a member allocates in advance, for writes that fail for space.
+
+No figure of a file system tells whether the next write will fit. Blocks can be reserved for root or
+preallocated for another file, a user's quota is invisible, and other programs write too. The member
+therefore does not predict free space. It owns an allocated file, and reacts to failed writes:
+
+    a write fails for space  ->  give up a part of the file, and repeat the write
+    `keep`                   ->  allocate the missing part again, as far as the disk allows
+
+A disk is full exactly while its reserve `is_short`. The WAL and the database each have a reserve,
+so neither can use up the other's, and they may be on different disks. A reserve is released in
+parts, because a program that fills the disk would take whatever is free.
+
+The file has no contents, and an operator may delete it. etcd and older petcd releases ignore it.
+A file system that allocates nothing for zeros, such as ZFS, gives the member no real reserve.
+
+Source: the idea is CockroachDB's ballast file.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Final, TypeVar
+
+from petcd.storage.anchors import confirm
+from petcd.storage.disk_space import FULL_ERRORS
+from petcd.storage.files import FILE_MODE
+from petcd.storage.holes import allocate
+
+RESERVE_NAME: Final = "reserve.tmp"
+# The first part that a failed write gets. Each further failure of that write doubles the part.
+PART_BYTES: Final = 512 << 10
+# The least size holds the commits that run between the first failure and the alarm. The size grows
+# with the data, because a larger reserve lets a compaction take larger steps.
+_BYTES_MIN: Final = 32 << 20
+_BYTES_MAX: Final = 128 << 20
+_DATA_PART: Final = 16
+_DISK_PART: Final = 10
+_NO_SPACE: Final = (*FULL_ERRORS, errno.EFBIG)
+_T = TypeVar("_T")
+
+
+def working_bytes(*, data_bytes: int, disk_bytes: int) -> int:
+    """Return the space that a member needs for its writes on a full disk, without tombstones."""
+    return min(max(data_bytes // _DATA_PART, _BYTES_MIN), _BYTES_MAX, disk_bytes // _DISK_PART)
+
+
+class Reserve:
+    """The reserve of a disk that cannot fill, or of a simulated disk. Any thread may use it.
+
+    Attributes:
+        size_bytes: The space that the reserve holds.
+        wanted_bytes: The space that the reserve should hold.
+        is_short: Whether the disk has refused space since the reserve was last complete.
+    """
+
+    def __init__(self) -> None:
+        self.size_bytes = self.wanted_bytes = 0
+        self.is_short = False
+
+    def keep(self, wanted_bytes: int) -> None:
+        """Grow to `wanted_bytes`, or as far as the disk allows. Blocks."""
+
+    def shrink(self, size_bytes: int) -> None:
+        """Free the space beyond `size_bytes`. Blocks."""
+
+    def retry(self, write: Callable[[], _T], take: Callable[[int], None] | None = None) -> _T:
+        """Call `write` until it does not fail for space. Raises its OSError once nothing is left.
+
+        `write` must be safe to repeat, so it must not sync. `take` gets the size of each released
+        part, and can allocate it before another program does.
+        """
+        return write()
+
+    def close(self) -> None:
+        """Leave the file alone from now on, because its directory is about to be unlocked."""
+
+
+class FileReserve(Reserve):
+    """The reserve in `directory`. The first `keep` creates the file."""
+
+    def __init__(self, directory: str) -> None:
+        super().__init__()
+        self._path = os.path.join(directory, RESERVE_NAME)
+        self._lock = threading.RLock()  # `keep` must not take back what a write is about to use.
+        self._is_closed = False
+        with suppress(OSError):
+            status = os.stat(self._path)
+            if 512 * status.st_blocks >= status.st_size:  # A copied file can have holes.
+                self.size_bytes = status.st_size
+
+    def keep(self, wanted_bytes: int) -> None:
+        """See `Reserve.keep`. Another error than a lack of space is left to the next write."""
+        with self._lock:
+            self.wanted_bytes = wanted_bytes
+            try:
+                with self._open(os.O_CREAT) as fd:
+                    self._grow(fd)
+            except OSError as error:
+                self.is_short = error.errno in _NO_SPACE
+            else:
+                self.is_short = False
+
+    def shrink(self, size_bytes: int) -> None:
+        """Free the space beyond `size_bytes`, by truncating: XFS frees a deleted file later."""
+        with self._lock, suppress(OSError), self._open() as fd:
+            self.size_bytes = min(self.size_bytes, size_bytes, os.fstat(fd).st_size)
+            os.ftruncate(fd, self.size_bytes)
+
+    def retry(self, write: Callable[[], _T], take: Callable[[int], None] | None = None) -> _T:
+        """See `Reserve.retry`. Afterwards, the reserve takes back what `write` has not used."""
+        try:
+            return write()
+        except OSError as error:
+            if error.errno not in FULL_ERRORS:
+                raise
+        with self._lock:
+            self.is_short = True
+            before_bytes = self.size_bytes
+            try:
+                return self._retry_with_parts(write, take)
+            finally:
+                self.keep(max(self.wanted_bytes, before_bytes))
+
+    def close(self) -> None:
+        """Wait for a running `keep`, and reject later ones."""
+        with self._lock:
+            self._is_closed = True
+
+    def _retry_with_parts(self, write: Callable[[], _T], take: Callable[[int], None] | None) -> _T:
+        part_bytes = PART_BYTES
+        while True:
+            before_bytes = self.size_bytes
+            self.shrink(max(0, before_bytes - part_bytes))
+            released_bytes = before_bytes - self.size_bytes
+            if take is not None and released_bytes > 0:
+                take(released_bytes)
+            try:
+                return write()
+            except OSError as error:
+                if error.errno not in FULL_ERRORS or released_bytes <= 0:
+                    raise
+            part_bytes *= 2
+
+    def _grow(self, fd: int) -> None:
+        size_bytes = self.size_bytes = min(self.size_bytes, os.fstat(fd).st_size)
+        try:
+            while size_bytes < self.wanted_bytes:
+                part_bytes = min(PART_BYTES, self.wanted_bytes - size_bytes)
+                allocate(fd, size_bytes, part_bytes)
+                size_bytes = self.size_bytes = size_bytes + part_bytes
+        except OSError:
+            os.ftruncate(fd, size_bytes)  # A failed allocation can keep some blocks.
+            raise
+
+    @contextmanager
+    def _open(self, flags: int = 0) -> Iterator[int]:
+        """Open the file only briefly, so that deleting it frees its space."""
+        if self._is_closed:
+            raise OSError(errno.EBADF, "the reserve is closed")
+        fd = os.open(confirm(self._path), flags | os.O_WRONLY | os.O_CLOEXEC, FILE_MODE)
+        try:
+            yield fd
+        finally:
+            os.close(fd)
