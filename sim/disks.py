@@ -27,8 +27,14 @@ ROOMY, SHORT, FULL = NO_LIMIT, 1, 0  # the unused bytes of a disk
 STOPPED = "a minority's disks stop the writes"
 LOST = "an acknowledged write is lost"
 NOT_STOPPED = "writes continue although no quorum has room"
-# Rare timers keep the run short.
-_CONFIG = default_config("/", heartbeat_ms=500, election_ms=2500, backend_batch_interval_s=1.0)
+# Rare timers keep the run short. A member that was down needs a snapshot.
+_CONFIG = default_config(
+    "/",
+    heartbeat_ms=500,
+    election_ms=2500,
+    backend_batch_interval_s=1.0,
+    snapshot_catchup_entries=2,
+)
 
 
 class Disks(StaticCluster):

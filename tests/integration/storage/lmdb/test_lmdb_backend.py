@@ -281,7 +281,7 @@ print(backend.get(b"meta", b"a"))
 
 FULL = """
 import resource
-from petcd.storage.errors import StorageFailed
+from petcd.storage.errors import DiskFull
 from petcd.storage.lmdb.backend import LmdbBackend
 backend = LmdbBackend({path!r})
 unlimited = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -294,15 +294,9 @@ try:
         backend.put(b"meta", b"applied", b"%d" % (done + 1))
         backend.commit()
         done += 1
-except StorageFailed as error:
+except DiskFull as error:
     assert error.path == {path!r}
-    resource.setrlimit(resource.RLIMIT_FSIZE, unlimited)
-    try:
-        backend.write_commit(backend._batch)
-    except StorageFailed:
-        print(done)
-    else:
-        print("goes on after a failure")
+    print(done)
 """
 
 

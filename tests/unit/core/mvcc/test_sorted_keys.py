@@ -84,3 +84,9 @@ def test_nearly_empty_runs_are_merged():
 def test_the_last_keys_of_a_large_set_are_freed_one_at_a_time():
     keys = SortedKeys(b"%06d" % number for number in range(40 * sorted_keys.RUN_KEYS))
     assert keys.parts()[:5000] == keys.by_rank(0, 5000)
+
+
+@pytest.mark.parametrize("count", [0, 1, 300, 100_000])
+def test_the_estimate_of_the_keys_length_is_close(count):
+    keys = [b"/short/%07d" % n if n % 4 else b"/long/%0200d" % n for n in range(count)]
+    assert SortedKeys(keys).estimate_bytes() == pytest.approx(sum(map(len, keys)), rel=0.15)

@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.server.durability import maintenance
 from petcd.server.durability.committer import BACKLOG_BYTES
 
 VALUE = bytes(1 << 20)
@@ -92,8 +91,8 @@ def test_suspended_commits_delay_no_write(cluster):
     assert applied(write(cluster)) == WRITES
 
 
-def test_a_compaction_waits_for_a_slow_commit(cluster, monkeypatch):
-    monkeypatch.setattr(maintenance, "COMPACTION_BACKLOG_ROWS", 100)
+def test_a_compaction_waits_for_a_slow_commit(cluster):
+    cluster["a"].engine.opened.backend.store.unused_bytes = 4 << 20
     for _ in range(3000):
         cluster.put("a", b"key", b"")
     cluster.run(1.0)

@@ -1,0 +1,119 @@
+"""The database and the WAL on a real disk that is full."""
+
+import errno
+import os
+import shutil
+from contextlib import closing
+
+import pytest
+
+from petcd.core.raft.types import ConfState, Entry, EntryType, HardState
+from petcd.storage.backend import KEY
+from petcd.storage.errors import DiskFull, StorageFailed
+from petcd.storage.lmdb import full_disk
+from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.reserve import RESERVE_NAME, FileReserve
+from petcd.storage.wal.log import Wal
+from testkit.small_disks import CannotMount, fill, release, small_disk
+
+MIB = 1 << 20
+
+
+@pytest.fixture
+def disk(tmp_path):
+    try:
+        with small_disk(tmp_path / "disk", 40 * MIB) as mounted:
+            yield mounted
+    except CannotMount as error:
+        pytest.skip(str(error))
+
+
+@pytest.fixture
+def backend(disk):
+    with closing(LmdbBackend(str(disk / "db"))) as opened:
+        opened.keep_reserve(4 * MIB)
+        fill(disk)
+        yield opened
+
+
+def put_rows(backend, first, count):
+    for number in range(first, first + count):
+        backend.put(KEY, number.to_bytes(17, "big"), bytes(1000))
+
+
+def test_a_commit_takes_only_a_part_of_the_reserve_and_lowers_the_quota(disk, backend):
+    assert backend.disk_quota() > 1 << 30
+    put_rows(backend, 0, 500)
+    backend.commit()
+    assert 2 * MIB < backend.reserve.size_bytes < 4 * MIB
+    assert backend.disk_quota() < backend.size_in_use()
+    release(disk)
+    backend.keep_reserve(4 * MIB)
+    assert backend.disk_quota() > 1 << 30
+
+
+def test_a_commit_that_exceeds_the_reserve_stays_readable_and_is_repeated(disk, backend):
+    put_rows(backend, 0, 6000)
+    batch = backend.begin_commit()
+    with pytest.raises(DiskFull):
+        backend.write_commit(batch)
+    assert len(list(backend.scan(KEY, b"", None))) == 6000
+    release(disk)
+    backend.write_commit(batch)
+    backend.end_commit(batch)
+    size_bytes = backend.size_in_use()
+    backend.close()
+    with closing(LmdbBackend(backend.path)) as again:
+        assert (again.bookkeeping_fault, again.size_in_use()) == ("", size_bytes)
+
+
+def test_a_failed_commit_is_fatal_if_the_file_has_lost_a_page(disk, backend, monkeypatch):
+    def sync(fd):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    put_rows(backend, 0, 500)
+    batch = backend.begin_commit()
+    with monkeypatch.context() as patch, pytest.raises(StorageFailed) as failure:
+        patch.setattr(full_disk, "sync_data", sync)
+        backend.write_commit(batch)
+    assert type(failure.value) is StorageFailed
+    release(disk)
+    with pytest.raises(StorageFailed):
+        backend.write_commit(batch)
+
+
+def test_the_database_opens_although_another_program_has_taken_the_lock_files_space(disk, backend):
+    backend.close()
+    os.unlink(backend.path + "-lock")
+    fill(disk)
+    LmdbBackend(backend.path).close()
+
+
+def test_a_wal_that_deletes_its_old_segments_lives_within_its_reserve(disk):
+    directory = str(disk / "wal")
+    with closing(Wal.create(directory, b"id", segment_bytes=MIB, background=False)) as wal:
+        wal.reserve.keep(2 * MIB)
+        fill(disk)
+        for index in range(1, 1001):
+            entry = Entry(EntryType.NORMAL, 1, index, bytes(20_000))
+            wal.save(HardState(1, 1, index), [entry])
+            wal.sync()
+            if wal.reserve.is_short:
+                assert wal.rewrite(index - 1, 1, ConfState(voters=[1]), [entry]) == ""
+                wal.purge(1)
+                start = index - 1
+    wal, replay = Wal.open(directory, (start, 1), background=False)
+    wal.close()
+    assert [entry.index for entry in replay.entries] == list(range(start + 1, 1001))
+    assert wal.reserve.size_bytes > MIB
+
+
+def test_a_deleted_or_sparse_reserve_is_allocated_again(disk):
+    reserve, free_bytes = FileReserve(str(disk)), shutil.disk_usage(disk).free
+    reserve.keep(MIB)
+    (disk / RESERVE_NAME).unlink()
+    reserve.keep(MIB)
+    assert shutil.disk_usage(disk).free == free_bytes - MIB
+    os.truncate(disk / RESERVE_NAME, 2 * MIB)
+    FileReserve(str(disk)).keep(2 * MIB)
+    assert shutil.disk_usage(disk).free == free_bytes - 2 * MIB
