@@ -1,13 +1,19 @@
 """Requests that etcd releases apply differently must not make a mixed cluster diverge or crash."""
 
 import asyncio
+import contextlib
+from base64 import b64encode
+from functools import partial
+from http.client import HTTPConnection
 
 import pytest
 
 from petcd.wire import auth as a
+from petcd.wire.cluster import MemberAddRequest
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest
-from testkit.clusters import call, running_cluster
-from testkit.connection import GrpcError
+from testkit.clusters import UNREACHABLE, Cluster, call, fresh_members, running_cluster
+from testkit.connection import GrpcError, literal
+from testkit.polling import async_wait_until
 from tests.support.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(120)
@@ -70,3 +76,57 @@ def test_a_user_name_that_starts_with_0xff_is_listed_and_loses_a_deleted_role():
                 assert a.AuthUserGetResponse.decode(user).roles == []
 
     asyncio.run(check())
+
+
+def test_an_existing_name_that_etcd_3_7_cannot_decode_stays_out_of_the_log():
+    async def log_in(member, name):
+        request = a.AuthenticateRequest(name=name, password="p")
+        return a.AuthenticateResponse.decode(await send(member, AUTH + "Authenticate", request))
+
+    async def send_as(login, member, path, request):
+        with contextlib.closing(await member.connect()) as connection:
+            connection.metadata = literal(b"token", login.token.encode())
+            await connection.call(path, request.encode())
+
+    async def put(member, login):
+        await send_as(login, member, KV + "Put", PutRequest(key=b"k"))
+
+    async def accepts_login(member):
+        with contextlib.suppress(*UNREACHABLE):
+            return await log_in(member, "root")
+
+    def write_v2(member):
+        with contextlib.closing(HTTPConnection("127.0.0.1", member.port, timeout=10)) as http:
+            headers = {"Authorization": b"Basic " + b64encode(b"root:p")}
+            http.request("PUT", "/v2/keys/v2?value=1", None, headers)
+            assert http.getresponse().status == 201
+
+    async def check(cluster):
+        ours, theirs = cluster.members
+        ours.initial_cluster = f"{ours.name}={ours.peer_url}"
+        theirs.flags += ("--initial-cluster-state=existing",)
+        await ours.start()
+        for name in ("root", "\udcff"):
+            await send(ours, AUTH + "UserAdd", a.AuthUserAddRequest(name=name, password="p"))
+            grant = a.AuthUserGrantRoleRequest(user=name, role="root")
+            await send(ours, AUTH + "UserGrantRole", grant)
+        await send(ours, AUTH + "AuthEnable", a.AuthEnableRequest())
+        early = await log_in(ours, "\udcff")
+        await put(ours, early)
+        # After a v2 write, etcd gets a snapshot instead of the entries above.
+        write_v2(ours)
+        added = MemberAddRequest(peerURLs=[theirs.peer_url])
+        await send_as(early, ours, "/etcdserverpb.Cluster/MemberAdd", added)
+        theirs.spawn()
+        await async_wait_until(partial(accepts_login, theirs), timeout_s=30)
+        await put(ours, await log_in(ours, "root"))
+
+        with pytest.raises(GrpcError, match="invalid auth management"):
+            await log_in(ours, "\udcff")
+        with pytest.raises(GrpcError, match="invalid auth token"):
+            await put(ours, early)
+        await put(theirs, await log_in(theirs, "root"))
+
+    members = fresh_members(["petcd", etcd_kind("3.7")], "--bcrypt-cost=4")
+    with contextlib.closing(Cluster(members)) as cluster:
+        asyncio.run(check(cluster))

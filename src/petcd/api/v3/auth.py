@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, cast
 
 from petcd.api.service_host import Host, read_barrier
+from petcd.api.v3.account_names import crashes_etcd
 from petcd.api.v3.header import header_message
 from petcd.api.v3.unary import Building, Handler, Response, encode_in_steps, propose, serve_unary
 from petcd.core.auth import Identity
@@ -169,6 +170,8 @@ class AuthService:
         """Propose the request of the method `name` as the field `field` of a Raft entry."""
         host = self._host
         _check_names(request)
+        if any(crashes_etcd(host, name) for name in _names(request)):
+            raise InvalidManagement
         await propose(host, call, field, request)
         return rpcs.AUTH[name].response(header=header_message(host, host.member.store.revision))
 
@@ -193,6 +196,9 @@ def _ready_hash(request: a.AuthUserAddRequest | a.AuthUserChangePasswordRequest)
 
 def _check_names(request: Any) -> None:
     """Raise InvalidManagement if a user or role name is too long for the database."""
-    for field in ("name", "user", "role"):
-        if len(text_bytes(getattr(request, field, ""))) > NAME_BYTES_MAX:
-            raise InvalidManagement
+    if any(len(text_bytes(name)) > NAME_BYTES_MAX for name in _names(request)):
+        raise InvalidManagement
+
+
+def _names(request: Message) -> list[str]:
+    return [getattr(request, field, "") for field in ("name", "user", "role")]

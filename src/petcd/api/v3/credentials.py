@@ -13,7 +13,9 @@ from typing import Final
 
 from petcd.api.proxied import BY_PROXIES
 from petcd.api.service_host import Host
+from petcd.api.v3.account_names import crashes_etcd
 from petcd.core.auth import Identity
+from petcd.core.auth.errors import InvalidToken
 from petcd.transport.http2.call import Call
 
 _BEARER: Final = b"Bearer "
@@ -59,7 +61,10 @@ class Credentials:
         head = call.head
         token = token_of(call)
         if token is not None:
-            return self._host.logins.identity(token.decode("utf-8", "replace"))
+            who = self._host.logins.identity(token.decode("utf-8", "replace"))
+            if crashes_etcd(self._host, who.user):
+                raise InvalidToken
+            return who
         if not self._with_certificates:
             return None
         name = call.engine.common_name

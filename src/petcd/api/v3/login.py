@@ -15,8 +15,9 @@ from typing import Final
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
+from petcd.api.v3.account_names import crashes_etcd
 from petcd.api.v3.proposing import propose_body
-from petcd.core.auth.errors import AuthError, NotEnabled
+from petcd.core.auth.errors import AuthError, InvalidManagement, NotEnabled
 from petcd.core.auth.store import Login
 from petcd.core.member.apply import Outcome
 from petcd.core.member.user_requests import AUTHENTICATE
@@ -84,6 +85,9 @@ class _Attempt:
         """Propose the login if the password is valid, and fail the call otherwise."""
         if rejection is not None:
             self.reject(rejection)
+            return
+        if crashes_etcd(self._host, self.name):
+            self.reject(InvalidManagement())
             return
         self._revision = revision
         logins = self._host.logins

@@ -1,10 +1,8 @@
 """Proposes a client's request to the Raft log."""
 
 from petcd.api.service_host import Applied, ContextT, Host
-from petcd.core.auth.errors import InvalidManagement
 from petcd.core.auth.identity import NOBODY
 from petcd.core.member.errors import RequestTooLarge
-from petcd.core.member.user_requests import REQUEST_TYPES
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import TxnRequest
@@ -26,9 +24,6 @@ def propose_body(
     this call. For a transaction, the caller may pass the decoded form of `body` as `decoded`, so
     that this member need not decode the entry again to apply it.
     """
-    if field_number in REQUEST_TYPES and _crashes_etcd(host, field_number, body):
-        finish(context, InvalidManagement())
-        return
     request_id = host.next_request_id()
     data = internal_request(request_id, field_number, body, *(call.identity or NOBODY))
     if len(data) > host.max_request_bytes:
@@ -37,21 +32,3 @@ def propose_body(
     if decoded is not None:
         host.member.applier.remember(request_id, body, decoded)
     host.propose(request_id, data, finish, context, call)
-
-
-def _crashes_etcd(host: Host, field_number: int, body: bytes) -> bool:
-    """Whether a change of users or roles has a name that an etcd member might be unable to decode.
-
-    etcd 3.7 crashes on a log entry with a string that is not UTF-8. Such a member can be part of a
-    cluster of any version.
-    """
-    membership = host.member.membership
-    if not membership.has_started_etcd and membership.etcd_version < (3, 7):
-        return False
-    request = REQUEST_TYPES[field_number].decode(body)
-    try:
-        for field in ("name", "user", "role"):
-            getattr(request, field, "").encode()
-    except UnicodeEncodeError:
-        return True
-    return False
