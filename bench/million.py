@@ -37,7 +37,7 @@ from testkit.servers import PRECISE_POLL_S, Server
 LOAD_CONNECTIONS, LOAD_STREAMS = 4, 4
 PAGE_LIMIT = 500
 PAGE_REPEATS = 11
-SETTLE_S = 1.0  # the backend's lazy commit (100 ms) is done
+SETTLE_S = 1.0  # The backend has committed all but the last few writes.
 QUIET_S = 1.0
 UNIMPLEMENTED = 12
 

@@ -11,6 +11,7 @@
     pipelining      clients that share connections, which so have several requests in flight
     priorities      members with random leader priorities, and disks that stay slow for seconds
     quota           a backend that reaches its quota, and an operator who frees space
+    rare-commits    members that commit their database on the default schedule, not every 100 ms
     rare-values     IDs, counters and clocks at boundaries
     refused-ports   exited processes that refuse connections, and so fast failovers
     same-ids        members that use the same request IDs at the same time, also after a restart
@@ -49,6 +50,7 @@ CHANCES = {
     "pipelining": 0.4,
     "priorities": 0.1,
     "quota": 0.2,
+    "rare-commits": 0.25,
     "rare-values": 0.5,
     "refused-ports": 0.6,
     "same-ids": 0.5,

@@ -133,7 +133,7 @@ class SimulationState:
             advertise_client_urls=(f"http://{info.name}:2379",),
             snapshot_count=count,
             snapshot_catchup_entries=kept,
-            backend_batch_interval_s=0.1,
+            backend_batch_interval_s=0.0 if self.features.has("rare-commits") else 0.1,
             watch_progress_interval_s=PROGRESS_S,
             auto_compaction_retention="0",
             quota_backend_bytes=self.features.quota_bytes,

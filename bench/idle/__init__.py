@@ -1,1 +1,1 @@
-"""`./dev bench idle`: the traffic, CPU time, wake-ups and disk writes of idle members."""
+"""`./dev bench idle`: what idle members use, and what a light load writes to the disk."""

@@ -17,10 +17,11 @@ from petcd.core.member import Member
 from petcd.core.raft import NO_LIMIT, ConfChangeType, Entry, decode_conf_change
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
+from petcd.server.start.offline_replay import apply_up_to
 from petcd.server.start.opening import Opening
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.wal.log import SEGMENT_BYTES
-from petcd.tools.recover.survivor import _apply_up_to, apply_whole_log
+from petcd.tools.recover.survivor import apply_whole_log
 from sim.check.invariants import Invariants, InvariantViolation, broken
 from sim.check.loaded_state import check_database
 from sim.disk import Disk
@@ -100,7 +101,7 @@ class RestartChecks:
             return
         if self._sampler.takes(*((local.is_learner, *kind) for kind in kinds)):
             forced = reopen(replace(self._config, force_new_cluster=True))
-            _apply_up_to(forced, forced.committed_index)
+            apply_up_to(forced, forced.committed_index)
             _check_recovered(forced, stored)
             _check_alone(forced)
             survivor = apply_whole_log(self._config, MemoryBackend(disk.store), replay, start)

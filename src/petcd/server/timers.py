@@ -1,7 +1,7 @@
 """A member's periodic work.
 
 every heartbeat     Raft tick
-every 100 ms        backend commit, if writes are pending
+every 100 ms        backend commit, if one is due (see `committer`), and the WAL's commit index
 every 500 ms        the disk's limit on the quota, and NOSPACE alarms (see `space_quota`)
                     leader: revoke expired leases, checkpoint long leases, and, if a v2 key
                     has expired, propose the current time so that all members delete the key
@@ -30,6 +30,7 @@ from petcd.core.cluster import kinds
 from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.server.config.settings import ServerConfig
+from petcd.server.durability.committer import CHECK_INTERVAL_S
 from petcd.server.membership.cluster_version import ClusterVersion
 from petcd.server.observability.log import LogLines
 from petcd.server.process.loop_and_clocks import Environment, Handle
@@ -116,7 +117,8 @@ class Timers:
     def start(self) -> None:
         """Start all timers."""
         self._every(TICK, self._config.heartbeat_s, self._tick)
-        self._every("commit", self._config.backend_batch_interval_s, self._commit)
+        commit_s = self._config.backend_batch_interval_s or CHECK_INTERVAL_S
+        self._every("commit", commit_s, self._commit)
         self._every("progress", self._progress_interval_s, self._hub.progress_tick)
         self._every("watch memory", WATCH_MEMORY_INTERVAL_S, self._hub.retry_postponed)
         self._every("leases", LEASE_INTERVAL_S, self._run_periodic_checks)

@@ -43,6 +43,10 @@ BUCKETS: Final = (
     b"authRoles",
     b"v2",  # Specific to petcd: per-revision metadata for the v2 API.
 )
+# The buckets that rarely change, and that are read at startup before the WAL is applied.
+SETTINGS: Final = (
+    b"alarm", b"cluster", b"members", b"members_removed", b"auth", b"authUsers", b"authRoles",
+)  # fmt: skip
 
 # LMDB's maximum key length. LMDB also rejects empty keys.
 KEY_BYTES_MAX: Final = 511
@@ -105,6 +109,10 @@ class Backend(Buckets, Protocol):
 
     def pending_data_bytes(self) -> int:
         """Return the most that pending writes, including a commit in progress, add to the data."""
+        ...
+
+    def has_urgent_writes(self) -> bool:
+        """Whether pending writes change a bucket in `SETTINGS`, or compact the history."""
         ...
 
     def backlog_bytes(self) -> int:

@@ -13,7 +13,7 @@ from typing import Final
 
 from petcd.base.buckets import CHUNK_ROWS, Row, RowRun
 from petcd.base.steps import STEP_BYTES
-from petcd.storage.backend import BUCKETS, KEY, Batch
+from petcd.storage.backend import BUCKETS, KEY, SETTINGS, Batch
 from petcd.storage.checksums import Verifier
 from petcd.storage.data_size import counted_bytes
 from petcd.storage.disk_space import NO_LIMIT
@@ -217,6 +217,14 @@ class PendingWrites:
     def pending_data_bytes(self) -> int:
         """Return the most that pending writes, including a commit in progress, add to the data."""
         return self._active_data_bytes + (0 if self._batch is None else self._batch_data_bytes)
+
+    def has_urgent_writes(self) -> bool:
+        """Whether pending writes change a bucket in `SETTINGS`, or compact the history."""
+        for name in SETTINGS:
+            overlay = self._active[name]
+            if overlay.puts or overlay.deletes:
+                return True
+        return bool(self._active[KEY].deletes)
 
     def backlog_bytes(self) -> int:
         """Return how far new puts are ahead of the running commit, or 0 if no commit runs."""

@@ -24,6 +24,7 @@ from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
 from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, default_config
+from petcd.server.start.offline_replay import entries_missing_from
 from petcd.server.start.restore import RestoreRejected, restore
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.errors import StorageError
@@ -213,6 +214,12 @@ def run_restore(session: Session) -> None:
         }
         log("info", CALLER, "added member", added)
     log("info", CALLER, "restored snapshot", fields)
+    # Applying these entries would make this member differ from one restored from a copy of `path`.
+    if missing := entries_missing_from(path):
+        session.console.error_line(
+            f"Warning: {path} lacks the last {missing} entries of its member's WAL; to keep them, "
+            "restore from a file saved with `etcdutl snapshot save FILE --data-dir DIR` instead"
+        )
 
 
 def restored_config(flags: FlagSet) -> ServerConfig:

@@ -132,8 +132,9 @@ MEMBER = (
     Flag(
         "backend-batch-interval",
         D,
-        "100ms",
-        "Maximum time before applied writes are committed to the database.",
+        "0s",
+        "Maximum time before applied writes are committed to the database. With 0, the time "
+        "depends on the load: 100ms under a heavy load, and up to 30s under a light load.",
         guard=None,
     ),
     Flag(

@@ -146,7 +146,7 @@ class ServerConfig(Frozen):
     statefulset_credentials_dir: str
     max_wals: int
     quota_backend_bytes: int
-    backend_batch_interval_s: float
+    backend_batch_interval_s: float  # 0 lets the load decide
     backend_batch_limit: int
     max_txn_ops: int
     max_request_bytes: int

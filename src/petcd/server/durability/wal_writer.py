@@ -41,7 +41,8 @@ class WalWriter:
     Attributes:
         hard_state: Raft's latest hard state, if it is not in the WAL yet. A change of only the
             commit index need not be durable, because Raft learns the index again after a restart.
-            Such a change is therefore written with the next job instead of separately.
+            Such a change is therefore written with the next job, or by `write_commit_index`.
+        is_commit_index_due: Whether `write_commit_index` should run once Raft has nothing to write.
         is_probe_due: Whether `probe` should run as soon as Raft has nothing to write.
     """
 
@@ -58,7 +59,7 @@ class WalWriter:
         """
         self.wal = wal
         self.hard_state: HardState | None = None
-        self.is_probe_due = False
+        self.is_commit_index_due = self.is_probe_due = False
         self.write_durations_s = Histogram(LATENCY_BOUNDS_S)
         self.sync_durations_s = Histogram(LATENCY_BOUNDS_S)
         self._loop = environment.loop
@@ -68,6 +69,7 @@ class WalWriter:
         self._synced = synced
         self._state = FREE
         self._then: Callable[[], None] | None = None
+        self._syncs = True  # whether the current job proves that the disk stores writes
         self._error: Exception | None = None
         self._started_s = 0.0
         self._average_s = 0.0
@@ -98,6 +100,7 @@ class WalWriter:
     def take_hard_state(self) -> HardState | None:
         """Return the unwritten hard state, which the caller's next job must save."""
         hard_state, self.hard_state = self.hard_state, None
+        self.is_commit_index_due = False
         if hard_state is not None:
             self._taken_state = hard_state
         return hard_state
@@ -122,6 +125,14 @@ class WalWriter:
         self.take_hard_state()
         self.start(partial(self.append, self._taken_state, []), _do_nothing)
 
+    def write_commit_index(self) -> None:
+        """Write the latest hard state without a sync. Raises StorageFailed.
+
+        The record survives a crash of the process, and usually reaches the disk in the same page as
+        the next batch.
+        """
+        self.start(partial(self.wal.save, self.take_hard_state(), []), _do_nothing, syncs=False)
+
     def check(self, timeout_s: float, verdict: Callable[[str | None], None]) -> None:
         """Call `verdict` with None once a recent job has shown that the disk stores writes."""
         if self._loop.time() - self._finished_s < CHECKED_S:
@@ -132,14 +143,14 @@ class WalWriter:
             self.is_probe_due = self._state == FREE
             self._loop.call_later(CHECK_POLL_S, self.check, timeout_s - CHECK_POLL_S, verdict)
 
-    def start(self, job: Callable[[], None], then: Callable[[], None]) -> None:
+    def start(self, job: Callable[[], None], then: Callable[[], None], syncs: bool = True) -> None:
         """Run `job` in the WAL thread, and afterwards `then` on the loop.
 
         `then` runs inside this call if the job is quick, and otherwise inside `finish`. Raises
         StorageFailed.
         """
         assert self._state == FREE, self._state
-        self._state, self._then = WRITING, then
+        self._state, self._then, self._syncs = WRITING, then, syncs
         self._submitted_s = self._stopwatch_s()
         wait_s = WAIT_S if self._average_s < WAIT_S else SHORT_WAIT_S
         if self._worker.run(job, wait_s, self._ended):
@@ -162,7 +173,8 @@ class WalWriter:
         then = self._then
         assert then is not None
         self._state, self._then = FREE, None
-        self._finished_s = self._loop.time()
+        if self._syncs:
+            self._finished_s = self._loop.time()
         then()
         if self._sync_s >= 0:
             write_s, sync_s, self._sync_s = self._write_s, self._sync_s, -1.0

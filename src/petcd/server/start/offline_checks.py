@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import re
-from contextlib import closing
+from contextlib import closing, suppress
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
@@ -19,12 +19,13 @@ from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.store import Store
 from petcd.server.start.etcd_directory import places, request_in
 from petcd.server.start.etcd_v2_keys import read_v2_keys
+from petcd.server.start.offline_replay import apply_committed, wal_beside
 from petcd.server.start.opening import DataUnusable, wal_start
 from petcd.server.start.salvage import with_losses
 from petcd.storage.backend import verify_buckets
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import DataDir, stopped_member
-from petcd.storage.errors import BackendCorrupt
+from petcd.storage.errors import BackendCorrupt, WalError
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database
 from petcd.storage.lmdb.pages import is_lmdb
@@ -56,7 +57,8 @@ class Verified(NamedTuple):
 def hash_file(path: str, revision: int) -> HashKV:
     """Return the HashKV of a saved snapshot, a stopped member's database, or a copy of either.
 
-    Raises BoltCorrupt, StorageError, MvccError, OSError.
+    The hash of a member's database includes the committed entries of a readable WAL beside it.
+    Raises BoltCorrupt, DataUnusable, StorageError, MvccError, OSError.
     """
     with TemporaryDirectory(prefix="etcdutl-") as directory:
         database = os.path.join(directory, "db")
@@ -67,6 +69,9 @@ def hash_file(path: str, revision: int) -> HashKV:
             with BoltFile(path) as file:
                 write_database(database, read_buckets(file))
         with closing(LmdbBackend(database)) as backend:
+            if is_lmdb(path) and (wal_dir := wal_beside(path)):
+                with suppress(WalError):  # The result names the hashed revision.
+                    apply_committed(backend, wal_dir)
             return _load(backend).hash_kv(revision)[0]
 
 

@@ -15,13 +15,13 @@ from petcd.base.buckets import CHUNK_ROWS, Row
 from petcd.base.steps import take_rows
 from petcd.core.member.meta import META
 from petcd.server.start.intact_rows import applied_index_in
+from petcd.server.start.offline_replay import count_entries_after
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.backend import BUCKETS, KEY
 from petcd.storage.datadir import stopped_member
 from petcd.storage.errors import BackendCorrupt, WalError
 from petcd.storage.lmdb.salvage import CorruptFile, Remains
 from petcd.storage.snapshots.file import LOCAL_KEYS, save_buckets
-from petcd.storage.wal.reader import read_wal, valid_snapshots
 from petcd.wire.varint import read_varint
 
 # Limits that keep an error message on one readable line.
@@ -60,9 +60,7 @@ def salvage(data_dir: str, wal_dir: str, path: str) -> list[str]:
 
 def _unapplied(wal_dir: str, applied_index: int) -> list[str]:
     try:
-        records = valid_snapshots(wal_dir)
-        start = (records[-1].index, records[-1].term) if records else (0, 0)
-        count = start[0] + len(read_wal(wal_dir, start).entries) - applied_index
+        count = count_entries_after(wal_dir, applied_index)
     except WalError as error:
         return [f"any writes that are only in the WAL ({error})"]
     return [f"the last {count} WAL entries, which the database had not stored"] if count > 0 else []

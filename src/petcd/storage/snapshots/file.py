@@ -24,7 +24,7 @@ from typing import BinaryIO, Final, NamedTuple
 
 import google_crc32c
 
-from petcd.base.buckets import Row
+from petcd.base.buckets import Row, Rows
 from petcd.base.output_file import OutputFile
 from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED, View
 from petcd.storage.bbolt.page import BoltCorrupt
@@ -99,7 +99,7 @@ def save_buckets(buckets: Iterator[Bucket], path: str, *, replace: bool = True) 
     return size + DIGEST_BYTES
 
 
-def save_view(view: View, path: str) -> int:
+def save_view(view: Rows, path: str) -> int:
     """Save the contents of `view` with `save_buckets`, and return the file's size in bytes."""
     return save_buckets(_exported(view), path)
 
@@ -109,7 +109,7 @@ def snapshot_chunks(view: View) -> BoltChunks:
     return BoltChunks(_exported(view))
 
 
-def _exported(view: View) -> Iterator[Bucket]:
+def _exported(view: Rows) -> Iterator[Bucket]:
     for name in sorted(BUCKETS):
         if name in ETCD_BUCKETS or any(True for _ in view.scan(name, b"", None)):
             chunks = view.scan_chunks(name, b"", None)

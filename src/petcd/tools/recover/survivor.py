@@ -32,6 +32,7 @@ from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key
 from petcd.core.raft.types import HardState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.intact_rows import differing_revision, read_hints
+from petcd.server.start.offline_replay import apply_up_to
 from petcd.server.start.opening import Opening, wal_start
 from petcd.server.start.repair_copy import IntactWal
 from petcd.storage.backend import BUCKETS, Backend
@@ -111,9 +112,9 @@ def apply_whole_log(
     opening = Opening(replace(config, force_new_cluster=False), lambda limit: 0)
     member = opening.reopen(MemoryWal(b""), replay, start, backend, lambda identity: ()).member
     member.entries_per_step = 1
-    _apply_up_to(member, commit)
+    apply_up_to(member, commit)
     members = tuple(member.membership.members())
-    _apply_up_to(member, last_index)
+    apply_up_to(member, last_index)
     known = {info.id: info for info in (*members, *member.membership.members())}
     local = known.pop(member.id, MemberInfo(member.id, config.initial_advertise_peer_urls))
     return Survivor(
@@ -143,16 +144,6 @@ def rebuild(config: ServerConfig, directory: DataDir) -> Survivor | None:
     if differing_revision(directory.db_path, survivor.backend):
         return None
     return replace(survivor, is_rebuilt=True)
-
-
-def _apply_up_to(member: Member, index: int) -> None:
-    while member.applied_index < index:
-        if member.has_unapplied:
-            member.apply_some(0.0, lambda: 0.0, 0.0)
-        else:
-            ready = member.take_ready()
-            assert ready is not None, (member.applied_index, index)
-            member.complete(ready, 0.0)
 
 
 def new_cluster_buckets(survivor: Survivor) -> Iterator[Bucket]:

@@ -19,13 +19,11 @@ from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.snapshot import fetch
 from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
-from petcd.core.raft.types import Entry
 from petcd.server.config.settings import default_config
 from petcd.server.start.restore import restore
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database
-from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import read_wal
 from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
@@ -91,11 +89,6 @@ def test_a_stopped_members_directory_becomes_a_snapshot(
     words = ("snapshot", "save", file, "--data-dir", directory)
     assert run(petcd.cli.etcdutl, *words)[:2] == (0, f"Snapshot saved at {file}\n")
     assert file.read_bytes() == saved[0].read_bytes()
-    log = Wal.open(str(directory / "member" / "wal"))[0]  # as a kill leaves it
-    log.save(None, [Entry(0, 2, log.last_index + 1, b"")])
-    log.close()
-    code, _, errors = run(petcd.cli.etcdutl, *words)
-    assert code == 1 and "1 entries that are not in the database yet; start the member" in errors
     member = start("source")
     code, _, errors = run(petcd.cli.etcdutl, *words, "--timeout=1ms")
     assert code == 1 and "is in use by" in errors
