@@ -39,5 +39,5 @@ def test_a_small_disk_is_logged_once_and_until_it_is_enlarged(tmp_path, monkeypa
         monkeypatch.setattr(shutil, "disk_usage", lambda path, size=size: (size, 0, size))
         warning.check()
     started, ended = log.method_calls
-    assert started.kwargs["reason"].endswith("backup disk has 20 GB, but needs 26 GB")
+    assert started.kwargs["reason"].endswith("backup disk has 20 GB, but needs 27 GB")
     assert ended.kwargs["warning"] == disk_sizes.TOO_SMALL

@@ -46,8 +46,15 @@ class DiskSizes:
                 has_holes=self._has_holes.get(device, True),
             )
             if size_bytes < needed_bytes:
-                sizes = f"has {format_size(size_bytes)}, but needs {format_size(needed_bytes)}"
-                yield f"the {' and '.join(uses)} disk {sizes}"
+                has, needs = format_size(size_bytes), format_size(_round_up(needed_bytes))
+                yield f"the {' and '.join(uses)} disk has {has}, but needs {needs}"
+
+
+def _round_up(size_bytes: int) -> int:
+    """Round up to the last digit that `format_size` prints, so that the printed size suffices."""
+    digits = len(str(size_bytes))
+    step_bytes: int = 10 ** max(0, digits - (2 if digits % 3 else 3))
+    return -(-size_bytes // step_bytes) * step_bytes
 
 
 def _nearest_existing(path: str) -> str:
