@@ -5,8 +5,9 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
@@ -20,7 +21,7 @@ from petcd.storage.backup.catalog import read_catalog
 from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
 from testkit.servers import Server
-from testkit.small_disks import CannotMount, fill, small_disk
+from testkit.small_disks import CannotMount, fill, release, small_disk
 from tests.support.backup_histories import Backup, random_history
 
 pytestmark = pytest.mark.timeout(400)
@@ -132,6 +133,34 @@ def test_backup_run_outlasts_a_busy_period(disk, stack, tmp_path, flags) -> None
     agent.terminate()
     agent.wait(60)
     assert (verified := command("backup", "verify", directory)).returncode == 0, verified
+
+
+@pytest.mark.parametrize("writer", ["member", "command"])
+def test_a_briefly_full_disk_costs_no_history(disk, stack, writer: str) -> None:
+    directory = (small := disk(200 * MIB)) / "backup"
+    member = Server("petcd")
+    if writer == "member":
+        member.flags += (f"--backup-dir={directory}", "--backup-snapshot-interval=1s")
+    client = start(stack, place(member, small) if writer == "member" else member)
+    if writer == "command":
+        flags = (f"--endpoints=127.0.0.1:{member.port}", "--snapshot-interval=1s")
+        agent = subprocess.Popen([*PETCD, "backup", "run", *flags, directory])
+        stack.callback(stack.enter_context(agent).kill)
+
+    def write() -> set[str]:
+        with suppress(ResourceExhausted):
+            client.put("status", os.urandom(20_000))
+        timelines = read_catalog(str(directory)) if directory.exists() else []
+        return {file.name for one in timelines for file in one.snapshots}
+
+    wait_until(lambda: len(write()) >= 5, member.log, timeout_s=90)
+    before, until_s = write(), time.monotonic() + 4
+    fill(small, 0 if writer == "command" else 5 * MIB)
+    wait_until(lambda: write() and time.monotonic() > until_s, timeout_s=90)
+    release(small)
+    during = write()
+    wait_until(lambda: write() - during, member.log, timeout_s=90)
+    assert before <= write()
 
 
 def test_prune_needs_no_free_space(disk) -> None:

@@ -1,8 +1,12 @@
 """What a backup does about a disk that is too small for its retention.
 
-With the default retention, the backup gives up its oldest chains. A retention that an operator has
-set is kept: the backup warns ahead, and removes each chain as soon as the retention permits. Either
-way, `retention.expire` removes only files of the writer's own branch, before an intact snapshot.
+With the default retention, the backup gives up its oldest chains, but only if it can then continue.
+It makes room for its own growth at once. Space that others have taken, and a limit that the free
+space does not show, count only after `PATIENCE_S`: a pause ends, but removed history is lost.
+
+A retention that an operator has set is kept: the backup warns ahead, and removes each chain as soon
+as the retention permits. Either way, `retention.expire` removes only files of the writer's own
+branch, before an intact snapshot.
 """
 
 from __future__ import annotations
@@ -22,6 +26,8 @@ from petcd.storage.backup.writing import TimelineWriter
 SHORTENED: Final = "removed the oldest backup files early, because the disk is nearly full"
 FILLING: Final = "the backup will pause, because its disk is too small for the retention"
 WARNING_INTERVAL_S: Final = 600.0
+# Outlasts another program's temporary file. A member on the same disk waits this long for room.
+PATIENCE_S: Final = 15.0
 # A forecast needs this part of the retention, so that one bulk load does not count as a trend.
 _TREND_PART: Final = 48
 # A forecast ends after a pause of this length in the growth.
@@ -49,21 +55,41 @@ class Shortage:
         self._ages = SnapshotAges()
         self._recent = RecentGrowth(_PAUSE_S_MAX)
         self._warning_due_s = 0.0
+        self._capacity_bytes = 0  # as it was before the current shortage
+        self._short_since_s: float | None = None
 
     def make_room(self, writer: TimelineWriter, space: BackupSpace) -> None:
         """Remove as many chains as the space demands and the guarantee permits."""
         has_hit_limit, self.has_hit_limit = self.has_hit_limit, False
         budget = space.measure()
-        if has_hit_limit or budget.is_short:
+        is_short = has_hit_limit or budget.is_short
+        has_lasted = self._observe(budget, is_short)
+        if is_short:
+            is_due = has_lasted or self._is_outgrown(budget)
             if self._guarantee.keeps_period:
                 self._expire_by_observed_age(writer)
-            elif budget.files.older_bytes:
+            elif is_due and budget.files.older_bytes and budget.can_continue:
                 self._give_up_oldest(writer, space)
             budget = space.measure()
         self.is_short = budget.is_short
         if self._guarantee.keeps_period:
             self._forecast(writer.branch(), budget)
         remove_unused_markers(writer.path)
+
+    def _observe(self, budget: Budget, is_short: bool) -> bool:
+        """Return whether a shortage has lasted for `PATIENCE_S`. The wait then starts again."""
+        now_s = time.monotonic()
+        since_s = now_s if self._short_since_s is None else self._short_since_s
+        if is_short and now_s - since_s < PATIENCE_S:
+            self._short_since_s = since_s
+            return False
+        self._capacity_bytes, self._short_since_s = budget.capacity_bytes, None
+        return is_short
+
+    def _is_outgrown(self, budget: Budget) -> bool:
+        """Return whether space would be short even if others returned what they have just taken."""
+        taken_bytes = max(0, self._capacity_bytes - budget.capacity_bytes)
+        return budget._replace(free_bytes=budget.free_bytes + taken_bytes).is_short
 
     def _expire_by_observed_age(self, writer: TimelineWriter) -> None:
         branch = writer.branch()
@@ -76,7 +102,8 @@ class Shortage:
         for first in range(0, len(snapshots), step):
             among, count = snapshots[first : first + step], self._guarantee.snapshots
             removed += len(expire(writer.branch(), writer.keys, age_ms=0, count=count, among=among))
-            if removed and not space.measure().is_short:
+            if removed and not self._is_outgrown(space.measure()):
+                self._short_since_s = None
                 break
         if removed and (ranges := writer.branch().ranges()):
             since = format_time(ranges[0].first.time_ms)

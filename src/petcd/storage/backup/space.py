@@ -3,7 +3,8 @@
 A chain is a snapshot with the changes up to the next snapshot. Only a newer snapshot makes a chain
 removable, so a backup whose only chain fills the disk could never continue. The rules are:
 
-1. While the next snapshots would not fit, the housekeeper removes old chains (`is_short`).
+1. While the next snapshots would not fit (`is_short`), the housekeeper removes old chains, unless
+   the writer could not continue even then (`can_continue`).
 2. A chain ends early, before it takes a large part of the space (`is_snapshot_due`).
 3. If the writes outrun these rules, the writer stops before it uses the space of the next snapshot
    (`expect_changes`), and continues with a snapshot (`must_replace_chain`).
@@ -127,12 +128,31 @@ class Budget(NamedTuple):
         return max(0, self.room_bytes + self.files.finished_bytes - self.claim.download_bytes)
 
     @property
-    def _spare_bytes(self) -> int:
-        """The free space for a snapshot, once the chains beyond the guaranteed number are gone."""
+    def capacity_bytes(self) -> int:
+        """The backup's files plus the free space. Only other users of the disk change this sum."""
+        return self._open_bytes + self.files.finished_bytes
+
+    @property
+    def _removable_bytes(self) -> int:
+        """The size of the chains beyond the guaranteed number."""
         files = self.files
         removable = max(0, files.snapshots - self.guarantee.snapshots)
-        older_bytes = files.older_bytes * removable // max(1, files.snapshots - 1)
-        return self._open_bytes + older_bytes - self.claim.download_bytes
+        return files.older_bytes * removable // max(1, files.snapshots - 1)
+
+    @property
+    def _spare_bytes(self) -> int:
+        """The free space for a snapshot, once the removable chains are gone."""
+        return self._open_bytes + self._removable_bytes - self.claim.download_bytes
+
+    @property
+    def can_continue(self) -> bool:
+        """Whether the writer has room for changes or a snapshot without the removable chains."""
+        files = self.files._replace(
+            older_bytes=self.files.older_bytes - self._removable_bytes,
+            snapshots=min(self.files.snapshots, self.guarantee.snapshots),
+        )
+        after = self._replace(free_bytes=self.free_bytes + self._removable_bytes, files=files)
+        return after.fits_changes(_OVERHEAD_BYTES) or after.may_try_snapshot
 
     @property
     def is_short(self) -> bool:

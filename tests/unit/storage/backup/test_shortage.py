@@ -13,7 +13,7 @@ from petcd.storage.backup import retention, space
 from petcd.storage.backup.housekeeping import Housekeeper, merge_segments
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
-from petcd.storage.backup.shortage import FILLING, SHORTENED
+from petcd.storage.backup.shortage import FILLING, PATIENCE_S, SHORTENED
 from petcd.storage.backup.space import Budget, Files, Guarantee, NoRoom
 from petcd.storage.disk_space import Claim, Disk, MemberUsage, file_sizes, member_claim
 from tests.support.backup_histories import ENTRY_MS, Backup, random_history
@@ -33,7 +33,7 @@ class Rig:
         for start in range(0, 100, 20):
             self.snapshots.append(self.backup.snapshot(start))
             self.backup.segments(start, start + 20, size=2)
-        self.total_bytes = self.used_bytes()
+        self.total_bytes, self.claim = self.used_bytes(), Claim()
         monkeypatch.setattr(shutil, "disk_usage", self._usage)
         monkeypatch.setattr(time, "monotonic", lambda: self.now_s)
         monkeypatch.setattr(space, "_OVERHEAD_BYTES", 0)
@@ -55,7 +55,7 @@ class Rig:
             guarantee=guarantee,
             warn=lambda message, **fields: self.warnings.update({message: fields}),
         )
-        housekeeper.use(self.backup.writer)
+        housekeeper.use(self.backup.writer, claim=lambda *_: self.claim)
         housekeeper.run_once()
         return housekeeper
 
@@ -82,7 +82,7 @@ def test_the_default_retention_gives_up_no_more_than_it_must(rig: Rig) -> None:
 def test_the_last_chains_and_other_clusters_stay_on_any_disk(rig: Rig, guarantee, first) -> None:
     other = Backup(rig.directory, random_history(4, 20), timeline="other")
     theirs = [other.snapshot(0), *other.segments(0, 20), other.snapshot(20)]
-    rig.total_bytes = 1
+    rig.claim = Claim(wanted_bytes=100 * MB)
     rig.start(guarantee)
     assert rig.first_index() == first and all(path.exists() for path in theirs)
 
@@ -90,7 +90,7 @@ def test_the_last_chains_and_other_clusters_stay_on_any_disk(rig: Rig, guarantee
 def test_a_corrupt_snapshot_replaces_no_chain(rig: Rig) -> None:
     for path in (rig.snapshots[1], rig.snapshots[4]):
         path.write_bytes(path.read_bytes()[:-3])
-    rig.total_bytes = 1
+    rig.claim = Claim(wanted_bytes=100 * MB)
     rig.start(DEFAULT)
     assert rig.first_index() == 60
 
@@ -113,10 +113,53 @@ def test_files_are_removed_although_no_marker_fits(rig: Rig, monkeypatch) -> Non
 def test_a_limit_that_the_disk_does_not_show_costs_one_chain(rig: Rig, error, first) -> None:
     rig.total_bytes *= 10
     housekeeper = rig.start(DEFAULT)
-    housekeeper.note_failure(error)
     for _ in range(2):
+        assert rig.first_index() == 0
+        housekeeper.note_failure(error)
         housekeeper.run_once()
+        rig.now_s += PATIENCE_S
+    housekeeper.run_once()
     assert rig.first_index() == first
+
+
+def test_history_stays_if_the_backup_would_pause_without_it_too(rig: Rig) -> None:
+    rig.claim = Claim(*[rig.total_bytes] * 3)
+    housekeeper = rig.start(DEFAULT)
+    for _ in range(5):
+        rig.now_s += PATIENCE_S
+        housekeeper.note_failure(OSError(errno.ENOSPC, ""))
+        housekeeper.run_once()
+    assert rig.first_index() == 0 and not rig.warnings
+
+
+@pytest.mark.parametrize("lasts", [False, True])
+def test_only_a_disk_that_stays_full_costs_history(rig: Rig, lasts: bool) -> None:
+    rig.total_bytes *= 10
+    housekeeper = rig.start(DEFAULT)
+    for _ in range(3):
+        rig.total_bytes = 10 * rig.used_bytes()
+        housekeeper.run_once()
+        rig.total_bytes = rig.used_bytes()
+        for _ in range(10):
+            housekeeper.note_failure(OSError(errno.ENOSPC, ""))
+            housekeeper.run_once()
+            rig.now_s += PATIENCE_S / 10
+    assert rig.first_index() == 0
+    rig.total_bytes *= 1 if lasts else 10
+    housekeeper.run_once()
+    assert (rig.first_index() > 0) == lasts and not housekeeper.shortage.is_short
+
+
+def test_the_backup_makes_room_for_its_own_growth_at_once(rig: Rig) -> None:
+    for path in rig.snapshots[3:]:
+        path.rename(rig.directory / path.name)
+    rig.total_bytes += rig.total_bytes // 5
+    housekeeper = rig.start(DEFAULT)
+    assert not rig.warnings
+    for path in rig.snapshots[3:]:
+        (rig.directory / path.name).rename(path)
+    housekeeper.run_once()
+    assert rig.first_index() == 20
 
 
 @pytest.mark.parametrize("restarts", [False, True])
