@@ -21,6 +21,7 @@ from petcd.server.cycle import pending_requests
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES, PAUSED_BYTES
 from petcd.server.durability.committer import BACKLOG_BYTES
 from petcd.server.membership.conf_changes import HEALTH_INTERVAL_S
+from petcd.server.snapshots import catch_up_window
 from petcd.wire import cluster, kv, lease
 from petcd.wire.codec import Message
 from sim.bursts import TTL_S, Bursts
@@ -315,6 +316,30 @@ class Overload(Bursts):
         leader.start()
         self._wait("leases do not expire", lambda: not any(len(m.lessor) for m in self._members()))
 
+    def unfinished_snapshots(self, leader: Slot, follower: Slot) -> None:
+        """A follower that installs nothing costs a bounded log, and catches up afterwards."""
+        assert leader.engine is not None
+        limits, log = leader.engine.replication.wal_truncation, leader.engine.member.raft_storage
+        limits._config = replace(leader.config, snapshot_count=10, snapshot_catchup_entries=1)
+        follower.end(power_lost=False)
+        self._put(leader, 30)
+        self._pause(1.0)
+        follower.start()
+        self._pause(0.0)
+        assert follower.run is not None and follower.engine is not None
+        worker, receiver = follower.run.backend_worker, follower.engine.snapshots.receiver
+        normal, worker._duration_s = worker._duration_s, lambda: 4 * HEALTH_INTERVAL_S
+        self._wait("a follower gets no snapshot", lambda: receiver.is_busy)
+        worker._duration_s = normal
+        with small_sizes(0, {(catch_up_window, "BASE_BYTES"): (0,)}):
+            for _ in range(20):
+                self._put(leader, 30)
+                self._pause(0.5)
+            held = log.last_index() - log.first_index()
+            _require(held < 400, "a follower fills the leader's memory", f"{held} entries")
+            member, index = follower.engine.member, log.last_index()
+            self._wait("a follower does not catch up", lambda: member.applied_index >= index)
+
     def slow_snapshot(self, leader: Slot, follower: Slot) -> None:
         """A silent follower falls behind, and then loads a snapshot until the sender's removal."""
         assert leader.engine is not None
@@ -429,7 +454,7 @@ SCENARIOS = (
     *(Overload.large_lease, Overload.apply_backlog, Overload.stalled_replication),
     *(Overload.slow_commits, Overload.hung_commit, Overload.large_transactions),
     *(Overload.leader_shutdown, Overload.stalled_checkpoints, Overload.shutdown_during_renewals),
-    *(Overload.slow_snapshot, *SMALL_SCENARIOS),
+    *(Overload.slow_snapshot, *SMALL_SCENARIOS, Overload.unfinished_snapshots),
 )
 
 

@@ -133,7 +133,7 @@ SUITES = {
     "overload": Suite(
         "sim.overload",
         "a member with a hung disk, too little memory or a long backlog degrades safely",
-        ci=seeds(16),
+        ci=seeds(17),
     ),
     "retention": Suite(
         "sim.retention",

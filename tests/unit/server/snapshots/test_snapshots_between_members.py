@@ -178,7 +178,7 @@ def test_the_log_is_not_truncated_until_a_snapshot_receiver_has_caught_up(trio: 
     leader = trio[trio.leader()]
     seen = installs(trio)
     trio.net.heal()
-    trio.run_until(lambda: leader.engine.snapshots.sender.wants(1))
+    trio.run_until(lambda: leader.engine.snapshots.sender.wants(leader.member.applied_index))
     first = leader.member.raft_storage.first_index()
     while not seen:
         put_many(trio, 5)
@@ -498,9 +498,9 @@ def test_a_member_removed_during_a_transfer_does_not_retain_the_log(trio: Any) -
     leader = trio[trio.leader()]
     sender = leader.engine.snapshots.sender
     trio.net.heal()
-    trio.run_until(lambda: sender.wants(1))
+    trio.run_until(lambda: sender.wants(leader.member.applied_index))
     leader.member.membership.remove(trio[name].id)
-    assert not sender.wants(1)
+    assert not sender.wants(leader.member.applied_index)
 
 
 def test_the_value_of_a_key_is_the_snapshots(trio: Any) -> None:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import pairwise
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from petcd.core.raft.types import Message
+from petcd.server.snapshots import catch_up_window
 from petcd.server.snapshots.sender import (
     CATCH_UP_S,
     CHECK_INTERVAL_S,
+    DELIVERY_PAUSES_S,
     PAUSES_S,
     TRIES_OF_A_BODY_MAX,
 )
@@ -81,12 +84,10 @@ class Trio:
         else:
             self._deliver(sender, message, body)
 
-    def recovers(self) -> None:
+    def recovers(self, within_s: float = RECOVERY_MAX_S) -> None:
         """The member catches up within seconds."""
         member = self.cluster[self.name].member
-        self.cluster.run_until(
-            lambda: member.applied_index == self.leader.applied_index, RECOVERY_MAX_S
-        )
+        self.cluster.run_until(lambda: member.applied_index == self.leader.applied_index, within_s)
 
 
 @pytest.fixture
@@ -114,10 +115,60 @@ def test_a_rejected_snapshot_is_resent_with_backoff_and_the_same_body(trio: Trio
 def test_snapshots_back_off_when_the_receiver_cannot_stage_them(trio: Trio) -> None:
     trio.at_receiver.failure = StorageFailed("db.staged", "No space left on device")
     trio.cluster.net.heal()
-    trio.cluster.run(60.0)
-    assert 5 < trio.at_receiver.staged < 20
+    trio.cluster.run(120.0)
+    assert 5 < trio.at_receiver.staged < 15
     trio.at_receiver.failure = None
-    trio.recovers()
+    trio.recovers(DELIVERY_PAUSES_S[-1] + RECOVERY_MAX_S)
+
+
+@pytest.mark.parametrize("limit", ["data", "memory"])
+@pytest.mark.parametrize("fault", ["staging fails", "transfer hangs", "flaps"])
+def test_no_follower_makes_the_leader_keep_more_than_the_window(
+    trio: Trio, monkeypatch: pytest.MonkeyPatch, fault: str, limit: str
+) -> None:
+    cluster, log, value = trio.cluster, trio.leader.raft_storage, bytes(2000)
+    if limit == "data":
+        monkeypatch.setattr(catch_up_window, "BASE_BYTES", 20 * len(value))
+        monkeypatch.setattr(type(trio.sender._backend), "size_in_use", lambda _: 40 * len(value))
+    else:
+        trio.sender._memory = SimpleNamespace(free_bytes=200 * len(value))
+    trio.at_receiver.failure = StorageFailed("db.staged", "No space left on device")
+    hung: list[Any] = []
+    deliver = trio._deliver
+    if fault == "transfer hangs":
+        trio._deliver = lambda *transfer: hung.append(transfer)
+    cluster.net.heal()
+    held = []
+    for step in range(20):
+        if fault == "flaps":
+            cluster.net.cut(trio.name) if step % 4 == 3 else cluster.net.heal()
+        put_many(cluster, 20, value)
+        cluster.run(0.5)
+        held.append(log.last_index() - log.first_index())
+    assert 80 < max(held) < 150
+    trio.at_receiver.failure, trio._deliver = None, deliver
+    cluster.net.heal()
+    for transfer in hung:
+        deliver(*transfer)
+    trio.recovers(DELIVERY_PAUSES_S[-1] + RECOVERY_MAX_S)
+
+
+def test_the_log_is_kept_for_as_long_as_a_follower_advances(trio: Trio) -> None:
+    """The follower's link is so slow that it needs minutes for the entries after its snapshot."""
+    trio._deliver = lambda *_: None
+    trio.cluster.net.heal()
+    trio.cluster.run_until(lambda: trio.sent)
+    trio.cluster.net.cut(trio.name)
+    put_many(trio.cluster, 100)
+    peer_id, log = trio.cluster[trio.name].id, trio.leader.raft_storage
+    trio.sender._network.active_since_s = lambda _: 0.0
+    trio.sender.ended(peer_id, True)
+    progress = trio.leader.node.raft.tracker.progress[peer_id]
+    for progress.match in range(log.first_index(), log.first_index() + 4):
+        trio.cluster.run(CATCH_UP_S - 1.0)
+    assert trio.sender.wants(progress.match + 1) and not trio.sender.wants(progress.match)
+    trio.cluster.run(2 * CATCH_UP_S)
+    assert not trio.sender.wants(progress.match + 1)
 
 
 def test_a_leader_that_cannot_create_a_snapshot_backs_off(trio: Trio) -> None:
@@ -156,7 +207,7 @@ def test_a_body_for_a_disconnected_member_is_discarded(trio: Trio) -> None:
     trio.cluster.net.cut(trio.name)
     trio.cluster.run(CATCH_UP_S + TRAVEL_S + 1.0)
     assert trio.at_leader.dropped == [saved.body for saved in trio.at_leader.made]
-    assert not trio.sender.wants(1)
+    assert not trio.sender.wants(trio.leader.applied_index)
 
 
 def test_a_snapshot_that_failed_does_not_keep_the_log(trio: Trio) -> None:
