@@ -96,7 +96,7 @@ metadata:
   labels:
     app.kubernetes.io/name: petcd
   annotations:
-    petcd/rollout-checksum: "213bf4e1be842a8f"
+    petcd/rollout-checksum: "a552ea62ad45b0cd"
 spec:
   replicas: 3
   serviceName: petcd-members

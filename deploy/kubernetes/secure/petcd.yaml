@@ -96,7 +96,7 @@ metadata:
   labels:
     app.kubernetes.io/name: petcd
   annotations:
-    petcd/rollout-checksum: "1bb23ef44a2c936c"
+    petcd/rollout-checksum: "1e66691c6d909ec1"
 spec:
   replicas: 3
   serviceName: petcd-members

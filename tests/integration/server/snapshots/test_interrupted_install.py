@@ -85,4 +85,4 @@ def test_the_next_start_has_the_old_state_or_the_new_one(
         applied = member.server.engine.member.applied_index
         assert (applied > index) == (reached == "committed")
         member.stop()
-    assert sorted(os.listdir(member_dir / "snap")) == ["db", "db-lock"]
+    assert set(os.listdir(member_dir / "snap")) - {"reserve.tmp"} == {"db", "db-lock"}

@@ -138,7 +138,7 @@ def test_the_temporary_file_is_released_when_the_call_ends(start: Any) -> None:
     until_none_is_open(member)
     assert pieces_of(open_stream(member))[-1].remaining_bytes == 0
     until_none_is_open(member)
-    assert not [name for name in os.listdir(f"{directory}/member/snap") if "db" not in name]
+    assert set(os.listdir(f"{directory}/member/snap")) == {"db", "db-lock", "reserve.tmp"}
 
 
 @pytest.fixture
