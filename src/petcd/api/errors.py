@@ -87,6 +87,7 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
     LeaseExists: (FAILED_PRECONDITION, "etcdserver: lease already exists"),
     TtlTooLarge: (OUT_OF_RANGE, "etcdserver: too large lease TTL"),
     member.NoSpace: (RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded"),
+    member.QuotaExceeded: (RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded"),
     member.ClusterCorrupt: (DATA_LOSS, "etcdserver: corrupt cluster"),
     member.RequestTooLarge: (INVALID_ARGUMENT, "etcdserver: request is too large"),
     member.TooManyRequests: (UNKNOWN, "etcdserver: too many requests"),

@@ -24,7 +24,7 @@ from petcd.base.errors import Overloaded
 from petcd.base.scheduler import Steps
 from petcd.core.auth import Identity
 from petcd.core.member.apply import DELETE_RANGE, PUT, TXN, Outcome
-from petcd.core.member.errors import NoSpace, RequestTooLarge, ResponseLost
+from petcd.core.member.errors import NoSpace, QuotaExceeded, RequestTooLarge, ResponseLost
 from petcd.core.member.quota import PUT_OVERHEAD_BYTES, puts_cost, txn_cost
 from petcd.core.mvcc.errors import MvccError, StoreReplaced
 from petcd.core.mvcc.keyspace import Pin
@@ -303,7 +303,7 @@ class KvService:
         call.fail(*status_of(NoSpace()))
 
     def _fail_write(self, call: UnaryCall, outcome: Outcome) -> None:
-        if isinstance(outcome, NoSpace):
+        if isinstance(outcome, QuotaExceeded):
             self._host.raise_nospace()
         _fail(call, outcome)
 

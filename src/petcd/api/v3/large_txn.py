@@ -17,7 +17,7 @@ from petcd.base.memory_budget import holder_of
 from petcd.base.scheduler import Wakeup
 from petcd.core.auth import AuthError
 from petcd.core.auth.errors import OldRevision
-from petcd.core.member.errors import NoSpace
+from petcd.core.member.errors import QuotaExceeded
 from petcd.core.member.quota import txn_cost_steps
 from petcd.core.mvcc.errors import Compacted, FutureRevision, MvccError
 from petcd.core.mvcc.validation import check_txn_steps, is_readonly
@@ -72,7 +72,7 @@ class LargeTxn:
                 if is_readonly(request):  # such a transaction is never nested, so it is small
                     return request
                 outcome: Write | Exception = yield from self._write(request)
-            except (MvccError, NoSpace, AuthError) as error:
+            except (MvccError, QuotaExceeded, AuthError) as error:
                 outcome = error.with_traceback(None)  # the traceback refers to the request
             yield from release_steps(request)
         finally:
@@ -99,7 +99,7 @@ class LargeTxn:
     def _write(self, request: TxnRequest) -> Generator[object, None, Write]:
         cost = yield from txn_cost_steps(request)
         if cost and cost >= self._host.headroom_bytes:
-            raise NoSpace
+            raise QuotaExceeded
         try:
             yield from self._authorize(request)
         except AuthError:

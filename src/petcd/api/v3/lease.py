@@ -17,7 +17,7 @@ from petcd.api.v3.unary import Building, Response, encode_in_steps, serve_unary
 from petcd.base.steps import StepBudget
 from petcd.core.lease import LeaseExists, LeaseNotFound
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, Outcome
-from petcd.core.member.errors import NoSpace
+from petcd.core.member.errors import NoSpace, QuotaExceeded
 from petcd.core.member.quota import LEASE_OVERHEAD_BYTES
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Router
@@ -90,7 +90,7 @@ class LeaseService:
 
     def _respond_grant(self, call: Call, outcome: Outcome) -> None:
         if isinstance(outcome, Exception):
-            if isinstance(outcome, NoSpace):
+            if isinstance(outcome, QuotaExceeded):
                 self._host.raise_nospace()
             call.fail(*status_of(outcome))
             return

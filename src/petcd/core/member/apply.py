@@ -14,7 +14,7 @@ Invariants:
 * The result depends only on the entry and the replicated state, never on a clock, randomness or
   other local activity, so all members end up with the same data.
 * Local flags never change what is stored. The quota only turns the outcome of a write that has been
-  applied into NoSpace. The proposer then raises the alarm, with another entry.
+  applied into QuotaExceeded. The proposer then raises the alarm, with another entry.
 * Every entry advances the applied index, even if its request is rejected.
 * Data and the applied index share one backend buffer, so they are committed in one transaction.
   The backend cannot commit while an entry is unfinished, so a crash replays the whole entry.
@@ -42,7 +42,7 @@ from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.lease import LeaseError, LeaseNotFound, Lessor
 from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.bare_requests import apply_bare_request
-from petcd.core.member.errors import ClusterCorrupt, NoSpace, NotSupported
+from petcd.core.member.errors import ClusterCorrupt, NoSpace, NotSupported, QuotaExceeded
 from petcd.core.member.membership_changes import publish_member, set_cluster_version, set_downgrade
 from petcd.core.member.migration import Migration
 from petcd.core.member.quota import (
@@ -322,8 +322,8 @@ class Applier:
         self._headroom_bytes -= PUT_OVERHEAD_BYTES + len(key) + len(value)
         if self._headroom_bytes <= 0:
             # The quota is exceeded. As in etcd, the put has still been applied, but its outcome is
-            # NoSpace, which triggers the NOSPACE alarm.
-            return NoSpace()
+            # QuotaExceeded, which triggers the NOSPACE alarm.
+            return QuotaExceeded()
         return outcome
 
     def _delete_range(self, body: bytes) -> Steps:
@@ -411,7 +411,7 @@ class Applier:
         if cost_bytes == 0:
             return outcome
         self._headroom_bytes -= cost_bytes
-        return NoSpace() if self._headroom_bytes <= 0 else outcome
+        return QuotaExceeded() if self._headroom_bytes <= 0 else outcome
 
     def _reject_if_corrupt(self) -> None:
         if self.alarms.corrupt:

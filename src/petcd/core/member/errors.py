@@ -9,6 +9,13 @@ class NoSpace(RequestError):
     """The quota is exhausted or the NOSPACE alarm is active. Deletes and compaction still work."""
 
 
+class QuotaExceeded(NoSpace):
+    """The request exceeds the quota, so its proposer must raise the NOSPACE alarm.
+
+    A request that an alarm has rejected must not raise it, because it may have been cleared since.
+    """
+
+
 class ClusterCorrupt(RequestError):
     """The CORRUPT alarm is active, so all writes are rejected."""
 

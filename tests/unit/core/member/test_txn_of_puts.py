@@ -5,7 +5,7 @@ import random
 import pytest
 
 from petcd.core.member.apply import ALARM, LEASE_GRANT, TXN
-from petcd.core.member.errors import NoSpace
+from petcd.core.member.errors import NoSpace, QuotaExceeded
 from petcd.core.mvcc.errors import LeaseNotFound, MvccError
 from petcd.core.mvcc.txn_response import TxnResult
 from petcd.core.mvcc.validation import are_valid_puts, check_txn
@@ -57,7 +57,7 @@ def test_both_ways_have_the_same_effects(make_rig, seed):
         seen = effects(rigs[0], short)
         assert seen == effects(rigs[1], general)
         outcomes.add(bytes if isinstance(seen[0], bytes) else seen[0])
-    assert outcomes == {bytes, LeaseNotFound, NoSpace}
+    assert outcomes == {bytes, LeaseNotFound, NoSpace, QuotaExceeded}
 
 
 def test_both_ways_let_the_same_through():
