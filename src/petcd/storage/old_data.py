@@ -10,11 +10,13 @@ is never deleted.
 import itertools
 import os
 import shutil
+from contextlib import suppress
 from glob import escape, glob
 
 from petcd.storage.anchors import confirm, real_paths
 from petcd.storage.datadir import OLD_PREFIX, DataDir
 from petcd.storage.files import make_directory, sync_directory
+from petcd.storage.reserve import RESERVE_NAME
 
 _UNFINISHED = OLD_PREFIX + "unfinished"
 
@@ -49,6 +51,9 @@ def finish_setting_aside(data_dir: DataDir) -> str:
     unfinished = os.path.join(data_dir.path, _UNFINISHED)
     if not os.path.isdir(os.path.join(unfinished, "member")):
         return ""
+    for directory in ("snap", "wal"):  # The new data needs the space for its own reserves.
+        with suppress(FileNotFoundError):
+            os.unlink(confirm(os.path.join(unfinished, "member", directory, RESERVE_NAME)))
     if os.path.isdir(data_dir.wal_path):
         _move_files(data_dir.wal_path, os.path.join(unfinished, "member", "wal"))
     paths = (os.path.join(data_dir.path, f"{OLD_PREFIX}{n}") for n in itertools.count(1))
@@ -59,13 +64,18 @@ def finish_setting_aside(data_dir: DataDir) -> str:
 
 
 def _move_files(source: str, target: str) -> None:
-    """Move by copying, because `source` may be the mount point of another file system."""
+    """Move by copying, because `source` may be the mount point of another file system.
+
+    The reserve and the spare segment hold no data, and would make a restore reject `source`.
+    """
     make_directory(target)
     for name in sorted(os.listdir(source)):
         path = os.path.join(source, name)
-        if os.path.isfile(path) and not name.endswith(".tmp"):
+        if not os.path.isfile(path):
+            continue
+        if not name.endswith(".tmp"):
             with open(shutil.copy(path, target), "rb") as copy:
                 os.fsync(copy.fileno())
             sync_directory(target)
-            os.unlink(confirm(path))
+        os.unlink(confirm(path))
     sync_directory(source)

@@ -10,6 +10,7 @@ from petcd.cli import etcdutl
 from petcd.cli.ctl.console import Console
 from petcd.storage import old_data
 from petcd.storage.datadir import DataDir
+from petcd.storage.reserve import RESERVE_NAME
 
 
 @pytest.mark.parametrize("syncs", range(7))
@@ -56,6 +57,9 @@ def test_the_command_moves_only_the_data_of_a_stopped_member(tmp_path):
     with closing(DataDir(path=str(data), wal_dir=str(wal))):
         wal.mkdir(exist_ok=True)
         (wal / "0.wal").write_text("entries")
+        for directory in (wal, data / "member/snap"):
+            (directory / RESERVE_NAME).touch()
         assert set_aside() == 1 and os.listdir(data) == ["member"]
     assert set_aside() == set_aside() == 0 and os.listdir(data) == ["member.old-1"]
     assert list(tmp_path.rglob("*.wal")) == [data / "member.old-1/member/wal/0.wal"]
+    assert not list(tmp_path.rglob(RESERVE_NAME))

@@ -37,6 +37,7 @@ from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError
 from petcd.storage.journal import STATE_BUCKETS
 from petcd.storage.lmdb.pages import is_lmdb
+from petcd.storage.reserve import RESERVE_NAME
 from petcd.storage.snapshots.database_copy import read_database_copy
 from petcd.storage.snapshots.file import Bucket, check_digest, read_buckets
 from petcd.wire.internal import Metadata
@@ -186,10 +187,11 @@ def _read_snapshot(path: str) -> Iterator[Iterator[Bucket]]:
 def _is_new(wal_dir: str) -> bool:
     """Return whether `wal_dir` is missing or empty.
 
-    `lost+found` is ignored, so that the mount point of a dedicated disk counts as empty.
+    `lost+found` is ignored, so that the mount point of a dedicated disk counts as empty. So is the
+    reserve, which remains if an operator has deleted only the segments.
     """
     try:
-        return set(os.listdir(wal_dir)) <= {"lost+found"}
+        return set(os.listdir(wal_dir)) <= {"lost+found", RESERVE_NAME}
     except FileNotFoundError:
         return True
     except OSError:
