@@ -107,6 +107,7 @@ class SpaceQuota:
     def check_after_burst(self) -> None:
         """Ask the peers early if the data grows on a short disk. Call this after each cycle."""
         runtime = self._runtime
+        self._reserves.check_after_burst(runtime.in_use_bytes)
         is_short = runtime.disk_quota != NO_LIMIT
         if is_short and runtime.maintenance.in_use_bytes() > self._poll_due_bytes:
             self._poll()

@@ -40,6 +40,7 @@ _BYTES_MIN: Final = 32 << 20
 _BYTES_MAX: Final = 128 << 20
 _DATA_PART: Final = 16
 _DISK_PART: Final = 10
+_LAST_PART: Final = 16
 _NO_SPACE: Final = (*FULL_ERRORS, errno.EFBIG)
 _T = TypeVar("_T")
 
@@ -72,7 +73,8 @@ class Reserve:
         """Call `write` until it does not fail for space. Raises its OSError once nothing is left.
 
         `write` must be safe to repeat, so it must not sync. `take` gets the size of each released
-        part, and can allocate it before another program does.
+        part, and can allocate it before another program does. Such a write never returns the space,
+        so it does not get the last part, which the next start needs to create its files.
         """
         return write()
 
@@ -133,9 +135,10 @@ class FileReserve(Reserve):
 
     def _retry_with_parts(self, write: Callable[[], _T], take: Callable[[int], None] | None) -> _T:
         part_bytes = PART_BYTES
+        last_bytes = 0 if take is None else min(PART_BYTES, self.wanted_bytes // _LAST_PART)
         while True:
             before_bytes = self.size_bytes
-            self.shrink(max(0, before_bytes - part_bytes))
+            self.shrink(max(last_bytes, before_bytes - part_bytes))
             released_bytes = before_bytes - self.size_bytes
             if take is not None and released_bytes > 0:
                 take(released_bytes)

@@ -117,3 +117,28 @@ def test_a_deleted_or_sparse_reserve_is_allocated_again(disk):
     os.truncate(disk / RESERVE_NAME, 2 * MIB)
     FileReserve(str(disk)).keep(2 * MIB)
     assert shutil.disk_usage(disk).free == free_bytes - 2 * MIB
+
+
+def test_the_disk_is_not_full_right_after_a_defragmentation_has_freed_space(disk, backend):
+    release(disk)
+    put_rows(backend, 0, 6000)
+    backend.commit()
+    for number in range(6000):
+        backend.delete(KEY, number.to_bytes(17, "big"))
+    backend.commit()
+    fill(disk, MIB)
+    backend.keep_reserve(8 * MIB)
+    backend.reserve.shrink(4 * MIB)
+    assert backend.reserve.is_short
+    backend.defragment()
+    assert backend.disk_quota() > 1 << 30
+
+
+def test_a_stalled_commit_leaves_the_space_for_the_next_start(disk, backend):
+    put_rows(backend, 0, 6000)
+    with pytest.raises(DiskFull):
+        backend.commit()
+    backend.close()
+    os.unlink(disk / "db-lock")
+    fill(disk)
+    LmdbBackend(str(disk / "db")).close()

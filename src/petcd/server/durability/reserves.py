@@ -17,6 +17,10 @@ from petcd.storage.reserve import Reserve
 FULL: Final = 1  # The disk quota that no data fits. In a member's report, 0 means "unknown".
 # The reserves grow in steps of this part of their size, so most checks need no disk access.
 GROWTH_PART: Final = 32
+# The files are also looked at after this many checks, because an operator may have deleted them.
+CHECKS_MAX: Final = 20
+# New data of this part of the working space causes a check, because new keys need more reserve.
+BURST_PART: Final = 8
 
 
 class Reserves:
@@ -39,6 +43,8 @@ class Reserves:
         self._jobs = jobs
         self._tasks = tasks
         self._is_keeping = False
+        self._due_bytes = 0  # the size of the data that causes the next check
+        self._checks = 0  # since the last allocation
 
     def disk_quota(self) -> int:
         """Return the size of the data at which this member's disks are full.
@@ -52,19 +58,27 @@ class Reserves:
             return FULL
         return self._backend.disk_quota()
 
+    def check_after_burst(self, in_use_bytes: int) -> None:
+        """Call `check` if the data has grown fast. Call this after each cycle."""
+        if in_use_bytes > self._due_bytes and not self._is_keeping:
+            self.check()
+
     def check(self, *, is_quota_lowered: bool = False) -> None:
         """Start allocating what the reserves lack. Space can return without any write."""
+        self._due_bytes = self._backend.size_in_use() + self._backend.working_bytes() // BURST_PART
         keys, key_bytes = self._store.live_key_sizes()
         reserve = self._backend.reserve
         size_bytes = self._backend.reserve_bytes(keys=keys, key_bytes=key_bytes)
+        self._checks += 1
         is_due = reserve.is_short or self._wal.is_short or is_quota_lowered
+        is_due = is_due or self._checks >= CHECKS_MAX
         is_due = is_due or not reserve.wanted_bytes or reserve.size_bytes < reserve.wanted_bytes
         is_due = is_due or abs(size_bytes - reserve.wanted_bytes) > size_bytes // GROWTH_PART
         if size_bytes and is_due and not self._is_keeping:
             self._tasks.start(self._keep(size_bytes))
 
     async def _keep(self, size_bytes: int) -> None:
-        self._is_keeping = True
+        self._is_keeping, self._checks = True, 0
         await self._jobs.run(partial(self._wal.keep, self._backend.working_bytes() // 2))
         await self._jobs.run(partial(self._backend.keep_reserve, size_bytes))
         self._is_keeping = False

@@ -81,7 +81,9 @@ class FileSpace:
 
     def note_keys(self, *, count: int, key_bytes: int) -> None:
         """Record the number of live keys and their total length."""
-        self.tombstone_bytes = min(count * _TOMBSTONE_BYTES + key_bytes, self.live_bytes)
+        rows_bytes = count * _TOMBSTONE_BYTES + key_bytes
+        pages_bytes = int(PACKED_RATIO_MAX * key_bytes)  # A long key can need its own pages.
+        self.tombstone_bytes = min(max(rows_bytes, pages_bytes), self.live_bytes)
 
     def in_use_bytes(self) -> int:
         """Return the size that the quota limits."""

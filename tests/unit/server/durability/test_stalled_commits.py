@@ -69,3 +69,22 @@ def test_a_compaction_commits_only_as_many_rows_as_the_reserve_holds(in_memory_c
     store.compact(store.revision)
     cluster.run_until(lambda: not store.compacting)
     assert disk.commits - commits >= 7
+
+
+def test_the_reserve_is_looked_at_regularly_and_after_a_burst(in_memory_cluster, monkeypatch):
+    cluster, kept = in_memory_cluster("a"), []
+    cluster.run(2.0)
+    backend, reserves = cluster["a"].engine.opened.backend, cluster["a"].engine.storage.reserves
+    backend.reserve.size_bytes = backend.reserve.wanted_bytes = size_bytes = 1 << 20
+    monkeypatch.setattr(type(backend), "keep_reserve", lambda _, wanted: kept.append(wanted))
+    monkeypatch.setattr(type(backend), "reserve_bytes", lambda *_, **__: size_bytes)
+    cluster.run(11.0)
+    assert kept == [1 << 20]
+    cluster["a"].engine.timers.stop()
+    size_bytes *= 2
+    reserves.check_after_burst(backend.size_in_use())
+    cluster.run(1.0)
+    assert kept == [1 << 20]
+    reserves.check_after_burst(backend.size_in_use() + backend.working_bytes())
+    cluster.run(1.0)
+    assert kept == [1 << 20, 2 << 20]

@@ -43,6 +43,8 @@ def test_the_reserve_holds_a_tombstone_for_each_key_but_never_more_than_the_rows
     found = space(data=1400, live=2800, total=90_000, free=80_000)
     found.note_keys(count=1_000_000, key_bytes=28 * MB)
     assert found.reserve_bytes() - found.working_bytes() == 100 * MB
+    found.note_keys(count=1000, key_bytes=1000 * 4100)
+    assert found.reserve_bytes() - found.working_bytes() >= 1000 * 2 * 4096
     found.note_keys(count=1_000_000, key_bytes=9000 * MB)
     assert found.reserve_bytes() - found.working_bytes() == found.live_bytes
 
