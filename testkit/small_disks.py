@@ -4,11 +4,13 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 KINDS = ("tmpfs", "ext4")
+XFS_BYTES_MIN = 300 << 20  # mkfs.xfs rejects a smaller disk.
 _FILLER = "other-program"
+_BLOCK_BYTES = 4096
 
 
 class CannotMount(OSError):
@@ -25,14 +27,18 @@ def _run(*words: object) -> None:
 
 @contextmanager
 def small_disk(directory: Path, size_bytes: int, kind: str = "tmpfs") -> Iterator[Path]:
-    """Create `directory`, and mount a disk with about `size_bytes` free. Raises CannotMount."""
+    """Create `directory`, and mount a disk with about `size_bytes` free. Raises CannotMount.
+
+    `kind` is one of KINDS, or "xfs". The journal of XFS takes 64 MiB of `size_bytes`.
+    """
     directory.mkdir()
     if kind == "tmpfs":
         _run("mount", "-t", "tmpfs", "-o", f"size={size_bytes},mode=700", "tmpfs", directory)
     else:
         image = directory.with_suffix(".image")
         _run("truncate", "-s", size_bytes * 103 // 100 + (5 << 20), image)  # with the metadata
-        _run("mkfs.ext4", "-q", "-b4096", "-m0", "-N3000", "-Jsize=4", image)
+        options = ("-b4096", "-m0", "-N3000", "-Jsize=4") if kind == "ext4" else ()
+        _run(f"mkfs.{kind}", "-q", *options, image)
         _run("mount", "-o", "loop", image, directory)
         image.unlink()
     try:
@@ -44,12 +50,14 @@ def small_disk(directory: Path, size_bytes: int, kind: str = "tmpfs") -> Iterato
 def fill(disk: Path, left_bytes: int = 0) -> None:
     """Take all but `left_bytes` of the free space, as another program would."""
     with open(disk / _FILLER, "ab") as file:
-        for _ in range(10):  # A member may take some of the space first.
-            with suppress(OSError):
-                size_bytes = shutil.disk_usage(disk).free - left_bytes
-                if size_bytes > 0:
-                    os.posix_fallocate(file.fileno(), file.seek(0, os.SEEK_END), size_bytes)
-                return
+        # A member may take some of the space first, and the file system needs some for itself.
+        part_bytes = shutil.disk_usage(disk).free
+        while part_bytes >= _BLOCK_BYTES:
+            part_bytes = min(part_bytes, shutil.disk_usage(disk).free - left_bytes)
+            try:
+                os.posix_fallocate(file.fileno(), file.seek(0, os.SEEK_END), part_bytes)
+            except OSError:
+                part_bytes //= 2
 
 
 def release(disk: Path) -> None:

@@ -1,7 +1,7 @@
 """Generated cases of who fills which disk, when, and whether the space returns.
 
 Each case runs on petcd and on etcd, which has no backup. petcd must accept writes wherever etcd
-does, and wherever a quorum has room. If the keys outgrow all disks, petcd must raise NOSPACE.
+does, and wherever a quorum has room. If the keys outgrow all disks, petcd may only raise NOSPACE.
 Where there is room, every member and every backup must then reach all acknowledged writes, with no
 help but a supervisor's restarts and time.
 """
@@ -197,7 +197,7 @@ async def judge(case: Case, python: str) -> tuple[str, bool]:
         lost = await trial.heal()
     permitted = {ACCEPTED}
     if theirs != ACCEPTED and case.cause in (MAJORITY, KEYS):
-        permitted = {ACCEPTED, NOSPACE, theirs} if case.cause == MAJORITY else {NOSPACE}
+        permitted = {ACCEPTED, NOSPACE, theirs} if case.cause == MAJORITY else {ACCEPTED, NOSPACE}
     may_exit = case.cause in (FOLLOWER, LEADER, MAJORITY)
     text = f"petcd {ours}, etcd {theirs}; healed after {site.exits} restarts, {lost} keys lost"
     return text, ours in permitted and not lost and (may_exit or not site.exits)

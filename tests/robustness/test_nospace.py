@@ -15,6 +15,7 @@ import json
 import os
 import resource
 import shutil
+import signal
 import ssl
 import subprocess
 import sys
@@ -34,8 +35,7 @@ from secure_members import SecureMember
 import petcd
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
-from petcd.errors import ResourceExhausted
-from petcd.storage.disk_space import measure
+from petcd.errors import OutcomeUnknown, ResourceExhausted, Unavailable
 from petcd.wire.maintenance import StatusResponse
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
@@ -46,7 +46,7 @@ pytestmark = pytest.mark.timeout(300)
 
 SEEDS = int(os.environ.get("PETCD_NOSPACE_SEEDS", "7"))
 LIMITS = ("quota", "small disk", "disk with other files")
-QUOTA_BYTES = {"quota": 1_500_000, "small disk": 4_000_000, "disk with other files": 4_000_000}
+QUOTA_BYTES = {"quota": 1_500_000, "small disk": 40_000_000, "disk with other files": 4_000_000}
 DISK_BYTES = {"small disk": 11 << 20, "disk with other files": 100 << 20}
 
 
@@ -195,7 +195,7 @@ def _start(stack: ExitStack, tmp_path: Path, count: int, limit: str, is_secure: 
             stack.enter_context(small_disk(member.folder / "data", DISK_BYTES[limit]))
         except CannotMount as error:
             pytest.skip(str(error))
-        # The reserve of so small a disk cannot hold a WAL segment.
+        # So small a disk cannot hold the first WAL segment.
         member.flags += (f"--wal-dir={member.folder / 'wal'}",)
     for member in cluster.members:
         member.spawn()
@@ -238,9 +238,6 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
         is_lowered = wait_until(statuses)[-1].dbSizeQuota < QUOTA_BYTES[limit]
         print(f"{written} writes, the quota is lowered: {is_lowered}")
         assert is_lowered == (limit != "quota")
-        if limit == "disk with other files" and workload in (_long_keys, _tiny_rows):
-            for member in cluster.members[-2:]:
-                release(member.folder / "data")  # for the tombstones
         if random.random() < 0.5:
             commands = site.alarm_commands()
             _delete(site, workload)
@@ -271,39 +268,55 @@ def test_writes_right_after_a_compaction_reuse_its_pages_on_a_full_disk(tmp_path
         assert member.process.poll() is None, member.log()
 
 
-@pytest.mark.parametrize("limit", ["file size limit", "disk quota"])
-def test_a_limit_that_the_disk_does_not_show_raises_the_alarm(tmp_path: Path, limit: str) -> None:
-    """The limit holds the quota in pages and the WAL, but not the pages of a full quota of data."""
-    quota_bytes, wal_bytes = (16_000_000, 0) if limit == "file size limit" else (120 << 20, 3 << 26)
+def _fifty_values(site: Site, n: int) -> None:
+    site.client.transaction(then=[petcd.Put(_name(50 * n + m), "x" * 4100) for m in range(50)])
+
+
+def test_a_file_size_limit_raises_the_alarm_until_it_is_raised() -> None:
+    """The limit holds the quota in pages, but not the pages of a full quota of data."""
+    quota_bytes = 16_000_000
     flags = (f"--quota-backend-bytes={quota_bytes}", "--auto-compaction-retention=0")
     flags += ("--backend-batch-limit=50",)  # The quota learns of new pages only at a commit.
     with ExitStack() as stack:
-        member = Server("petcd", *flags, folder=tmp_path)
-        set_limit = partial(_limit_file_size, member)
-        if limit == "disk quota":
-            set_limit = stack.enter_context(_disk_with_quota(tmp_path / "data"))
-            assert measure(str(tmp_path / "data")).privileged_bytes == 0
-        stack.callback(member.close)
+        member = stack.enter_context(closing(Server("petcd", *flags)))
         asyncio.run(member.start())
-        set_limit(int(1.6 * quota_bytes) + wal_bytes)
+        _limit_file_size(member, int(1.6 * quota_bytes))
         site = Site(member, stack)
-
-        def put(site: Site, n: int) -> None:
-            site.client.transaction(
-                then=[petcd.Put(_name(50 * n + m), "x" * 4100) for m in range(50)]
-            )
-
-        written = _fill(site, put)
+        written = _fill(site, _fifty_values)
         wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"), member.log)
         status = site.client.maintenance.status()
         # The writes during a slow commit take more pages, which lower the quota further.
         assert status.quota_bytes < 0.8 * quota_bytes < 1.8 * status.database_bytes_in_use
-        set_limit(20 * quota_bytes)
+        _limit_file_size(member, 20 * quota_bytes)
         site.client.maintenance.defragment()
         site.run(etcdctl, "alarm", "disarm")
-        _fill(site, put, written + 1)
+        _fill(site, _fifty_values, written + 1)
         status = site.client.maintenance.status()
         assert status.database_bytes_in_use > 0.95 * status.quota_bytes == 0.95 * quota_bytes
+
+
+def test_a_btrfs_quota_loses_no_write_and_raising_it_restores_writes(tmp_path: Path) -> None:
+    """On btrfs, a write to LMDB's mapped lock file needs space, so the member may get SIGBUS."""
+    with ExitStack() as stack:
+        member = Server("petcd", "--auto-compaction-retention=0", folder=tmp_path)
+        set_limit = stack.enter_context(_disk_with_quota(tmp_path / "data"))
+        stack.callback(member.close)
+        asyncio.run(member.start())
+        set_limit(200 << 20)
+        site = Site(member, stack)
+        with pytest.raises((ResourceExhausted, Unavailable, OutcomeUnknown)) as raised:
+            for written in range(9000):
+                _fifty_values(site, written)
+        if raised.type is not ResourceExhausted:
+            assert member.process.wait(60) == -signal.SIGBUS, member.log()
+        print(f"{written} writes, then {raised.type.__name__}")
+        set_limit(2 << 30)
+        if member.process.poll() is not None:
+            asyncio.run(member.start())
+            site = Site(member, stack)
+        wait_until(lambda: not site.client.maintenance.status().errors, member.log)
+        assert len(site.client.range(prefix="/", keys_only=True)) >= 50 * written > 0
+        _fifty_values(site, written + 1)
 
 
 @pytest.mark.parametrize("other", ["etcd", "0.4.0"])
