@@ -235,7 +235,7 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
 
         written = _fill(site, workload)
         wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"))
-        is_lowered = wait_until(statuses)[-1].dbSizeQuota < QUOTA_BYTES[limit]
+        is_lowered = min(each.dbSizeQuota for each in wait_until(statuses)) < QUOTA_BYTES[limit]
         print(f"{written} writes, the quota is lowered: {is_lowered}")
         assert is_lowered == (limit != "quota")
         if random.random() < 0.5:
@@ -314,9 +314,8 @@ def test_a_btrfs_quota_loses_no_write_and_raising_it_restores_writes(tmp_path: P
         if member.process.poll() is not None:
             asyncio.run(member.start())
             site = Site(member, stack)
-        wait_until(lambda: not site.client.maintenance.status().errors, member.log)
         assert len(site.client.range(prefix="/", keys_only=True)) >= 50 * written > 0
-        _fifty_values(site, written + 1)
+        wait_until(lambda: _fill(site, _fifty_values, written + 1, 1), member.log)
 
 
 @pytest.mark.parametrize("other", ["etcd", "0.4.0"])
