@@ -357,8 +357,8 @@ class KvService:
         request = TxnRequest.decode(body)
         try:
             check_txn(request, host.max_txn_ops)
-        except MvccError as error:
-            call.fail(*status_of(error))
+        except MvccError as invalid:  # mypyc gives a name only one type in a function.
+            call.fail(*status_of(invalid))
             return
         if is_readonly(request):
             self._read_txn(call, request)
