@@ -15,7 +15,6 @@ import json
 import os
 import resource
 import shutil
-import signal
 import ssl
 import subprocess
 import sys
@@ -35,7 +34,7 @@ from secure_members import SecureMember
 import petcd
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
-from petcd.errors import OutcomeUnknown, ResourceExhausted, Unavailable
+from petcd.errors import ResourceExhausted
 from petcd.wire.maintenance import StatusResponse
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
@@ -295,25 +294,20 @@ def test_a_file_size_limit_raises_the_alarm_until_it_is_raised() -> None:
         assert status.database_bytes_in_use > 0.95 * status.quota_bytes == 0.95 * quota_bytes
 
 
-def test_a_btrfs_quota_loses_no_write_and_raising_it_restores_writes(tmp_path: Path) -> None:
-    """On btrfs, a write to LMDB's mapped lock file needs space, so the member may get SIGBUS."""
+@pytest.mark.parametrize("rows", [50, 10_000])
+def test_a_btrfs_quota_raises_the_alarm_until_it_is_raised(tmp_path: Path, rows: int) -> None:
+    """Without a free block, a write to LMDB's mapped lock file would kill the member."""
+    flags = ("--auto-compaction-retention=0", f"--backend-batch-limit={rows}")
     with ExitStack() as stack:
-        member = Server("petcd", "--auto-compaction-retention=0", folder=tmp_path)
+        member = Server("petcd", *flags, folder=tmp_path)
         set_limit = stack.enter_context(_disk_with_quota(tmp_path / "data"))
         stack.callback(member.close)
         asyncio.run(member.start())
         set_limit(200 << 20)
         site = Site(member, stack)
-        with pytest.raises((ResourceExhausted, Unavailable, OutcomeUnknown)) as raised:
-            for written in range(9000):
-                _fifty_values(site, written)
-        if raised.type is not ResourceExhausted:
-            assert member.process.wait(60) == -signal.SIGBUS, member.log()
-        print(f"{written} writes, then {raised.type.__name__}")
+        written = _fill(site, _fifty_values)
+        wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"), member.log)
         set_limit(2 << 30)
-        if member.process.poll() is not None:
-            asyncio.run(member.start())
-            site = Site(member, stack)
         assert len(site.client.range(prefix="/", keys_only=True)) >= 50 * written > 0
         wait_until(lambda: _fill(site, _fifty_values, written + 1, 1), member.log)
 

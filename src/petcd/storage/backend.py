@@ -165,8 +165,8 @@ class Backend(Buckets, Protocol):
     def reserve_bytes(self, *, keys: int, key_bytes: int) -> int:
         """Return the size that the reserve needs for this many keys of this total length."""
 
-    def keep_reserve(self, size_bytes: int) -> None:
-        """Allocate the reserve as far as the disk allows, and update the quotas. Any thread."""
+    def keep_reserve(self, size_bytes: int, margin_bytes: int = 0) -> None:
+        """Call `Reserve.keep`, and update the quotas. Any thread."""
 
     def snapshot_view(self) -> View:
         """Return a view of the last commit that later writes do not affect."""

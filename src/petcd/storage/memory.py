@@ -188,7 +188,7 @@ class MemoryBackend(PendingWrites):
         """Return 0, since there is no disk."""
         return 0
 
-    def keep_reserve(self, size_bytes: int) -> None:
+    def keep_reserve(self, size_bytes: int, margin_bytes: int = 0) -> None:
         """Do nothing, since there is no disk."""
 
     def snapshot_view(self) -> MemoryView:

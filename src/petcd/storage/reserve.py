@@ -63,8 +63,11 @@ class Reserve:
         self.size_bytes = self.wanted_bytes = 0
         self.is_short = False
 
-    def keep(self, wanted_bytes: int) -> None:
-        """Grow to `wanted_bytes`, or as far as the disk allows. Blocks."""
+    def keep(self, wanted_bytes: int, margin_bytes: int = 0) -> None:
+        """Grow to `wanted_bytes`, or as far as the disk allows. Blocks.
+
+        The reserve is short unless the disk grants `margin_bytes` more, which are then freed.
+        """
 
     def shrink(self, size_bytes: int) -> None:
         """Free the space beyond `size_bytes`. Blocks."""
@@ -95,13 +98,13 @@ class FileReserve(Reserve):
             if 512 * status.st_blocks >= status.st_size:  # A copied file can have holes.
                 self.size_bytes = status.st_size
 
-    def keep(self, wanted_bytes: int) -> None:
+    def keep(self, wanted_bytes: int, margin_bytes: int = 0) -> None:
         """See `Reserve.keep`. Another error than a lack of space is left to the next write."""
         with self._lock:
             self.wanted_bytes = wanted_bytes
             try:
                 with self._open(os.O_CREAT) as fd:
-                    self._grow(fd)
+                    self._grow(fd, margin_bytes)
             except OSError as error:
                 self.is_short = error.errno in _NO_SPACE
             else:
@@ -149,16 +152,19 @@ class FileReserve(Reserve):
                     raise
             part_bytes *= 2
 
-    def _grow(self, fd: int) -> None:
+    def _grow(self, fd: int, margin_bytes: int) -> None:
         size_bytes = self.size_bytes = min(self.size_bytes, os.fstat(fd).st_size)
+        if size_bytes >= self.wanted_bytes and not margin_bytes:
+            return
         try:
+            if margin_bytes:
+                allocate(fd, size_bytes, margin_bytes)
             while size_bytes < self.wanted_bytes:
                 part_bytes = min(PART_BYTES, self.wanted_bytes - size_bytes)
-                allocate(fd, size_bytes, part_bytes)
+                allocate(fd, size_bytes + margin_bytes, part_bytes)
                 size_bytes = self.size_bytes = size_bytes + part_bytes
-        except OSError:
-            os.ftruncate(fd, size_bytes)  # A failed allocation can keep some blocks.
-            raise
+        finally:
+            os.ftruncate(fd, size_bytes)  # A failed allocation can keep some blocks too.
 
     @contextmanager
     def _open(self, flags: int = 0) -> Iterator[int]:

@@ -20,7 +20,11 @@ GROWTH_PART: Final = 32
 # The files are also looked at after this many checks, because an operator may have deleted them.
 CHECKS_MAX: Final = 20
 # New data of this part of the working space causes a check, because new keys need more reserve.
-BURST_PART: Final = 8
+BURST_PART: Final = 16
+# That check also asks the disk for a margin of this part, so that a growing database usually stops
+# before a write fails. On a copy-on-write file system without a free block, LMDB's next write to
+# its mapped lock file would kill the process.
+MARGIN_PART: Final = 2
 
 
 class Reserves:
@@ -65,20 +69,24 @@ class Reserves:
 
     def check(self, *, is_quota_lowered: bool = False) -> None:
         """Start allocating what the reserves lack. Space can return without any write."""
-        self._due_bytes = self._backend.size_in_use() + self._backend.working_bytes() // BURST_PART
+        in_use_bytes, working_bytes = self._backend.size_in_use(), self._backend.working_bytes()
+        has_grown = in_use_bytes > self._due_bytes
+        next_bytes = in_use_bytes + working_bytes // BURST_PART
+        self._due_bytes = next_bytes if has_grown else min(self._due_bytes, next_bytes)
         keys, key_bytes = self._store.live_key_sizes()
         reserve = self._backend.reserve
+        margin_bytes = working_bytes // MARGIN_PART if has_grown or reserve.is_short else 0
         size_bytes = self._backend.reserve_bytes(keys=keys, key_bytes=key_bytes)
         self._checks += 1
-        is_due = reserve.is_short or self._wal.is_short or is_quota_lowered
+        is_due = margin_bytes > 0 or self._wal.is_short or is_quota_lowered
         is_due = is_due or self._checks >= CHECKS_MAX
         is_due = is_due or not reserve.wanted_bytes or reserve.size_bytes < reserve.wanted_bytes
         is_due = is_due or abs(size_bytes - reserve.wanted_bytes) > size_bytes // GROWTH_PART
         if size_bytes and is_due and not self._is_keeping:
-            self._tasks.start(self._keep(size_bytes))
+            self._tasks.start(self._keep(size_bytes, margin_bytes))
 
-    async def _keep(self, size_bytes: int) -> None:
+    async def _keep(self, size_bytes: int, margin_bytes: int) -> None:
         self._is_keeping, self._checks = True, 0
         await self._jobs.run(partial(self._wal.keep, self._backend.working_bytes() // 2))
-        await self._jobs.run(partial(self._backend.keep_reserve, size_bytes))
+        await self._jobs.run(partial(self._backend.keep_reserve, size_bytes, margin_bytes))
         self._is_keeping = False
