@@ -34,9 +34,9 @@ from petcd.storage.holes import allocate
 RESERVE_NAME: Final = "reserve.tmp"
 # The first part that a failed write gets. Each further failure of that write doubles the part.
 PART_BYTES: Final = 512 << 10
-# The least size holds the commits that run between the first failure and the alarm. The size grows
-# with the data, because a larger reserve lets a compaction take larger steps.
-_BYTES_MIN: Final = 32 << 20
+# The usual size holds the commits that run between the first failure and the alarm. A new member
+# starts with half of it. Large data gets more, which lets a compaction take larger steps.
+_BYTES_USUAL: Final = 32 << 20
 _BYTES_MAX: Final = 128 << 20
 _DATA_PART: Final = 16
 _DISK_PART: Final = 10
@@ -47,7 +47,8 @@ _T = TypeVar("_T")
 
 def working_bytes(*, data_bytes: int, disk_bytes: int) -> int:
     """Return the space that a member needs for its writes on a full disk, without tombstones."""
-    return min(max(data_bytes // _DATA_PART, _BYTES_MIN), _BYTES_MAX, disk_bytes // _DISK_PART)
+    least_bytes = min(_BYTES_USUAL // 2 + data_bytes, _BYTES_USUAL)
+    return min(max(data_bytes // _DATA_PART, least_bytes), _BYTES_MAX, disk_bytes // _DISK_PART)
 
 
 class Reserve:
