@@ -13,7 +13,19 @@ from typing import Final
 
 from petcd.base.frozen import Frozen
 from petcd.wire import auth as a
-from petcd.wire import cluster, console, doctor, election, health, kv, lease, lock, usage, watch
+from petcd.wire import (
+    cluster,
+    console,
+    doctor,
+    election,
+    health,
+    kv,
+    lease,
+    lock,
+    take,
+    usage,
+    watch,
+)
 from petcd.wire import maintenance as m
 from petcd.wire.codec import DecodeError, Message
 
@@ -272,6 +284,11 @@ ELECTION: Final = _service(
         STREAM, READ, IN_CALL, EXEMPT, PREFIXED, AUDITED, VOTER, NORMAL, ["/v3/election/observe"]),
     Resign=(election.ResignRequest, election.ResignResponse,
         UNARY, WRITE, USER, EXEMPT, PREFIXED, AUDITED, VOTER, NORMAL, ["/v3/election/resign"]),
+)  # fmt: skip
+CLAIMS: Final = _service(
+    "petcd.Claims",
+    Take=(take.TakeRequest, take.TakeResponse,
+        UNARY, WRITE, BY_KEY, LIMITED, PREFIXED, CHANGES, VOTER, BLOCKS, []),
 )  # fmt: skip
 HEALTH: Final = _service(
     "grpc.health.v1.Health",

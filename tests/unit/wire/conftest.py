@@ -37,6 +37,7 @@ PACKAGES = {
     "retention": "petcd",
     "health": "grpc.health.v1",
     "lock": "v3lockpb",
+    "take": "petcd",
     "election": "v3electionpb",
     "membership": "membershippb",
     "raftpb": "raftpb",

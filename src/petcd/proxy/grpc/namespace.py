@@ -3,8 +3,8 @@
     client  get k  --> get nsk    member
     client  k = v  <-- nsk = v    member
 
-The proxy rewrites every message that contains keys: the requests and responses of KV, Watch, Lock
-and Election. LeaseTimeToLive lists only the keys inside the namespace. An empty key is left
+The proxy rewrites every message that contains keys: the requests and responses of KV, Watch, Lock,
+Election and Claims. LeaseTimeToLive lists only the keys inside the namespace. An empty key is left
 unchanged, so that the member rejects it with its usual error.
 
 As in etcd, the methods that are GLOBAL in `wire.rpcs` apply to the whole cluster. The
@@ -44,6 +44,7 @@ from petcd.wire.lease import LeaseTimeToLiveResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
 from petcd.wire.ranges import prefix_end
 from petcd.wire.rpcs import GLOBAL, REJECTED, RPCS
+from petcd.wire.take import Signal, TakeRequest, TakeResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 EVERYTHING = b"\0"
@@ -75,6 +76,7 @@ class Namespace:
             "Observe": Rewriting(self._leader, self._leader_response),
             "Proclaim": Rewriting(self._proclaim, unchanged),
             "Resign": Rewriting(self._resign, unchanged),
+            "Take": Rewriting(self._take, self._take_response),
         }
         as_is = Rewriting(unchanged, unchanged)
         self.methods = {
@@ -95,13 +97,13 @@ class Namespace:
         return key[len(self._prefix) :]
 
     def _enclose(
-        self, request: RangeRequest | DeleteRangeRequest | Compare | WatchCreateRequest
+        self, request: RangeRequest | DeleteRangeRequest | Compare | WatchCreateRequest | Signal
     ) -> None:
         request.key = self.inner(request.key)
-        if request.range_end == EVERYTHING:
-            request.range_end = self._end
-        else:
-            request.range_end = self.inner(request.range_end)
+        request.range_end = self._inner_end(request.range_end)
+
+    def _inner_end(self, range_end: bytes) -> bytes:
+        return self._end if range_end == EVERYTHING else self.inner(range_end)
 
     def _strip(self, pairs: Sequence[KeyValue | None]) -> None:
         for pair in pairs:
@@ -130,7 +132,7 @@ class Namespace:
         self._enclose_txn(request)
         return request.encode()
 
-    def _enclose_txn(self, request: TxnRequest) -> None:
+    def _enclose_txn(self, request: TxnRequest | TakeRequest) -> None:
         for compare in request.compare:
             self._enclose(compare)
         for op in (*request.success, *request.failure):
@@ -171,7 +173,7 @@ class Namespace:
         self._strip_txn(response)
         return response.encode()
 
-    def _strip_txn(self, response: TxnResponse) -> None:
+    def _strip_txn(self, response: TxnResponse | TakeResponse) -> None:
         for result in response.responses:
             self._strip_op(result)
 
@@ -184,6 +186,22 @@ class Namespace:
             self._strip(response.response_delete_range.prev_kvs)
         elif response.response_txn is not None:
             self._strip_txn(response.response_txn)
+
+    def _take(self, message: bytes) -> bytes:
+        request = TakeRequest.decode(message)
+        request.source_prefix = self.inner(request.source_prefix)
+        request.source_end = self._inner_end(request.source_end)
+        request.claim_prefix = self.inner(request.claim_prefix)
+        for signal in request.signals:
+            self._enclose(signal)
+        self._enclose_txn(request)
+        return request.encode()
+
+    def _take_response(self, message: bytes) -> bytes:
+        response = TakeResponse.decode(message)
+        self._strip([response.kv])
+        self._strip_txn(response)
+        return response.encode()
 
     # -- watches and leases ----------------------------------------------------------------------
 

@@ -1,0 +1,63 @@
+"""Messages of `/petcd.Claims/Take`, which claims the first free key of a range, or waits for one.
+
+    source_prefix + X    a source key
+    claim_prefix + X     its twin; the source key is free while the twin is absent or has no lease
+
+`api.v3.take` has the handler. etcd and petcd before 0.7.0 respond with the status Unimplemented.
+"""
+
+from __future__ import annotations
+
+from petcd.wire.codec import BOOL, BYTES, INT64, REPEATED, Message, field
+from petcd.wire.header import ResponseHeader
+from petcd.wire.kv import Compare, KeyValue, RequestOp, ResponseOp
+
+SIGNALS_MAX = 4
+"""The most signals in one request. The member watches each signal for as long as a call waits."""
+
+
+class Signal(Message):
+    """A key, or a range in the form of a RangeRequest, in which a put ends a wait."""
+
+    key: bytes = field(1, BYTES)
+    range_end: bytes = field(2, BYTES)
+
+
+class TakeRequest(Message):
+    """Claim the first free key in [source_prefix, source_end).
+
+    If `compare` holds, one transaction puts the twin with `claim_value` and `lease`, rewrites the
+    source key with its own value and lease, and runs `success`. The caller needs the permissions
+    for that transaction, and read permission for the source range, its twins and the signals.
+
+    Neither prefix may start with the other, and `lease` must not be 0.
+
+    If no key is free, the call waits for up to `wait_ms`. It may return earlier. A put in `signals`
+    after `signal_revision` ends the wait of one call: the newest with the same range and signals.
+    """
+
+    source_prefix: bytes = field(1, BYTES)
+    source_end: bytes = field(2, BYTES)  # within the prefix; empty: the end of the prefix
+    claim_prefix: bytes = field(3, BYTES)
+    lease: int = field(4, INT64)
+    claim_value: bytes = field(5, BYTES)
+    wait_ms: int = field(6, INT64)  # 0: do not wait
+    compare: list[Compare] = field(7, Compare, REPEATED)
+    success: list[RequestOp] = field(8, RequestOp, REPEATED)
+    failure: list[RequestOp] = field(9, RequestOp, REPEATED)  # only ranges
+    signals: list[Signal] = field(10, Signal, REPEATED)
+    signal_revision: int = field(11, INT64)
+
+
+class TakeResponse(Message):
+    """The outcome of a TakeRequest, at the revision in `header`.
+
+    With `kv`, that source key was claimed, and `responses` belong to `success`. Otherwise nothing
+    was written, and `responses` belong to `failure`. Either `compare` did not hold, and `rejected`
+    is set, or a linearizable read found no free key.
+    """
+
+    header: ResponseHeader | None = field(1, ResponseHeader)
+    kv: KeyValue | None = field(2, KeyValue)  # the source key after the claim
+    rejected: bool = field(3, BOOL)
+    responses: list[ResponseOp] = field(4, ResponseOp, REPEATED)
