@@ -263,15 +263,18 @@ def test_a_watch_closes_when_its_consumer_stops_reading(page: Browser) -> None:
             const text = await (await fetch("/metrics")).text();
             return Number(/^etcd_debugging_mvcc_watch_stream_total (.*)/m.exec(text)[1]);
           };
+          const watches = [1, 2, 3].map(() => lines("v3/watch", request));
+          await Promise.all(watches.map((watch) => watch.next()));
           const before = await count();
-          for await (const created of lines("v3/watch", request)) break;
-          const until = Date.now() + 5000;
-          while (await count() > before && Date.now() < until);
+          await Promise.all(watches.map((watch) => watch.return()));
+          const until = Date.now() + 20000;
+          while (await count() > before - 2 && Date.now() < until);
           return [before, await count()];
         })"""
     )
-    before, after = streams  # The browser can still hold a stream of the previous test's page.
-    assert 1 <= after <= before
+    # Meanwhile, the page can open its own stream, and one of the previous test's page can close.
+    before, after = streams
+    assert after <= before - 2
 
 
 def test_untrusted_strings_are_rendered_as_text_on_every_page(
