@@ -15,7 +15,6 @@ from watched_client import WatchedClient
 
 import petcd
 from petcd import JobCounts, errors
-from petcd.client.blocking.recipes.candidates import FIRST_PLAN_JOBS
 from petcd.client.requests import kv
 from petcd.client.results import Page
 
@@ -368,16 +367,6 @@ def test_readers_learn_of_uncounted_messages_that_all_expired(
         assert next(topic.subscribe(after=position)).skipped == 14
 
 
-@pytest.mark.parametrize("is_counted", [True, False])
-def test_a_consumer_estimates_the_messages_to_copy(client, monkeypatch, is_counted: bool) -> None:
-    monkeypatch.setattr("petcd.client.blocking.recipes.group.Group._copied_max", 2)
-    with client.topic("t", ttl=LONG) as topic, topic.group("g", after=0) as group:
-        for number in range(8):
-            topic.publish("") if is_counted else client.put(f"t/messages/{number:016x}-a-1", "")
-        upcoming = [group._upcoming for _ in range(8) if group.pull(0).done()][::2]
-    assert upcoming == [6 if is_counted else FIRST_PLAN_JOBS, 4, 2, 0]
-
-
 def test_a_group_scans_a_backlog_only_a_few_times(client: petcd.Client, monkeypatch) -> None:
     scans, page = [], kv.page
 
@@ -386,7 +375,7 @@ def test_a_group_scans_a_backlog_only_a_few_times(client: petcd.Client, monkeypa
             scans.append(wanted.keys_only)
         return page(view, wanted)
 
-    monkeypatch.setattr("petcd.client.blocking.recipes.group.Group._copied_max", 2)
+    monkeypatch.setattr("petcd.client.blocking.recipes.copier.BATCH_CALLS", 2)
     monkeypatch.setattr(kv, "page", recording)
     with client.topic("t", ttl=LONG) as topic, topic.group("g", after=0) as group:
         for number in range(30):

@@ -18,7 +18,6 @@ from slow_pulls import LAYOUTS, Backlog, Trial, measure
 
 import petcd
 from petcd.client.aio.recipes.claim_scan import Scan
-from petcd.client.aio.recipes.message_log import MessageLog
 from petcd.client.blocking.io import Io
 from petcd.client.blocking.recipes import backlog
 
@@ -162,54 +161,6 @@ def test_the_oldest_jobs_stale_claims_cause_few_comparisons(endpoint, round_trip
         with patch.object(Scan, "run", autospec=True, side_effect=Scan.run) as spy:
             assert pull_with_one_worker(run, 16) == 16 * ["delayed"]
     assert spy.call_count <= 4
-
-
-async def publish(endpoint: str, name: str, count: int) -> None:
-    async with petcd.AsyncClient(endpoint, timeout=60) as client:
-        topic = client.topic(name, ttl=3600)
-        await asyncio.gather(*[topic.publish("message") for _ in range(count)])
-
-
-@pytest.mark.parametrize(("round_trips", "bytes_per_s"), [(7.3, 1e5), (12.3, 5e4), (50, 2e4)])
-def test_a_consumers_scans_do_not_outgrow_the_link(endpoint, round_trips, bytes_per_s) -> None:
-    with petcd.Client(endpoint, timeout=60) as real:
-        run = Run(real, Race(1, 0, 5 / round_trips, 0, bytes_per_s, is_group=True))
-        asyncio.run(publish(endpoint, run.name, 4000))
-        # On the slowest link, the first pull also times out in 0.5.0, while it creates the group.
-        assert set(pull_with_one_worker(run, 800)[1:]) == {"message"}
-
-
-def test_scans_grow_when_a_larger_topic_has_made_each_scan_slow(endpoint: str) -> None:
-    with petcd.Client(endpoint, timeout=60) as real:
-        run, scans, page = Run(real, Race(1, 0, 0.001, is_group=True)), [], MessageLog.page
-
-        async def scan_slowly(log, wanted, until):
-            if wanted.keys_only and wanted.limit > 1:
-                await asyncio.sleep(0.6 if scans else 0)
-                scans.append(wanted.limit)
-            return await page(log, wanted, until)
-
-        async def work() -> None:
-            async with petcd.AsyncClient(endpoint, timeout=5) as client:
-                group, topic = run.open(client), client.topic(run.name, ttl=3600)
-                for count in (1, 750):
-                    await asyncio.gather(*[topic.publish("message") for _ in range(count)])
-                    for _ in range(count):
-                        assert await slow_pulls.pull(group) == "message"
-
-        with patch.object(MessageLog, "page", scan_slowly):
-            run.in_virtual_time(work())
-    assert 2 < len(scans) <= 6
-
-
-def test_a_hurried_consumer_does_not_read_its_last_message_again(endpoint: str) -> None:
-    with petcd.Client(endpoint, timeout=60) as real:
-        run = Run(real, Race(1, 0, 0.8, 0, bytes_per_s=2e5, is_group=True))
-        with real.topic(run.name, ttl=3600) as topic, run.open(real) as group:
-            topic.publish(900_000 * "x")
-            assert group.pull(0).done()
-            topic.publish("small")
-        assert "small" in pull_with_one_worker(run, 2) and run.cost["bytes"] < 20_000
 
 
 def pull_after_a_stall(run: Run, stall_s: float) -> list[str]:

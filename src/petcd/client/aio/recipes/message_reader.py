@@ -9,6 +9,9 @@ That costs a second request, but etcd would load every retained value for a scan
 The counter of `message_log` omits the messages of such publishers, and a reader's role may not
 cover it. A reader whose position is no longer retained therefore also counts in the history.
 
+Between scans, a consumer group reads only the newest keys. The counter proves that they include all
+counted messages, and the group looks for uncounted ones later (see `copier`).
+
 `petcd.client.blocking.recipes.message_reader` is generated from this file.
 """
 
@@ -18,29 +21,34 @@ import re
 from bisect import bisect_right
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from math import inf
 from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.aio.recipes.context import RecipeContext
-from petcd.client.aio.recipes.message_log import ADVICE, MessageLog, Published
+from petcd.client.aio.recipes.message_log import ADVICE, MessageLog, Published, Span
 from petcd.client.logger import LOGGER
 from petcd.client.requests import txn
 from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Get, Txn
 
-SCAN_GROWTH, SCAN_KEYS_MAX = 8, 10_000
-SCAN_TIME_SHARE = 0.1
-"""The share of the time left that a larger scan may add to a read."""
+SCAN_GROWTH, SCAN_KEYS_MAX = 4, 1000
+"""A scan returns this multiple of the messages that the reader has downloaded since its last."""
+SCAN_S = 10
+"""How long after a scan a reader may read only the newest keys."""
+NEWEST_KEYS = 100
+"""The most keys that count as the newest. A topic with no more messages is always scanned."""
+MARGINS = 0, 64, 4096
+"""How many revisions before a position the newest keys may start. Concurrent publishes overlap."""
 HISTORY_TIME_SHARE = 0.25
 """The share of the time left in which a count in the history has to end."""
 REPLAY_MAX = 1000
 """If the counter reports more missed messages, they are not downloaded to look for others."""
 PROBES = 12
 """The number of revisions at which one request looks for messages that have all been deleted."""
-_COUNTED = re.compile(r"-[0-9a-f]{8,}\Z")
+_COUNTED = re.compile(r"-0[0-9a-f]{7}\Z")
 """Matches the key of a message that was counted. Earlier releases do not pad the last number."""
+_UNCOUNTED = "a reader of %r may have skipped uncounted messages after position %d; %s"
 
 
 class Unread(NamedTuple):
@@ -51,6 +59,10 @@ class Unread(NamedTuple):
     """The number of messages published before `page`."""
     skipped: int
     """If messages were skipped and `page` is empty, continue after the revision of `page`."""
+
+
+def _is_counted(message: KeyValue[bytes]) -> bool:
+    return bool(_COUNTED.search(message.key))
 
 
 class MessageReader:
@@ -64,43 +76,80 @@ class MessageReader:
         self._log = log
         self._ahead: list[KeyValue[bytes]] = []
         """The keys from the last scan, in the order of their positions."""
-        self._scan_keys = 0
-        self._fastest_scan_s = inf
-        """The shortest duration since the scans last had their smallest size."""
+        self._downloaded = 0
+        self._scan_at = -inf
         self._probed = 0
-        self.published = 0
-        """The number of messages that were published before the last scan."""
 
     async def read(
+        self, position: int, passed: int | None, limit: int, until: float | None
+    ) -> Unread:
+        """Read the messages after `position`, up to which `passed` messages were published."""
+        while True:
+            with suppress(e.Compacted):
+                unread = await self.keys(position, passed, limit, until)
+                if not (keys := unread.page):
+                    return unread
+                if values := await self.values(list(keys), keys.revision, until):
+                    revision = keys.revision or values.revision
+                    page = Page(list(values), revision=revision, count=0, more=keys.more)
+                    return unread._replace(page=page)
+
+    async def keys(
         self,
         position: int,
         passed: int | None,
         limit: int,
         until: float | None,
         known: Published | None = None,
-        *,
-        is_hurried: bool = False,
     ) -> Unread:
-        """Read the messages after `position`, up to which `passed` messages were published.
+        """Like `read`, without the values. Keys from an earlier scan have a page at revision 0.
 
-        A caller that has just read the counter passes it as `known`. A scan then uses the same
-        revision, which saves a request. With `is_hurried`, the values are read with the scan,
-        which saves another request, but makes etcd load all retained messages.
+        A caller that has just read the counter passes it as `known`. Raises Compacted.
         """
         index = bisect_right(self._ahead, position, key=lambda pair: pair.create_revision)
         if index and (keys := self._ahead[index : index + limit]):
-            page = await self._values(keys, 0, until)
-            if [pair.key for pair in page] == [pair.key for pair in keys]:
-                page = Page(list(page), revision=page.revision, count=0, more=True)
-                return Unread(page, passed, 0)
-            self._scan_keys = 0  # Messages are deleted faster than they are read.
-        scan = partial(self._scan, position, passed, limit, until, with_values=is_hurried)
-        if known and known.revision >= position:
-            with suppress(e.Compacted):
-                return await scan(known)
-        while True:
-            with suppress(e.Compacted):
-                return await scan(None)
+            return Unread(Page(keys, revision=0, count=0, more=True), passed, 0)
+        known = known if known and known.revision >= position else None
+        return await self._scan(position, passed, limit, until, known)
+
+    async def newest(
+        self, position: int, passed: int | None, known: Published, until: float
+    ) -> Page[bytes] | None:
+        """Return the keys of all counted messages after `position`, or None if a scan is needed."""
+        if passed is None or not known.messages or self._context.io.now() >= self._scan_at:
+            return None
+        log, unread = self._log, known.messages - passed
+        if not 0 <= unread <= NEWEST_KEYS or position > known.revision:
+            return None
+        with suppress(e.Compacted):
+            # Beside publishers before 0.6.0, `passed` is only an estimate.
+            if unread:
+                counter = await log.page(Get(log.counter, revision=position or 1), until)
+                if sum(pair.version for pair in counter) != passed:
+                    return None
+            for margin in MARGINS:
+                start, end = f"{log.prefix}{max(position - margin, 0):016x}", log.prefix[:-1] + "0"
+                wanted = replace(log.following(position, unread + 1), prefix=None, keys_only=True)
+                wanted = replace(wanted, start=start, end=end, revision=known.revision)
+                keys = list(await log.page(wanted, until))
+                if not all(map(_is_counted, keys)):
+                    break
+                if len(keys) == unread:
+                    return Page(keys, revision=known.revision, count=0, more=False)
+        return None
+
+    async def first_uncounted(self, span: Span, reader: str, until: float) -> list[KeyValue[bytes]]:
+        """Return the first uncounted message in `span`, if there is one. Raises Compacted."""
+        log, revision = self._log, span.last
+        wanted = replace(log.following(span.after, 0), keys_only=True)
+        try:
+            keys = await log.page(replace(wanted, revision=revision), until)
+        except e.Compacted:
+            keys = await log.page(replace(wanted, max_create_revision=span.last), until)
+            if not await self._retains(span.after, revision := keys.revision, until):
+                LOGGER.error(_UNCOUNTED, log.name, span.after, ADVICE)
+        late = [pair for pair in keys if not _is_counted(pair)][:1]
+        return list(await self.values(late, revision, until)) if late else []
 
     async def _scan(
         self,
@@ -109,29 +158,15 @@ class MessageReader:
         limit: int,
         until: float | None,
         known: Published | None,
-        *,
-        with_values: bool,
     ) -> Unread:
-        if not self._scan_keys:  # The duration also depends on the topic's size, which changes.
-            self._fastest_scan_s = inf
-        # A scan that times out is retried with the smallest size.
-        log, size, self._scan_keys = self._log, max(self._scan_keys, limit), 0
+        log, size = self._log, max(min(SCAN_GROWTH * self._downloaded, SCAN_KEYS_MAX), limit)
+        self._downloaded = 0  # A scan that times out is retried with the smallest size.
         revision = known.revision if known else 0
         wanted = replace(log.following(position - 1, size + 1), keys_only=True, revision=revision)
-        values: list[KeyValue[bytes]] = []
-        began = self._context.io.now()
-        if with_values:
-            unread = replace(log.following(position, limit), revision=revision)
-            scan, first = await log.pages([wanted, unread], until)
-            values = list(first)
-        else:
-            scan = await log.page(wanted, until)
-        next_size = 0 if with_values else self._next_size(size, began, until)
+        scan = await log.page(wanted, until)
         if known:  # A response has the current revision, whichever revision was read.
             scan = Page(list(scan), revision=known.revision, count=scan.count, more=scan.more)
         keys = [pair for pair in scan if pair.create_revision > position]
-        if keys and not with_values:
-            values = list(await self._values(keys[:limit], scan.revision, until))
         published = known.messages if known else await log.published(scan.revision, until)
         now_passed, skipped = None, 0
         if published is not None and passed is not None:
@@ -141,39 +176,27 @@ class MessageReader:
             skipped = max(now_passed - passed, 0) if published else 0
         is_retained = len(keys) < (len(scan) if scan.more else scan.count)
         has_counter = published and passed is not None
-        is_counted = all(has_counter and _COUNTED.search(pair.key) for pair in keys)
+        is_counted = all(has_counter and _is_counted(pair) for pair in keys)
         if position and not is_retained and not (is_counted and skipped > REPLAY_MAX):
             found, is_complete = await self._deleted_before(scan, position, until)
             skipped = max(skipped, found)
             if not is_complete and not is_counted:
-                text = "a reader of %r may have skipped uncounted messages after position %d"
-                LOGGER.error(f"{text}; {ADVICE}", log.name, position)
+                LOGGER.error(_UNCOUNTED, log.name, position, ADVICE)
         # The key beyond `size` would later make a page of its own.
-        self._ahead, self.published = keys[:size] if scan.more else keys, published or 0
-        self._scan_keys = min(next_size, SCAN_KEYS_MAX) if scan.more else 0
+        self._ahead = keys[:size] if scan.more else keys
+        needs_scans = scan.count <= NEWEST_KEYS or not all(map(_is_counted, scan))
+        self._scan_at = -inf if needs_scans else self._context.io.now() + SCAN_S
         more = scan.more or len(keys) > limit
-        page = Page(values, revision=scan.revision, count=scan.count, more=more)
+        page = Page(keys[:limit], revision=scan.revision, count=scan.count, more=more)
         return Unread(page, now_passed, skipped)
-
-    def _next_size(self, size: int, began: float, until: float | None) -> int:
-        """Return the keys for the next scan, after a scan of `size` keys that has just ended.
-
-        The duration of one scan does not distinguish latency from a low bandwidth. Slow scans
-        therefore grow gradually, and only while their size adds little to the fastest scan.
-        """
-        duration_s = self._context.io.now() - began
-        self._fastest_scan_s = min(self._fastest_scan_s, duration_s)
-        spare_s = (self._deadline(until) - began) * SCAN_TIME_SHARE
-        if SCAN_GROWTH * duration_s <= spare_s:
-            return SCAN_GROWTH * size
-        return 2 * size if 2 * (duration_s - self._fastest_scan_s) <= spare_s else size
 
     def _deadline(self, until: float | None) -> float:
         return min(inf if until is None else until, self._context.deadline(None))
 
-    async def _values(
+    async def values(
         self, keys: list[KeyValue[bytes]], revision: int, until: float | None
     ) -> Page[bytes]:
+        """Download the messages of `keys`, or none if one has been deleted. Raises Compacted."""
         wanted = Get(
             start=min(pair.raw_key for pair in keys),
             end=max(pair.raw_key for pair in keys) + b"\0",
@@ -183,7 +206,17 @@ class MessageReader:
             limit=len(keys),
             revision=revision,
         )
-        return await self._log.page(wanted, until)
+        page = await self._log.page(wanted, until)
+        if [pair.key for pair in page] == [pair.key for pair in keys]:
+            self._downloaded += len(keys)
+            return page
+        self._ahead, self._downloaded = [], 0  # Messages are deleted faster than they are read.
+        return Page([], revision=page.revision, count=0, more=True)
+
+    async def _retains(self, position: int, revision: int, until: float | None) -> bool:
+        """Return whether a message up to `position` is retained. Older ones are deleted first."""
+        first = Get(prefix=self._log.prefix, keys_only=True, limit=1, revision=revision)
+        return any(pair.create_revision <= position for pair in await self._log.page(first, until))
 
     async def _deleted_before(
         self, scan: Page[bytes], position: int, until: float | None
@@ -195,10 +228,8 @@ class MessageReader:
                 return 0, True
             earlier, is_complete = await self._replay(position + 1, last, until)
             return earlier + 1, is_complete
-        if scan.more:
-            first = Get(prefix=self._log.prefix, keys_only=True, limit=1, revision=scan.revision)
-            if any(x.create_revision <= position for x in await self._log.page(first, until)):
-                return 0, True  # Older messages are deleted first.
+        if scan.more and await self._retains(position, scan.revision, until):
+            return 0, True
         return await self._replay(position + 1, scan[0].create_revision, until)
 
     async def _last_deleted(self, position: int, revision: int, until: float | None) -> int:

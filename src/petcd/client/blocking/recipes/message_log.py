@@ -17,9 +17,9 @@ from typing import Any, NamedTuple
 from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext, whole_number
 from petcd.client.logger import LOGGER
-from petcd.client.requests import kv, txn
+from petcd.client.requests import kv
 from petcd.client.results import Page
-from petcd.client.transactions import Get, Txn
+from petcd.client.transactions import Get
 
 ADVICE = "raise max_messages or max_age, or consume faster"
 
@@ -29,6 +29,13 @@ class Published(NamedTuple):
 
     messages: int | None
     revision: int
+
+
+class Span(NamedTuple):
+    """The positions after `after`, up to and including `last`."""
+
+    after: int
+    last: int
 
 
 class Start:
@@ -132,11 +139,6 @@ class MessageLog:
     def page(self, wanted: Get, until: float | None) -> Page[bytes]:
         """Send one read."""
         return self._context.send(kv.page(self._context.raw, wanted), until)
-
-    def pages(self, wanted: list[Get], until: float | None) -> list[Page[bytes]]:
-        """Send several reads in one transaction. Only a queue's workers may (see `context`)."""
-        call = txn.transaction(self._context.raw, Txn([], wanted))
-        return (self._context.send(call, until)).responses
 
 
 def advanced(passed: int | None, messages: int) -> int | None:

@@ -1,0 +1,256 @@
+"""Copies a topic's messages into the queue of a consumer group.
+
+One transaction adds the jobs and advances the group's position, so each message is copied once.
+Before it downloads messages, a consumer announces the copy, and the others wait. An announcement
+only saves downloads, so another consumer may take it over at any time.
+
+An up-to-date group reads only the newest keys (see `message_reader`), and records the positions
+that it has passed in this way. Its next scan copies the uncounted messages among them.
+
+The jobs of all consumers share their expiry leases. `GROUP/writers/expiry/TTL/LEASE` is attached to
+each of these leases.
+
+`petcd.client.blocking.recipes.copier` is generated from this file.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from itertools import accumulate
+from math import inf
+from typing import Any
+
+from petcd.client import errors as e
+from petcd.client.aio.recipes.batching import BATCH_BYTES, BATCH_CALLS
+from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.group_progress import GroupProgress, Progress
+from petcd.client.aio.recipes.job_keys import PRIORITY, QueueKeys
+from petcd.client.aio.recipes.message_log import (
+    MessageLog,
+    Published,
+    Span,
+    advanced,
+    report_skipped,
+)
+from petcd.client.aio.recipes.message_reader import MessageReader
+from petcd.client.aio.recipes.writer import AGE_SHARE, NO_SPACE, Writer
+from petcd.client.requests import leases, txn
+from petcd.client.results import KeyValue
+from petcd.client.transactions import Get, Put, Txn
+
+TAKEOVER_S = 1
+"""How long a consumer waits for the copy that another consumer has announced."""
+DOWNLOAD_GROWTH = 8
+"""A consumer first downloads one message, because it does not know the size of the messages."""
+
+
+class Copier:
+    """The copying of one group object. Tasks or threads may share it."""
+
+    def __init__(
+        self,
+        context: RecipeContext[Any],
+        log: MessageLog,
+        progress: GroupProgress,
+        keys: QueueKeys,
+        writer: Writer,
+        max_age: float,
+    ) -> None:
+        self._context = context
+        self._log = log
+        self._progress = progress
+        self._keys = keys
+        self._writer = writer
+        self._age_s = max_age
+        self._reader = MessageReader(context, log)
+        self._busy = context.io.lock()
+        self._announced = 0
+        """The revision of this consumer's last announcement."""
+        self._downloaded_max = 1
+        self._copied_max = BATCH_CALLS
+        """The most messages that one transaction copies."""
+        self._fitting = BATCH_CALLS
+        """About how many messages fit into a tenant limit. A rejection halves this number."""
+        self._lease, self._lease_until = 0, -inf
+
+    async def copy(self, searched: int, until: float) -> bool:
+        """Refill the queue, which had no free job at the revision `searched`. Return whether the
+        queue may have changed."""
+        holder = object()
+        try:
+            if not await self._busy.acquire(self._context.finite(until), holder):
+                raise e.DeadlineExceeded("waiting for an earlier copy of messages", local=True)
+            has_changed = await self._take_turn(searched, until)
+            self._busy.release(holder)
+        except BaseException:  # Unlike `finally`, this also covers an interrupted release.
+            self._busy.release(holder)
+            raise
+        return has_changed
+
+    async def _take_turn(self, searched: int, until: float) -> bool:
+        old, published = await self._progress.join(until)
+        if old.has_moved and old.revision > searched:
+            return True
+        is_taken = old.revision < old.announced != self._announced
+        if is_taken and await self._wait_for_copy(published.revision, until):
+            return True
+        # With a counter that shows new messages, the other consumers do not even read their keys.
+        is_behind = old.passed is not None and (published.messages or 0) > old.passed
+        if is_behind or is_taken:
+            if not await self._announce(old, until):
+                return True
+            old = old._replace(announced=self._announced)
+        try:
+            return await self._copy(old, published, until)
+        except e.Compacted:
+            return True
+
+    async def _wait_for_copy(self, revision: int, until: float) -> bool:
+        """Return whether the group's position changes soon after `revision`."""
+        watch = self._context.client.watch(self._progress.position_key, revision=revision + 1)
+        try:
+            wait_s = max(min(TAKEOVER_S, (until - self._context.io.now()) / 2), 0)
+            return await watch.next(wait_s) is not None
+        except e.Compacted:
+            return True
+        except e.ResourceExhausted:  # The user has reached the limit on watches.
+            return False
+        finally:
+            watch.cancel()
+
+    async def _announce(self, old: Progress, until: float) -> bool:
+        if not old.revision < old.announced == self._announced:
+            self._announced = await self._progress.announce(old, until)
+        return bool(self._announced)
+
+    async def _copy(self, old: Progress, published: Published, until: float) -> bool:
+        span, keys, new = old.unscanned or Span(old.position, old.position), None, old
+        if span.last == old.position and not self._writer.has_low_limit:
+            keys = await self._reader.newest(old.position, old.passed, published, until)
+        if keys is None:
+            if old.unscanned:
+                return await self._copy_uncounted(old, old.unscanned, until)
+            passed = old.passed
+            if passed is None and published.messages is not None:
+                passed = await self._log.passed(old.position, self._progress.reader, until)
+            keys, passed, skipped = await self._reader.keys(
+                old.position, passed, BATCH_CALLS, until, published
+            )
+            position = keys.revision if skipped and not keys else old.position
+            new = old._replace(position=position, passed=passed, skipped=old.skipped + skipped)
+        elif keys:
+            new = old._replace(unscanned=span)
+        if not keys:
+            is_announced = old.announced > old.revision
+            has_recounted = old.passed is None and new.passed is not None
+            if not (is_announced or has_recounted or new.skipped > old.skipped):
+                return False
+            await self._write(old, new, [], until)
+        elif await self._announce(old, until):
+            wanted = list(keys)[: min(self._downloaded_max, self._fitting)]
+            await self._add(old, new, await self._download(wanted, keys.revision, until), until)
+        return True
+
+    async def _copy_uncounted(self, old: Progress, span: Span, until: float) -> bool:
+        """Copy the first uncounted message in `span`, and shorten or remove the span."""
+        late = await self._reader.first_uncounted(span, self._progress.reader, until)
+        rest = Span(late[0].create_revision, span.last) if late else None
+        await self._write(old, old._replace(unscanned=rest), late, until)
+        return True
+
+    async def _download(
+        self, keys: list[KeyValue[bytes]], revision: int, until: float
+    ) -> list[KeyValue[bytes]]:
+        # A download that times out is retried with one message.
+        most, self._downloaded_max = self._downloaded_max, 1
+        messages = list(await self._reader.values(keys, revision, until))
+        largest = max((len(pair.raw_value) for pair in messages), default=0)
+        self._downloaded_max = min(
+            DOWNLOAD_GROWTH * most, BATCH_BYTES // (largest + 1) or 1, BATCH_CALLS
+        )
+        return messages
+
+    async def _add(
+        self, old: Progress, new: Progress, messages: list[KeyValue[bytes]], until: float
+    ) -> None:
+        """Copy `messages`, which follow `new`, in as many transactions as they need."""
+        while messages:
+            sizes = accumulate(len(pair.raw_value) for pair in messages[: self._copied_max])
+            batch = messages[: sum(size <= BATCH_BYTES for size in sizes) or 1]
+            position = batch[-1].create_revision
+            moved = new._replace(
+                position=position,
+                passed=advanced(new.passed, len(batch)),
+                unscanned=new.unscanned and Span(new.unscanned.after, position),
+            )
+            try:
+                revision = await self._write(old, moved, batch, until)
+            except e.InvalidArgument:  # The server has lower limits than by default.
+                if len(batch) == 1 and not (moved.unscanned and self._writer.has_low_limit):
+                    raise
+                self._copied_max = len(batch) // 2 or 1
+                if len(batch) == 1:
+                    return  # After a scan, the transaction needs one operation less.
+                continue
+            except e.ResourceExhausted as error:
+                if len(batch) == 1 or NO_SPACE in str(error):
+                    raise
+                self._fitting = len(batch) // 2
+                return
+            if not revision:
+                return
+            self._fitting = min(self._fitting + 1, BATCH_CALLS)
+            old = new = moved._replace(revision=revision)
+            messages = messages[len(batch) :]
+
+    async def _write(
+        self, old: Progress, new: Progress, messages: list[KeyValue[bytes]], until: float
+    ) -> int:
+        """Store `new` and add `messages` as jobs. Return the revision, or 0 if the progress has to
+        be read again."""
+        lease = await self._expiry_lease(until) if messages else 0
+        prefix = f"{self._keys.jobs}{PRIORITY:03}/"
+        jobs = [
+            Put(f"{prefix}{x.create_revision:016x}", x.raw_value, lease=lease) for x in messages
+        ]
+        counting, changing = (
+            self._keys.counting(lease, len(jobs)),
+            self._progress.changing(old, new),
+        )
+        copying = Txn(changing.when, [*jobs, *counting, *changing.then, self._writer.headroom()])
+        try:
+            if (written := await self._writer.write(copying, until)) is None:
+                return 0  # The faster consumer reports the skipped messages.
+        except e.NotFound:
+            self._lease_until = -inf
+            return 0
+        except e.OutcomeUnknown:
+            written = None
+        report_skipped(self._progress.reader, new.skipped - old.skipped)
+        return written.revision if written else 0
+
+    async def _expiry_lease(self, until: float) -> int:
+        """Return a lease that lasts at least `max_age`. Reuse the group's newest one if it does."""
+        context, now = self._context, self._context.io.lease_time()
+        if now < self._lease_until:
+            return self._lease
+        ttl = int(self._age_s * (1 + AGE_SHARE)) + 2  # The server rounds the remaining time down.
+        prefix = f"{self._keys.writers}expiry/{ttl}/"
+        newest = Get(prefix=prefix, sort="create_revision", descending=True, limit=1)
+        for pair in await self._log.page(newest, until):
+            status = await context.send(leases.status(context.raw, pair.lease), until)
+            if status and self._age_s < status.remaining_s <= ttl:
+                self._lease, self._lease_until = pair.lease, now + status.remaining_s - self._age_s
+                return pair.lease
+        lease, _ = await context.send(leases.grant(ttl), until)
+        key = f"{prefix}{lease:x}"
+        try:
+            sharing = Txn([], [Put(key, b"", lease=lease)])
+            await context.send(txn.transaction(context.raw, sharing), until)
+        except (e.ResourceExhausted, e.PermissionDenied):
+            with suppress(e.ClientError):  # A full etcd can apply the write that it rejects.
+                if not await self._log.page(Get(key), until):
+                    await context.once(leases.revoke(lease), until)
+            raise
+        self._lease, self._lease_until = lease, now + ttl - self._age_s
+        return lease

@@ -1,0 +1,184 @@
+"""What consumer groups download and leave behind, on petcd and etcd."""
+
+import asyncio
+import contextlib
+import urllib.request
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import patch
+
+import pytest
+from peers import start
+
+import petcd
+from petcd import errors
+from petcd.client.blocking.recipes import message_reader
+from petcd.client.blocking.recipes.message_log import MessageLog
+from petcd.client.blocking.recipes.message_reader import MessageReader
+
+pytestmark = pytest.mark.real_etcd
+LONG = 600
+RETAINED = 3 * message_reader.NEWEST_KEYS
+
+
+@pytest.fixture(scope="module", params=["petcd", "etcd"])
+def endpoint(request) -> Iterator[str]:
+    with contextlib.closing(start(request.param, "--unsafe-no-fsync")) as peer:
+        yield f"127.0.0.1:{peer.server.port}"
+
+
+@pytest.fixture
+def client(endpoint: str, monkeypatch) -> Iterator[petcd.Client[str]]:
+    monkeypatch.setattr(message_reader, "SCAN_S", LONG)
+    with petcd.Client(endpoint, timeout=60) as opened:
+        opened.delete(prefix="")
+        yield opened
+
+
+@pytest.fixture
+def topic(client: petcd.Client, endpoint: str) -> Iterator[petcd.Topic]:
+    """A topic that is too large to be scanned for each message."""
+
+    async def fill() -> None:
+        async with petcd.AsyncClient(endpoint, timeout=60) as ann, ann.topic("t") as filled:
+            await asyncio.gather(*[filled.publish("retained") for _ in range(RETAINED)])
+
+    asyncio.run(fill())
+    with client.topic("t", ttl=LONG) as opened:
+        yield opened
+
+
+def drain(group: petcd.Queue) -> list[str]:
+    return [job.value for job in iter(lambda: group.pull(0), None) if job.done()]
+
+
+def sent_bytes(endpoint: str) -> float:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://{endpoint}/metrics", timeout=60) as response:
+        lines = response.read().decode().splitlines()
+    name = "etcd_network_client_grpc_sent_bytes_total"
+    return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
+
+
+@pytest.mark.parametrize("consumers", [1, 8])
+@pytest.mark.parametrize(
+    "sizes", [30 * [300_000], 200 * [20_000], 70 * [10] + 30 * [200_000]], ids=len
+)
+def test_a_backlog_is_downloaded_to_copy_it_and_to_claim_it(
+    client: petcd.Client, endpoint: str, sizes: list[int], consumers: int
+) -> None:
+    def consume(_: int) -> list[str]:
+        with client.topic("t", ttl=LONG).group("g", after=0) as group:
+            return drain(group)
+
+    with client.topic("t", ttl=LONG) as topic:
+        for size in sizes:
+            topic.publish(size * "x")
+    before = sent_bytes(endpoint)
+    with (
+        patch("petcd.client.blocking.recipes.copier.TAKEOVER_S", 20),
+        ThreadPoolExecutor(consumers) as pool,
+    ):
+        values = [value for each in pool.map(consume, range(consumers)) for value in each]
+    assert sorted(map(len, values)) == sizes
+    assert 1.9 < (sent_bytes(endpoint) - before) / sum(sizes) < 3.3
+
+
+def test_a_consumer_takes_over_an_abandoned_copy(client: petcd.Client) -> None:
+    with client.topic("t", ttl=LONG) as topic, topic.group("g") as ann, topic.group("g") as bob:
+        topic.publish("message")
+        with (
+            patch.object(MessageReader, "values", side_effect=errors.PermissionDenied("revoked")),
+            pytest.raises(errors.PermissionDenied),
+        ):
+            ann.pull(0)
+        assert drain(bob) == ["message"] and not drain(ann)
+
+
+def test_an_up_to_date_group_visits_only_the_newest_keys(topic: petcd.Topic) -> None:
+    visited, page = [], MessageLog.page
+
+    def recording(*given):
+        visited.append((result := page(*given)).count)
+        return result
+
+    with topic.group("g") as group:
+        assert not drain(group)
+        with patch.object(MessageLog, "page", recording):
+            for number in range(20):
+                topic.publish(str(number))
+                assert drain(group) == [str(number)]
+    assert max(visited) < 5
+
+
+def test_a_slow_counted_publish_is_delivered_in_order(client, topic: petcd.Topic) -> None:
+    with topic.group("g") as group:
+        assert not drain(group)
+        late = petcd.Put(f"t/messages/{1:016x}-a-00000001", "slow")
+        client.transaction(then=[late, petcd.Put("t/writers/published", "")])
+        topic.publish("fast")
+        assert drain(group) == ["slow", "fast"]
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "compaction", "deletion", "older consumer"])
+def test_the_next_scan_copies_slow_uncounted_messages_once(
+    client: petcd.Client, topic: petcd.Topic, meanwhile: str
+) -> None:
+    with topic.group("g") as group:
+        assert not drain(group)
+        for number in range(2):
+            client.put(f"t/messages/{1:016x}-a-{number}", f"slow {number}")
+            with patch.object(message_reader, "MARGINS", [0]):
+                topic.publish("fast")
+                assert drain(group) == ["fast"]
+    if meanwhile == "compaction":
+        client.compact(client.put("other", "").revision)
+    elif meanwhile == "deletion":
+        client.delete(prefix="t/messages/")
+    elif meanwhile == "older consumer":
+        copied = client.put(f"t/messages/{1:016x}-a-2", "finished")
+        client.put("t/groups/g/position", str(copied.revision))
+    for expected in (["slow 0", "slow 1"], []):
+        with topic.group("g") as group:
+            assert drain(group) == expected
+
+
+def test_unscanned_messages_that_are_gone_are_reported(client, topic: petcd.Topic, caplog) -> None:
+    with topic.group("g") as group:
+        assert not drain(group)
+        client.put(f"t/messages/{1:016x}-a-1", "slow")
+        topic.publish("fast")
+        assert drain(group) == ["fast"]
+    client.compact(client.delete(prefix="t/messages/").revision)
+    with topic.group("g") as group:
+        assert not drain(group) and "may have skipped uncounted" in caplog.text
+
+
+def test_uncounted_messages_are_not_taken_for_skipped_ones(client: petcd.Client) -> None:
+    with client.topic("t", ttl=LONG) as topic:
+        client.put(f"t/messages/{1:016x}-a-1", "old"), topic.publish("new")
+        with topic.group("g", after=0) as group:
+            assert drain(group) == ["old", "new"] and group.counts().skipped == 0
+
+
+def test_brief_consumers_share_a_lease_and_leave_no_empty_one(client, endpoint: str) -> None:
+    before = set(client.leases.list())
+    with client.topic("t", ttl=LONG) as topic:
+        for number in range(6):
+            topic.publish(str(number))
+            with (
+                petcd.Client(endpoint, timeout=60) as brief,
+                brief.topic("t", ttl=LONG).group("g", after=0) as group,
+            ):
+                assert drain(group) == [str(number)]
+    left = set(client.leases.list()) - before
+    assert len(left) == 2 and all(client.leases.status(x, keys=True).keys for x in left)
+
+
+def test_a_job_lasts_for_the_max_age_of_its_consumer(client: petcd.Client) -> None:
+    for max_age in (LONG, 10 * LONG):
+        with client.topic("t", ttl=LONG, max_age=max_age) as topic, topic.group("g") as group:
+            topic.publish("message")
+            with group.pull(0):
+                lease = client.range(prefix="t/groups/g/jobs/")[0].lease
+                assert max_age < client.leases.status(lease).remaining_s < 1.2 * max_age
