@@ -29,6 +29,7 @@ from petcd.api.v3.kv import KvService
 from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.login import LoginService
 from petcd.api.v3.maintenance import MaintenanceService
+from petcd.api.v3.take import TakeService
 from petcd.api.v3.watch import WatchService
 from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import ServerConfig
@@ -200,7 +201,10 @@ class Run:
         watches.register(self.router)
         if slot.users is not None:
             self._serve_users(engine, watches, slot.users)
-        change_listeners = engine.watches.listeners
+        change_listeners, takes = engine.watches.listeners, TakeService(engine.runtime)
+        takes.register(self.router)
+        change_listeners.sources = takes.sources
+        engine.cycles.state_hooks.append(takes.refresh)
         self.v2 = V2Endpoints(
             host=engine.runtime,
             watchers=change_listeners.v2,

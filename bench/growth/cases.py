@@ -237,6 +237,10 @@ REQUESTS: dict[str, Run] = {
     "Txn compare prefix": rpc("KV/Txn", compare=[Compare(**prefix(APP), **EXISTS)]),
     "Txn page": rpc("KV/Txn", success=[range_op(**PAGE)]),
     "Txn put and page": rpc("KV/Txn", success=[put_op(KEY), range_op(**PAGE)]),
+    "Take": in_order(
+        rpc("Claims/Take", source_prefix=APP, claim_prefix=b"/claims/", lease=SHARED_LEASE),
+        rpc("KV/DeleteRange", **prefix(b"/claims/")),
+    ),
     "Watch key": partial(watch_put, key=HOT_KEY, prev_kv=True),
     "Watch prefix": partial(watch_put, **prefix(APP)),
     "Watch resume, quiet key": partial(resume_old, key=QUIET + b"key"),

@@ -10,7 +10,7 @@ clients for a missing, forged or expired token. Lease 5 holds `a`, lease 6 holds
 In the v2 API, the same users have the same permissions for `/a` and `/w/*`.
 """
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from petcd.api.json_gateway.routes import PREFIX
 from petcd.wire import auth as a
@@ -45,6 +45,7 @@ from petcd.wire.lease import (
 )
 from petcd.wire.lock import LockRequest, UnlockRequest
 from petcd.wire.rpcs import json_routes
+from petcd.wire.take import Signal, TakeRequest
 from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
@@ -72,6 +73,11 @@ class Row(NamedTuple):
 
 def watch(key: bytes, end: bytes = b"") -> WatchRequest:
     return WatchRequest(create_request=WatchCreateRequest(key=key, range_end=end, prev_kv=True))
+
+
+def take(**fields: Any) -> TakeRequest:
+    """A request for which the key `w/1` is free."""
+    return TakeRequest(**{"source_prefix": b"w/1", "claim_prefix": b"w/claim", "lease": 6} | fields)
 
 
 ALL_KEYS, BEHIND = b"\0", b"\0"
@@ -181,6 +187,18 @@ OTHERS = (
         *(ONLY_ROOT, "invalid downgrade target version"),
     ),
     Row("Maintenance/Snapshot", m.SnapshotRequest(), ONLY_ROOT),
+    Row("Claims/Take", take(), READERS),
+    Row("Claims/Take", take(lease=5), ONLY_ROOT),
+    Row("Claims/Take", take(source_prefix=b"none/"), ONLY_ROOT),
+    Row("Claims/Take", take(source_prefix=b"w/none", claim_prefix=b"none/"), ONLY_ROOT),
+    Row("Claims/Take", take(signals=[Signal(key=b"w/", range_end=BEHIND)]), ONLY_ROOT),
+    Row("Claims/Take", take(compare=[Compare(key=b"a")]), ONLY_ROOT),
+    Row("Claims/Take", take(success=[operation(PutRequest(key=b"b"))]), ONLY_ROOT),
+    Row(
+        "Claims/Take",
+        take(source_prefix=b"w/none", failure=[operation(RangeRequest(key=b"a"))]),
+        ONLY_ROOT,
+    ),
     Row("Lock/Lock", LockRequest(name=b"w/lock", lease=6), READERS),
     Row("Lock/Lock", LockRequest(name=b"a"), ONLY_ROOT),
     Row("Lock/Unlock", UnlockRequest(key=b"w/1"), WRITERS),

@@ -39,6 +39,7 @@ from petcd.api.v3.lock_queue import Queues
 from petcd.api.v3.login import LoginService
 from petcd.api.v3.maintenance import MaintenanceService
 from petcd.api.v3.observation import Observations
+from petcd.api.v3.take import TakeService
 from petcd.api.v3.unary import serve_unary
 from petcd.api.v3.watch import WatchService
 from petcd.server.audit import AuditLog
@@ -104,6 +105,8 @@ class ClientServices:
         watches = WatchService(engine.watches.hub, host, rejected)
         self.queues = Queues(engine.watches.hub, host)
         observations = Observations(self.queues)
+        self._takes = TakeService(host)
+        engine.watches.listeners.sources = self._takes.sources
         self._storage = StorageUsage(host, engine.opened.backend)
         self.top = Top(
             host=host,
@@ -116,7 +119,7 @@ class ClientServices:
         for method in self.router.methods():
             method.on_failure = rejected
         self.after_cycle = gate.refresh
-        self.after_change = [watches.refresh, observations.refresh]
+        self.after_change = [watches.refresh, observations.refresh, self._takes.refresh]
         self.v2: Handler | None = None
         self.meter_v2: HttpHandler | None = None
         if config.enable_v2:
@@ -137,9 +140,10 @@ class ClientServices:
         self.console = self._console(doctor) if gateway is not None and config.console else None
 
     def close(self, reason: str) -> None:
-        """End the v2 watches, the waits for locks and elections, and the JSON streams."""
+        """End the v2 watches, the waits for locks, elections and keys, and the JSON streams."""
         self._engine.watches.listeners.v2.close()
         self.queues.close()
+        self._takes.close()
         if self._gateway is not None:
             self._gateway.close(reason)
 
@@ -149,6 +153,7 @@ class ClientServices:
         for service in (*services, AuthService, HealthService):
             service(self._engine.runtime).register(router)
         watches.register(router)
+        self._takes.register(router)
         LockService(self.queues).register(router)
         ElectionService(self.queues, observations).register(router)
         router.serve(rpcs.USAGE, Usage=self._storage.handler, Top=self.top.handler)

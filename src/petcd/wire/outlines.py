@@ -6,15 +6,19 @@ were deleted. The audit log and the tenant limits read it.
 
 from collections import deque
 from collections.abc import Sequence
+from typing import NamedTuple
 
+from petcd.wire.fast.hot import kv_key
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     DeleteRangeResponse,
+    KeyValue,
     PutResponse,
     RangeResponse,
     ResponseOp,
     TxnResponse,
 )
+from petcd.wire.take import TakeResponse
 from petcd.wire.varint import read_varint
 
 VARINT_BYTES_MAX = 10
@@ -31,6 +35,11 @@ class _Parts:
 
     def number(self) -> int:
         """Read a varint."""
+        first = self._parts[0] if self._parts else b""
+        if self._offset + 1 < len(first) and first[self._offset] < 128:
+            self._offset += 1
+            self.at += 1
+            return first[self._offset - 1]
         start = self._peek(VARINT_BYTES_MAX)
         value, size = read_varint(start, 0)
         self.skip(size)
@@ -41,6 +50,15 @@ class _Parts:
         size = self.number()
         found = self._peek(size)
         self.skip(size)
+        return found
+
+    def take_parts(self) -> list[bytes]:
+        """Read a length-delimited value without joining its chunks."""
+        found, left = [], self.number()
+        while left:
+            found.append(self._parts[0][self._offset : self._offset + left])
+            left -= len(found[-1])
+            self.skip(len(found[-1]))
         return found
 
     def end(self) -> int:
@@ -69,11 +87,13 @@ def outline(name: str, parts: Sequence[bytes]) -> bytes:
     """Return the encoded response without its key-value pairs. `parts` holds the chunks of the full
     encoded response.
 
-    `name` is the RPC method. The result is b"" for every method except Txn and DeleteRange.
+    `name` is the RPC method. The result is b"" for every method except Txn, Take and DeleteRange.
     """
     read = _Parts(parts)
     if name == "Txn":
         return _txn(read, read.size).encode()
+    if name == "Take":
+        return _take(read).encode()
     return _delete(read, read.size).encode() if name == "DeleteRange" else b""
 
 
@@ -88,6 +108,48 @@ def deleted_keys(parts: Sequence[bytes]) -> int:
             elif op.response_delete_range is not None:
                 count += op.response_delete_range.deleted
     return count
+
+
+class TxnParts(NamedTuple):
+    """A TxnResponse with its encoded header, and the chunks of each encoded ResponseOp."""
+
+    header: bytes
+    succeeded: bool
+    responses: list[list[bytes]]
+
+    @property
+    def revision(self) -> int:
+        """The revision in the header."""
+        return ResponseHeader.decode(self.header).revision
+
+
+def split_txn(parts: Sequence[bytes]) -> TxnParts:
+    """Split the chunks of an encoded TxnResponse into its fields."""
+    read, header, succeeded, responses = _Parts(parts), b"", False, []
+    while read.at < read.size:
+        field = read.number() >> 3
+        if field == 1:
+            header = read.take()
+        elif field == 2:
+            succeeded = bool(read.number())
+        else:
+            responses.append(read.take_parts())
+    return TxnParts(header, succeeded, responses)
+
+
+def _take(read: _Parts) -> TakeResponse:
+    found = TakeResponse()
+    while read.at < read.size:
+        field = read.number() >> 3
+        if field == 1:
+            found.header = ResponseHeader.decode(read.take())
+        elif field == 2:
+            found.kv = KeyValue(key=kv_key(read.take()))
+        elif field == 3:
+            found.rejected = bool(read.number())
+        else:
+            found.responses.append(_operation(read, read.end()))
+    return found
 
 
 def _txn(read: _Parts, end: int) -> TxnResponse:

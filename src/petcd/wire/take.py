@@ -30,10 +30,15 @@ class TakeRequest(Message):
     source key with its own value and lease, and runs `success`. The caller needs the permissions
     for that transaction, and read permission for the source range, its twins and the signals.
 
+    Before a claim, the member makes a linearizable read, so it takes the first key that was free
+    when the call began. The claim adds two comparisons and three operations to the caller's.
+
     Neither prefix may start with the other, and `lease` must not be 0.
 
     If no key is free, the call waits for up to `wait_ms`. It may return earlier. A put in `signals`
     after `signal_revision` ends the wait of one call: the newest with the same range and signals.
+    The member knows nothing about the time before the first call with these ranges and signals, so
+    a caller should keep them constant, and pass the revision of its last response.
     """
 
     source_prefix: bytes = field(1, BYTES)

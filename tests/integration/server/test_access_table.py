@@ -40,6 +40,7 @@ SERVICES = {
     "health": b"/grpc.health.v1.Health/",
     "Usage": b"/petcd.Usage/",
     "Console": b"/petcd.Console/",
+    "Claims": b"/petcd.Claims/",
     "Lock": b"/v3lockpb.Lock/",
     "Election": b"/v3electionpb.Election/",
 }
@@ -196,6 +197,7 @@ class World:
             PutRequest(key=b"/a", value=b"1"),
             PutRequest(key=b"/w/1", value=b"1"),
         ]
+        puts.append(PutRequest(key=b"w/claim"))  # Without a lease, it leaves `w/1` free.
         locks = RequestOp(request_delete_range=DeleteRangeRequest(key=b"a/", range_end=b"a0"))
         operations = [locks, *[RequestOp(request_put=put) for put in puts]]
         self.call("KV/Txn", TxnRequest(success=operations), ROOT)

@@ -39,6 +39,7 @@ from petcd.wire.election import LeaderRequest
 from petcd.wire.lock import LockRequest
 from petcd.wire.maintenance import MoveLeaderRequest
 from petcd.wire.rpcs import RPCS, json_routes
+from petcd.wire.take import TakeRequest
 from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 from testkit.polling import wait_until
@@ -75,6 +76,15 @@ def txns() -> list[Message]:
     ]
 
 
+def takes() -> list[Message]:
+    everything = [kv.RequestOp(request_range=kv.RangeRequest(**ALL))]
+    fields = {"lease": BIG_LEASE, "success": everything, "failure": everything}
+    return [
+        TakeRequest(source_prefix=b"/v2/", claim_prefix=b"/k/", **fields),  # all keys are claimed
+        TakeRequest(source_prefix=b"/k/", claim_prefix=b"/claims/", **fields),
+    ]
+
+
 # The requests that touch much of the store, by RPC. Every RPC also gets the generated requests.
 ON_THE_STORE: dict[str, Callable[[], list[Message]]] = {
     "Range": lambda: [kv.RangeRequest(**ALL), kv.RangeRequest(**ALL, sort_target=4, sort_order=2)],
@@ -95,6 +105,7 @@ ON_THE_STORE: dict[str, Callable[[], list[Message]]] = {
     "Leader": lambda: [LeaderRequest(name=b"/k")],
     "Observe": lambda: [LeaderRequest(name=b"/k")],
     "Lock": lambda: [LockRequest(name=b"/k", lease=1 << 40)],
+    "Take": takes,
 }
 # The generated requests already do the most work that these RPCs can do.
 GENERATED_ONLY = """

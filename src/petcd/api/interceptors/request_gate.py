@@ -4,7 +4,8 @@ A request that is too costly for that (see `wire.stepwise.is_light`) consists of
 fields, repeated scalar fields or endless lists. The gate decodes such a request in steps, and
 passes on its canonical encoding, which has no padding. All other requests pass unchanged.
 
-Txn is the only RPC whose canonical requests can be costly. `api.v3.large_txn` handles those.
+Only the canonical requests of Txn and Take can be costly. `api.v3.large_txn` and `api.v3.take`
+handle those.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from petcd.wire.codec import Message
 from petcd.wire.kv import TxnRequest
 from petcd.wire.rpcs import RPCS
 from petcd.wire.stepwise import LIGHT_BYTES, decode_steps, encode_steps, is_light
+from petcd.wire.take import TakeRequest
 
 # The cost of delivering one message of a stream, apart from its length, in `StepBudget` items.
 _MESSAGE_ITEMS: Final = 32
@@ -46,9 +48,10 @@ class _MethodGate:
     def __init__(self, method: Method, kind: type[Message]) -> None:
         self._method = method
         self._kind = kind
+        self._has_long_lists = kind is TxnRequest or kind is TakeRequest
 
     def unary(self, call: Any, body: bytes) -> None:
-        if len(body) <= LIGHT_BYTES or self._kind is TxnRequest or is_light(self._kind, body):
+        if len(body) <= LIGHT_BYTES or self._has_long_lists or is_light(self._kind, body):
             self._method.handler(call, body)
         else:
             run_for(call, _canonical_steps(self._kind, body), self._decoded, call, name="decode")

@@ -10,12 +10,14 @@ from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.http2.exchange import Http2Exchange
 from petcd.transport.router import Method
-from petcd.wire.rpcs import BLOCKS, RPCS, WRITE
+from petcd.wire.rpcs import BLOCKS, CLAIMS, RPCS, WRITE
 
 # How to find the key of a request.
 _DESCRIBE: Final[dict[str, Describe]] = {
     **dict.fromkeys(("Range", "RangeStream", "Leader", "Observe"), request_keys.read),
-    **dict.fromkeys(("Put", "DeleteRange", "Lock", "Unlock", "Campaign"), request_keys.write),
+    **dict.fromkeys(
+        ("Put", "DeleteRange", "Lock", "Unlock", "Campaign", "Take"), request_keys.write
+    ),
     **dict.fromkeys(("Proclaim", "Resign"), request_keys.leader_write),
     "LeaseKeepAlive": request_keys.keyless_read,  # a renewal adds nothing to the Raft log
     "Txn": request_keys.txn,
@@ -24,7 +26,7 @@ _DESCRIBE: Final[dict[str, Describe]] = {
 
 def sampled(sampler: Sampler, method: Method) -> Method:
     """Report the calls of `method`, unless it is one of petcd's own diagnostics."""
-    if not method.service.startswith("petcd."):
+    if not method.service.startswith("petcd.") or method.name in CLAIMS:
         rpc = RPCS[method.path]
         keyless: Describe = request_keys.keyless_read
         if rpc.effect is WRITE:

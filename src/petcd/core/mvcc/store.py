@@ -232,6 +232,14 @@ class Store:
         space = self._space
         return space.index.at(key, space.revision) is not None if space.sub else key in self._live
 
+    def lease_of(self, key: bytes) -> int:
+        """Return the lease of the key's current value, or 0 if there is no such lease or value."""
+        space = self._space
+        if space.sub:
+            kv = self.get(key)
+            return 0 if kv is None else decode_kv_meta(kv)[3]
+        return space.lease_of.get(key) or 0
+
     def hides(self, key: bytes) -> bool:
         """Return whether the key's current value is hidden from v3 clients (see `hidden_rows`)."""
         space = self._space

@@ -5,7 +5,8 @@
 | Range, serializable | served from the cache, unless expired or older than what the client saw |
 | Range | forwarded; the response is cached for serializable reads |
 | Put, DeleteRange, Txn | forwarded; the written keys are evicted before and after the write |
-| all of these, with `--experimental-leasing-prefix` | see `leasing` |
+| Take | like a write to both of its prefixes |
+| all of these, with `--experimental-leasing-prefix` | see `leasing`; Take is unimplemented |
 
 With `--experimental-serializable-ordering`, no Range or Txn returns a revision older than one that
 any client of the proxy has seen. If a member answers a serializable read with an older revision,
@@ -26,14 +27,17 @@ from petcd.proxy.grpc.rewriting import Rewriting, unchanged
 from petcd.proxy.grpc.unary_call import UnaryForwarder
 from petcd.proxy.log import Log
 from petcd.proxy.route import read_from_any
-from petcd.transport.grpc_status import INTERNAL, UNKNOWN
+from petcd.transport.grpc_status import INTERNAL, UNIMPLEMENTED, UNKNOWN
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
+from petcd.wire.ranges import prefix_end
+from petcd.wire.take import TakeRequest
 from petcd.wire.varint import read_varint
 
 KV = b"/etcdserverpb.KV/"
+TAKE = b"/petcd.Claims/Take"
 AUTH = b"/etcdserverpb.Auth/"
 NO_GREATER_REVISION = (
     "etcdclient: no cluster members have a revision higher than the previously received revision"
@@ -73,6 +77,7 @@ class KvCalls:
         }
         for name, handler in handlers.items():
             router.add(Method(KV + name, UNARY, _guarded(handler)))
+        router.add(Method(TAKE, UNARY, _guarded(self._take)))
 
     def saw(self, client: str, revision: int) -> None:
         """Record that a revision was sent to a client."""
@@ -206,6 +211,21 @@ class KvCalls:
         else:
             self._write(call, b"Txn", body, writes, RequestOp(request_txn=request))
 
+    def _take(self, call: Call, body: bytes) -> None:
+        if self.leasing is not None:  # The key is unknown, so its owner cannot be asked first.
+            call.fail(UNIMPLEMENTED, "grpcproxy: Take is not available with a leasing prefix")
+            return
+        request = TakeRequest.decode(body)
+        writes = [(key, prefix_end(key)) for key in (request.source_prefix, request.claim_prefix)]
+        writes += writes_of(TxnRequest(success=request.success))
+
+        def on_response(message: bytes, _: str) -> None:
+            self._wrote(writes)
+            call.reply(message)
+
+        self._wrote(writes)
+        self.ask(call, TAKE, body, on_response)
+
     def _write(
         self, call: Call, name: bytes, body: bytes, writes: list[Write], operation: RequestOp
     ) -> None:
@@ -244,13 +264,13 @@ class KvCalls:
         lagging: str = "",
         on_no_response: Callable[[], bool] | None = None,
     ) -> None:
-        """Send a client's request to the KV method `name` of a member.
+        """Send a client's request to a member. `name` is a KV method, or the path of Take.
 
         If `--namespace` is set, its prefix is added to the request's keys and removed from the
         response's keys. The member with the URL `lagging` is tried last. `UnaryForwarder` describes
         the callbacks.
         """
-        path = KV + name
+        path = name if name == TAKE else KV + name
         rewriting = self._rewritings.get(path, _AS_IT_IS)
 
         def came(message: bytes, member: str) -> None:

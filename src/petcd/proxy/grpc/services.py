@@ -3,7 +3,7 @@
 | calls | handling |
 | --- | --- |
 | Watch, LeaseKeepAlive | many clients share one stream to a member |
-| Range, Put, DeleteRange, Txn | `kv_calls`, with a cache for serializable ranges |
+| Range, Put, DeleteRange, Txn, Take | `kv_calls`, with a cache for serializable ranges |
 | MemberList | lists the proxies instead of the members |
 | all others | forwarded to a member individually, unless `namespace` excludes them |
 """

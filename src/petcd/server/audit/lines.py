@@ -36,7 +36,9 @@ from petcd.wire.kv import (
     TxnRequest,
     TxnResponse,
 )
+from petcd.wire.ranges import prefix_end
 from petcd.wire.rpcs import RPCS
+from petcd.wire.take import TakeRequest, TakeResponse
 from petcd.wire.varint import read_varint
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
@@ -178,6 +180,29 @@ def _txn(call: Answered) -> Fields:
     return found
 
 
+def _take(call: Answered) -> Fields:
+    """Describe the ranges that the call has searched, and then the transaction that it ran."""
+    request, answer = TakeRequest.decode(call.request), TakeResponse.decode(call.answer)
+    prefix, claim_prefix = request.source_prefix, request.claim_prefix
+    keys = [
+        _operation("range", prefix, request.source_end or prefix_end(prefix)),
+        _operation("range", claim_prefix, prefix_end(claim_prefix)),
+        *(_operation("watch", signal.key, signal.range_end) for signal in request.signals),
+    ]
+    found: Fields = {"keys": keys}
+    if answer.kv is not None:
+        twin = claim_prefix + answer.kv.key[len(prefix) :]
+        keys += [_operation("put", twin), _operation("put", answer.kv.key)]
+    result = None
+    if call.answer:
+        found["succeeded"] = is_claimed = answer.kv is not None
+        found["revisions"] = _revisions(answer, is_claimed)
+        result = TxnResponse(succeeded=is_claimed, responses=answer.responses)
+    txn = TxnRequest(compare=request.compare, success=request.success, failure=request.failure)
+    keys += _operations(txn, result, call.code == 0)
+    return found
+
+
 def _operations(txn: TxnRequest, answer: TxnResponse | None, is_marked: bool) -> Iterator[Fields]:
     """Yield the comparisons and operations of a transaction and of its nested transactions.
 
@@ -260,6 +285,7 @@ DESCRIBED: Final[dict[str, Callable[[Answered], Fields]]] = {
     "RangeStream": _range,
     "DeleteRange": _delete,
     "Txn": _txn,
+    "Take": _take,
     "Watch": _watch,
     "LeaseRevoke": _revoke,
     "AuditLog": lambda call: {},  # a search of the log must not find its own filter

@@ -1,6 +1,7 @@
-"""Distributes key changes to v3 watches, v2 watches and the cache of v2 listings."""
+"""Distributes key changes to v3 watches, v2 watches, the cache of v2 listings and Take calls."""
 
 from petcd.api.v2.listings import SWEEP_INTERVAL_S, Listings
+from petcd.api.v3.take_sources import Sources
 from petcd.base.scheduler import CLIENT, Scheduler
 from petcd.core.member.v2 import V2View
 from petcd.core.member.v2.watch import V2Watchers
@@ -15,10 +16,14 @@ class ChangeListeners:
 
     It also runs the background work of the v2 watches and of the cache, in short steps between
     which the event loop serves requests.
+
+    Attributes:
+        sources: The sources of the Take service, if the member serves it.
     """
 
     def __init__(self, loop: Loop, scheduler: Scheduler, hub: WatchHub, view: V2View) -> None:
         self._hub = hub
+        self.sources: Sources | None = None
         self.v2 = V2Watchers(view, lambda: self.v2_catch_up.start())
         self.listings = Listings(
             view,
@@ -43,9 +48,13 @@ class ChangeListeners:
                 self.listings.forget(part)
                 self._hub.notify(part)
                 self.v2.notify(part)
+        if self.sources is not None:
+            self.sources.notify(changes)
 
     def skip_to(self, revision: int) -> None:
         """Report that installing a snapshot has moved the store to `revision`."""
         self.listings.forget_all(revision)
         self._hub.skip_to(revision)
         self.v2.skip_to(revision)
+        if self.sources is not None:
+            self.sources.skip_to(revision)
