@@ -196,7 +196,10 @@ class MessageReader:
     async def values(
         self, keys: list[KeyValue[bytes]], revision: int, until: float | None
     ) -> Page[bytes]:
-        """Download the messages of `keys`, or none if one has been deleted. Raises Compacted."""
+        """Download the messages of `keys`, which were read at `revision`. Raises Compacted.
+
+        With revision 0, the result is empty if a message has been deleted in the meantime.
+        """
         wanted = Get(
             start=min(pair.raw_key for pair in keys),
             end=max(pair.raw_key for pair in keys) + b"\0",
@@ -207,7 +210,7 @@ class MessageReader:
             revision=revision,
         )
         page = await self._log.page(wanted, until)
-        if [pair.key for pair in page] == [pair.key for pair in keys]:
+        if revision or [pair.key for pair in page] == [pair.key for pair in keys]:
             self._downloaded += len(keys)
             return page
         self._ahead, self._downloaded = [], 0  # Messages are deleted faster than they are read.
