@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from petcd.base.steps import STEP_ITEMS
-from petcd.wire import auth, console, election, kv, lease, lock, watch
+from petcd.wire import auth, console, election, kv, lease, lock, take, watch
 from sim.check import history as h
 from sim.check.user_model import NEEDS_ROOT, ROOT, Need, needs_of
 from sim.check.user_records import READ, WRITE
@@ -117,7 +117,7 @@ def lease_cases(keys: tuple[bytes, ...]) -> Iterator[Case]:
 
 
 def queue_cases(name: bytes) -> Iterator[Case]:
-    """Yield the requests for a lock or an election."""
+    """Yield the requests for a lock, an election or a free key."""
     key, setup = name + b"/%x" % LEASE, (h.Delete(name, name + b"0"), *_attach((OWN,)))
     waiters, own = Need(READ, name + b"/", name + b"0"), (Need(READ, key), Need(WRITE, key))
     leader = election.LeaderKey(name=name, key=key, rev=1, lease=LEASE)
@@ -129,6 +129,10 @@ def queue_cases(name: bytes) -> Iterator[Case]:
         ("Election/Resign", election.ResignRequest(leader=leader), own),
     ):
         yield Case(method, Rpc(method, message), needs, setup)
+    claims = Need(READ, OWN + b"/", OWN + b"0"), Need(WRITE, OWN + b"/%x" % LEASE)
+    taking = take.TakeRequest(source_prefix=name + b"/", claim_prefix=OWN + b"/", lease=LEASE)
+    needs = (waiters, *own, *claims)
+    yield Case("Claims/Take", Rpc("Claims/Take", taking), needs, (*setup, h.Put(key, b"v")))
     for method in ("Election/Leader", "Election/Observe"):
         request = Rpc(method, election.LeaderRequest(name=name))
         yield Case(method, request, (waiters,), (h.Put(key, b"v"),))

@@ -166,30 +166,36 @@ class _Take:
             sources.close(source)
 
     async def _take_from(self, source: Source) -> list[bytes]:
-        wait_s = 0.0  # The first read transaction checks `compare` before the call waits.
         while True:
-            key = await self._next_offer(source, wait_s)
-            if key is not None:
-                claim = await self._claim(key)
-                if claim.succeeded:
-                    return claimed_response(claim)
-            elif wait_s:
-                await self._catch_up()  # Without a leader, the call must fail.
-                wait_s = 0.0
-                continue
-            wait_s = 0.0
-            if key is not None and not self._request.compare:
-                continue
-            freed = source.freed
-            read = await self._txn(read_txn(self._request))
-            if not read.succeeded:
-                return unclaimed_response(read)
-            if key is None and source.freed == freed and self._service.sources.is_current:
-                wait_s = self._deadline_s - self._host.tasks.now_s()
-                is_stale = self._request.signal_revision < source.signal_revision
-                if wait_s <= 0 or is_stale:
-                    self._has_reported = is_stale and read.revision >= source.signal_revision
-                    return unclaimed_response(read)
+            key = await self._next_offer(source, 0)
+            if key is None:
+                if response := await self._report(source):
+                    return response
+                key = await self._next_offer(source, self._wait_s(source))
+                self._call.identity = None  # The token may have expired during the wait.
+                self.end_if_denied()
+            if key is None:
+                await self._catch_up()  # A member without a leader must not report "no key".
+            elif response := await self._claim(key):
+                return response
+
+    def _wait_s(self, source: Source) -> float:
+        if self._request.signal_revision < source.signal_revision:
+            return 0
+        return max(self._deadline_s - self._host.tasks.now_s(), 0)
+
+    async def _report(self, source: Source) -> list[bytes] | None:
+        """Return the response without a key, or None if the call must wait or look again."""
+        freed = source.freed
+        read = await self._txn(read_txn(self._request))
+        if read.succeeded:
+            if self._wait_s(source) or source.freed != freed:
+                return None
+            if not self._service.sources.is_current:
+                return None
+            signalled = source.signal_revision
+            self._has_reported = self._request.signal_revision < signalled <= read.revision
+        return unclaimed_response(read)
 
     async def _next_offer(self, source: Source, wait_s: float) -> bytes | None:
         """Return a key to claim, or None if no key is free after `wait_s` or after a signal."""
@@ -199,17 +205,21 @@ class _Take:
         source.enqueue(waiter)
         if not wait_s or not await self._host.tasks.wait(waiter.turn, wait_s):
             source.hurry(waiter)
-        key = await waiter.turn
-        if wait_s:
-            self._call.identity = None  # The token may have expired.
-        return key
+        return await waiter.turn
 
-    async def _claim(self, key: bytes) -> TxnParts:
+    async def _claim(self, key: bytes) -> list[bytes] | None:
+        """Return the response, or None if `compare` holds but the key was no longer free."""
         twin = self._ranges.twin(key)
         try:
-            return await self._txn(claim_txn(self._request, key, twin))
+            claim = await self._txn(claim_txn(self._request, key, twin))
         finally:
             self._service.sources.release(twin)
+        if claim.succeeded:
+            return claimed_response(claim)
+        if not self._request.compare:
+            return None
+        read = await self._txn(read_txn(self._request))
+        return None if read.succeeded else unclaimed_response(read)
 
     async def _catch_up(self) -> None:
         if not self._host.member.read_is_confirmed():
