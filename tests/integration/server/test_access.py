@@ -31,6 +31,7 @@ from petcd.wire.lease import (
 )
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
 from petcd.wire.rpcs import BY_KEY, CONSOLE, CONSOLE_OVER_GRPC, IN_CALL, OPEN, ROOT, RPCS
+from petcd.wire.take import TakeRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 ALL = b"/etcdserverpb."
@@ -103,13 +104,16 @@ def test_every_method_has_a_row_and_authenticates_the_caller(secured) -> None:
     methods = secured.member.server._resources.client_ports.listener.router.methods()
     console = {rpc.path for rpc in CONSOLE.values()} - {*CONSOLE_OVER_GRPC}
     assert {method.path for method in methods} == RPCS.keys() - console
+    taking = TakeRequest(source_prefix=b"a", claim_prefix=b"b", lease=5)
     for method in methods:
         path = method.path.removeprefix(ALL).decode()
         need = RPCS[method.path].access
         assert (need == IN_CALL) == (method.kind != UNARY and need != OPEN)
         if need in (IN_CALL, OPEN):
             continue
-        request = {"KV/Txn": TxnRequest()}.get(path, RangeRequest(key=b"a"))
+        request = {"KV/Txn": TxnRequest(), "/petcd.Claims/Take": taking}.get(
+            path, RangeRequest(key=b"a")
+        )
         body = request if need == BY_KEY else None
         assert secured.refusal(path, body) == NOBODY, path
         assert secured.refusal(path, body, "forged") == "etcdserver: invalid auth token", path

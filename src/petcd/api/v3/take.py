@@ -37,6 +37,14 @@ from petcd.api.tasks import Promise
 from petcd.api.v3.inner_calls import InnerCall
 from petcd.api.v3.kv import KvService
 from petcd.api.v3.take_sources import Range, Ranges, Source, Sources, Waiter
+from petcd.api.v3.take_transactions import (
+    EncodedTake,
+    claim_txn,
+    claimed_response,
+    has_only_reads,
+    read_txn,
+    unclaimed_response,
+)
 from petcd.api.v3.unary import authorize, run_steps, unary_handler
 from petcd.base.memory_budget import holder_of
 from petcd.base.steps import STEP_REQUESTS
@@ -51,14 +59,6 @@ from petcd.wire.outlines import TxnParts, split_txn
 from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.stepwise import decode_steps, is_light
 from petcd.wire.take import SIGNALS_MAX, Signal
-from petcd.wire.take_transactions import (
-    EncodedTake,
-    claim_txn,
-    claimed_response,
-    has_only_reads,
-    read_txn,
-    unclaimed_response,
-)
 
 # A longer wait would let a paused client receive a key, and hide a lost leader, for longer.
 WAIT_MS_MAX: Final = 30_000
