@@ -1,6 +1,7 @@
 """The Take RPC in a cluster: order, waiting, signals, limits and faults."""
 
 import random
+from types import SimpleNamespace
 
 import pytest
 
@@ -224,6 +225,17 @@ def test_a_waiter_gets_a_key_that_a_snapshot_or_a_large_revision_has_freed(in_me
     world.propose(LEASE_REVOKE, LeaseRevokeRequest(ID=2), leader)
     world.write(delete(b"c/", b"c0"), *(put(b"k/%d" % n) for n in range(5000)), name=leader)
     assert world.answer(call).kv.key == b"j/1"
+
+
+def test_a_key_that_is_put_before_a_delayed_read_is_claimed(trio, monkeypatch):
+    kv, delayed = trio.services["a"].kv, []
+    monkeypatch.setattr(trio.services["a"], "kv", SimpleNamespace(txn=lambda *a: delayed.append(a)))
+    call = trio.start()
+    trio.cluster.run_until(lambda: delayed)
+    monkeypatch.undo()
+    trio.write(put(b"j/1"))
+    kv.txn(*delayed[0])
+    assert trio.answer(call).kv.key == b"j/1"
 
 
 def test_a_shutdown_ends_the_waiting_calls(trio):
