@@ -131,8 +131,8 @@ def queue_cases(name: bytes) -> Iterator[Case]:
         yield Case(method, Rpc(method, message), needs, setup)
     claims = Need(READ, OWN + b"/", OWN + b"0"), Need(WRITE, OWN + b"/%x" % LEASE)
     taking = take.TakeRequest(source_prefix=name + b"/", claim_prefix=OWN + b"/", lease=LEASE)
-    needs = (waiters, *own, *claims)
-    yield Case("Claims/Take", Rpc("Claims/Take", taking), needs, (*setup, h.Put(key, b"v")))
+    to_take = (waiters, *own, *claims)
+    yield Case("Claims/Take", Rpc("Claims/Take", taking), to_take, (*setup, h.Put(key, b"v")))
     for method in ("Election/Leader", "Election/Observe"):
         request = Rpc(method, election.LeaderRequest(name=name))
         yield Case(method, request, (waiters,), (h.Put(key, b"v"),))
