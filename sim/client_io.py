@@ -169,6 +169,10 @@ class SimIo(Io):
         """Return `now`, which continues while the process is paused."""
         return self.now()
 
+    def wall_time(self) -> float:
+        """Return `now`, so the clocks of all clients agree."""
+        return self.now()
+
     def identity(self) -> bytes:
         return b"sim:1"
 

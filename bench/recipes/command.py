@@ -62,7 +62,7 @@ async def _costs(
             case = CASES[name]
             size = case.small if chosen.quick else case.size
             usual, large = [await measure(server, case, each) for each in (size, FACTOR * size)]
-            if has_grown(usual, large):
+            if has_grown(usual, large) and not (case.grows_on_etcd and chosen.server == "etcd"):
                 grown.append(name)
             sizes = f"{size}, {FACTOR * size} {case.what}"
             say(

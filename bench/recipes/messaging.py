@@ -61,12 +61,12 @@ async def new_workers(trial: Trial, size: int) -> None:
 
 
 async def retries(trial: Trial, size: int) -> None:
-    """Delays end in random order, and the jobs fail again."""
+    """Delays end one at a time beside `size` longer ones, and the jobs fail again."""
     queue = await _queue_with(trial, size, "delayed")
-    claims = list(await trial.client.range(prefix="q/claims/"))
     async with trial.measuring(OPERATIONS):
-        for claim in Random(0).sample(claims, OPERATIONS):
-            await trial.client.leases.revoke(claim.lease)
+        for _ in range(OPERATIONS):
+            await queue.push(VALUE, delay=0.001)
+            await asyncio.sleep(0.003)
             await _work(queue, 1, fails=True)
 
 
@@ -132,18 +132,22 @@ async def lagging_group(trial: Trial, size: int, *, fails: bool = False) -> None
 
 CASES = {
     **{
-        f"queue-{state}": Case(partial(beside, state), "jobs", 500, 15)
+        f"queue-{state}": Case(
+            partial(beside, state), "jobs", 500, 15, grows_on_etcd=state == "running"
+        )
         for state in ("waiting", "delayed", "running", "dead", "failing")
     },
     "queue-new-workers": Case(new_workers, "delayed jobs", 500, 15),
-    "queue-retries": Case(retries, "delayed jobs", 500, 150),
-    "queue-workers": Case(workers, "workers", 5, 5, is_race=True),
-    "queue-outage": Case(partial(workers, fails=True), "workers", 5, 5, is_race=True),
-    "queue-long-jobs": Case(long_jobs, "workers", 5, 4),
+    "queue-retries": Case(retries, "delayed jobs", 500, 15),
+    "queue-workers": Case(workers, "workers", 5, 5, is_race=True, grows_on_etcd=True),
+    "queue-outage": Case(
+        partial(workers, fails=True), "workers", 5, 5, is_race=True, grows_on_etcd=True
+    ),
+    "queue-long-jobs": Case(long_jobs, "workers", 5, 4, grows_on_etcd=True),
     "topic-publishers": Case(publishers, "tasks", 40, 5),
     "topic-full": Case(full_topic, "messages", 1000, 20),
     "subscriber-lagging": Case(lagging_subscriber, "messages", 500, 20),
     "group-lagging": Case(lagging_group, "messages", 500, 25),
     "group-failing": Case(partial(lagging_group, fails=True), "messages", 500, 25),
-    "group-consumers": Case(consumers, "consumers", 5, 5, is_race=True),
+    "group-consumers": Case(consumers, "consumers", 5, 5, is_race=True, grows_on_etcd=True),
 }

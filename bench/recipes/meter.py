@@ -73,6 +73,8 @@ class Case(NamedTuple):
     small: int
     is_race: bool = False
     """Whether the counts depend on timing, so that no test can check them."""
+    grows_on_etcd: bool = False
+    """Whether the size is a number of running jobs, whose claims a worker has to read on etcd."""
 
 
 async def measure(server: Server, case: Case, size: int) -> Cost:

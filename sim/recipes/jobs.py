@@ -6,14 +6,13 @@ from contextlib import suppress
 from functools import partial
 
 from petcd.client import errors as e
-from petcd.client.aio.recipes.candidates import FIRST_PLAN_JOBS
 from petcd.client.aio.recipes.queue import Queue
 from sim.client_io import SimClient
 from sim.recipes.state import TTL_S, WORKERS, RecipeSimulation
 from sim.simulation import LIVENESS_S, Failed
 
 JOBS = 60
-BURSTS, BURST_JOBS = 2, FIRST_PLAN_JOBS + 40
+BURSTS, BURST_JOBS = 2, 100
 ATTEMPTS = 1000
 """High enough that no job is dead-lettered, however often its worker is paused."""
 FAILS = 0.2
@@ -79,8 +78,7 @@ class Jobs:
         for job in range(number, JOBS, WORKERS):
             await client.io.sleep(self._sim.options.duration_s / JOBS)
             delay = DELAY_S if job % 7 == 0 else 0
-            # The members' clocks may run faster than the simulation's.
-            self._work.due[f"job {job}"] = self._sim.schedule.now_s + 0.9 * delay
+            self._work.due[f"job {job}"] = self._sim.schedule.now_s + delay
             try:
                 await queue.push(f"job {job}", priority=job % 2, delay=delay, timeout=10)
                 self._pushed.add(f"job {job}")
@@ -98,20 +96,18 @@ class Jobs:
 
 
 class Bursts:
-    """Workers compete for bursts of short jobs, so that they follow a plan."""
+    """Workers compete for bursts of short jobs."""
 
     def __init__(self, sim: RecipeSimulation) -> None:
         self._sim = sim
         self._work = Work(sim, job_s=0)
         self._pushed: set[str] = set()
-        self._tickets = 0
         for worker in 2 * sim.workers:
             queue = worker.queue("bursts", ttl=TTL_S, attempts=ATTEMPTS)
             worker.io.spawn(partial(self._work.do, worker, queue))
         queue = sim.observer.queue("bursts", ttl=TTL_S)
         for job in range(BURSTS * BURST_JOBS):
             sim.observer.io.spawn(partial(self._push, queue, job))
-        sim.observer.io.spawn(self._count_tickets)
 
     async def _push(self, queue: Queue[str], job: int) -> None:
         await self._sim.observer.io.sleep(job // BURST_JOBS * self._sim.options.duration_s / BURSTS)
@@ -119,16 +115,11 @@ class Bursts:
             await queue.push(f"job {job}", timeout=10)
             self._pushed.add(f"job {job}")
 
-    async def _count_tickets(self) -> None:
-        with suppress(e.ClientError):
-            async for _ in self._sim.observer.watch("bursts/writers/ticket", revision=1):
-                self._tickets += 1
-
     def end(self) -> None:
         """Check that every acknowledged push is eventually processed."""
         is_done = partial(self._work.has_finished, self._pushed)
         self._sim.until(3 * LIVENESS_S, "jobs of a burst are left", is_done)
 
     def seen(self) -> dict[str, int]:
-        """Return the number of tickets that the workers drew."""
-        return {"tickets": self._tickets}
+        """Return the number of completed jobs."""
+        return {"jobs of bursts": len(self._work.done)}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from random import Random
 from typing import Protocol
 
@@ -37,6 +38,9 @@ class RecipeSimulation(Simulation):
         """Whether the clients are being closed, possibly in the middle of a request."""
         self.workers = [SimClient(self, f"player {number}") for number in range(WORKERS)]
         self.observer = SimClient(self, "observer")
+        # These workers search for jobs as they do on etcd. The others use the Take RPC.
+        for worker in self.workers[: (options.seed // 2 + 1) % (WORKERS + 1)]:
+            worker._recipe_context().shared.take_unimplemented_until = inf
 
     def until(self, duration_s: float, failure_message: str, done: Callable[[], bool]) -> None:
         """Run the simulation until `done()` is true. Raises Failed after `duration_s`."""

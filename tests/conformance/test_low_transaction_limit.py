@@ -52,16 +52,6 @@ def test_a_group_reads_its_backlog(limit: int) -> None:
         assert group.size() == group.counts().skipped == 0
 
 
-def test_stale_claims_are_deleted() -> None:
-    with limited(6) as client, client.queue("q", ttl=LONG) as queue:
-        for _ in range(200):
-            queue.push("job", delay=500)
-        for job in list(client.range(prefix="q/jobs/"))[50:62]:
-            client.delete(job.key)
-        assert not any(queue.pull(0) for _ in range(3))
-        assert len(client.range(prefix="q/claims/")) == 188
-
-
 def test_a_revived_job_has_no_error() -> None:
     with limited(5) as client, client.queue("q", ttl=LONG, attempts=2) as queue:
         queue.push("job")

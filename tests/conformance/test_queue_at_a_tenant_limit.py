@@ -1,11 +1,9 @@
 """Whatever its workers do, a queue that has filled its tenant limit can be drained."""
 
+import asyncio
 import contextlib
-import time
 from collections.abc import Iterator
-from math import inf
 from random import Random
-from unittest.mock import patch
 
 import pytest
 from peers import start
@@ -13,9 +11,6 @@ from peers import start
 import petcd
 from petcd import errors
 from petcd.api.tenants import limits
-from petcd.client.blocking.channel import Channel
-from petcd.client.blocking.recipes import writer
-from testkit.polling import wait_until
 
 SEEDS = range(8)
 LIMITS = {"keys": (9, 1), "bytes": (900, 37)}
@@ -105,7 +100,6 @@ def fail_a_job(client: petcd.Client, **options) -> bool:
 @pytest.mark.parametrize(("attempts", "retry_delay"), [(1, 0), (3, 0), (3, 600)])
 def test_no_rejection_of_a_failing_worker_is_delayed(full, monkeypatch, attempts, retry_delay):
     monkeypatch.setattr(limits, "REJECTION_DELAY_S", 3600)
-    monkeypatch.setattr(writer, "SLOW_REJECTION_S", inf)
     queue, options = full.queue("q", ttl=600), {"attempts": attempts, "retry_delay": retry_delay}
     assert fail_a_job(full, **options) and fail_a_job(full, **options)
     while not retry_delay and fail_a_job(full, **options):
@@ -116,77 +110,35 @@ def test_no_rejection_of_a_failing_worker_is_delayed(full, monkeypatch, attempts
     assert fail_a_job(full) and next(queue.jobs()).last_error
 
 
-def test_a_delayed_rejection_is_not_requested_again_for_a_while(full, monkeypatch) -> None:
-    """Members before 0.6.0 delay every frequent rejection."""
-    monkeypatch.setattr(limits, "CREDIT_MAX", 0)
-    monkeypatch.setattr(limits, "REJECTION_DELAY_S", 2)  # A slow claim must not mask the delay.
-    reject = limits.TenantLimits.reject
-    with patch.object(limits.TenantLimits, "reject", autospec=True, side_effect=reject) as spy:
-        monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
-        assert all(fail_a_job(full, attempts=99, retry_delay=0) for _ in range(10))
-        assert spy.call_count == 1
-    queue = full.queue("q", ttl=600, attempts=1)
-    assert queue.purge()
-    queue.push("fits")
-    with patch.object(writer.LOGGER, "error", side_effect=AssertionError("uncounted")):
-        assert queue.pull(0).again() and not queue.pull(0) and queue.revive() == 1
-    full.queue("other").push("job")
-    assert full.queue("other").pull(0).again(error="kept")
-    assert full.queue("other").pull(0).last_error == "kept"
+def test_delayed_jobs_leave_room_for_a_claim(full, request) -> None:
+    with full.queue("q", ttl=600, attempts=99) as queue:
+        size = queue.size()
+        for _ in range(size):
+            assert queue.pull(0).again(600)
+        # Only a limit on bytes has to reject the longer keys of delayed jobs.
+        assert queue.counts().delayed == size or request.node.callspec.params["full"] == "bytes"
+        while job := queue.pull(0):
+            assert job.done()
+        assert queue.counts().delayed == queue.size() > 0
 
 
-@contextlib.contextmanager
-def slow_link(client: petcd.Client) -> Iterator[None]:
-    """Stop the client's clock, except that each request takes one second."""
-    unary, io, clock = Channel.unary, client._calls.channel.io, [time.monotonic()]
+@pytest.mark.parametrize("limit", range(9, 14))
+def test_tasks_that_share_a_queue_drain_it(limit: int) -> None:
+    """Each concurrent write needs its own marker key, for which the limit may have no room."""
 
-    def slowly(*given):
-        clock[0] += 1
-        return unary(*given)
+    async def work(queue) -> None:
+        while await queue.size():
+            with contextlib.suppress(errors.ResourceExhausted):
+                if job := await queue.pull(0):
+                    assert await job.done()
 
-    with patch.object(Channel, "unary", slowly), patch.object(io, "now", lambda: clock[0]):
-        yield
+    async def main(endpoint: str) -> None:
+        async with petcd.AsyncClient(endpoint, timeout=60) as client, asyncio.timeout(60):
+            producer, worker = client.queue("q", ttl=600), client.queue("q", ttl=600)
+            with pytest.raises(errors.ResourceExhausted):
+                for _ in range(limit):
+                    await producer.push("job")
+            await asyncio.gather(*[work(worker) for _ in range(6)])
 
-
-def test_a_slow_link_is_no_reason_to_omit_an_error(full, monkeypatch) -> None:
-    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
-    with slow_link(full):
-        assert fail_a_job(full, retry_delay=0)
-    queue = full.queue("q", ttl=600)
-    assert not next(queue.jobs()).last_error and queue.purge()
-    queue.push("fits")
-    assert fail_a_job(full) and next(queue.jobs()).last_error
-
-
-def test_a_slow_link_is_no_reason_to_omit_a_counter(full, monkeypatch) -> None:
-    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
-    full.transaction(then=[petcd.Put("q/dead/005/0", "job", lease=full.lease(600))])
-    with slow_link(full), full.queue("q", ttl=600) as operator:
-        assert operator.revive() == 1
-    assert not operator._context.shared.slow_rejections
-
-
-def test_a_concurrent_write_does_not_mask_the_delay_of_a_comparison(full, monkeypatch) -> None:
-    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 3600)
-    with full.queue("q", ttl=600) as queue, slow_link(full):
-        job, send = queue.pull(0), queue._stale._send
-
-        def send_during_another_write(*given):
-            try:
-                return send(*given)
-            finally:
-                job.again()
-
-        with patch.object(queue._stale, "_send", side_effect=send_during_another_write) as spy:
-            for _ in range(2):
-                assert queue._stale._store(b"progress", None, [], inf) is None
-    assert spy.call_count == 1
-
-
-def test_errors_are_stored_again_after_a_delayed_rejection(full, monkeypatch) -> None:
-    monkeypatch.setattr(limits, "CREDIT_MAX", 0)
-    monkeypatch.setattr(writer, "REPEATED_REJECTION_S", 0.5)
-    queue, options = full.queue("q", ttl=600), {"attempts": 10**6, "retry_delay": 0}
-    assert fail_a_job(full, **options) and queue.purge()
-    queue.push("fits")
-    wait_until(lambda: fail_a_job(full, **options) and next(queue.jobs()).last_error)
+    with petcd.Server(prefix_keys_limits=f"q/={limit}") as server:
+        asyncio.run(main(server.endpoint))

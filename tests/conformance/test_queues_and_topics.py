@@ -15,6 +15,7 @@ from watched_client import WatchedClient
 
 import petcd
 from petcd import JobCounts, errors
+from petcd.client import methods
 from petcd.client.requests import kv
 from petcd.client.results import Page
 
@@ -47,17 +48,6 @@ def watched(endpoint: str) -> WatchedClient:
     client = WatchedClient(SimpleNamespace(endpoint=endpoint))
     client.calls.timeout_s = 60
     return client
-
-
-def test_a_delayed_job_keeps_its_place(client: petcd.Client) -> None:
-    with client.queue("q", ttl=LONG) as queue:
-        queue.push("delayed", delay=LONG)
-        queue.push("soon", delay=0.1)
-        job = queue.pull(60)
-        assert (job.value, job.attempts) == ("soon", 1) and queue.pull(0) is None and job.again()
-        assert client.leases.status(client.range(prefix="q/claims/")[0].lease).ttl > LONG / 2
-        expire(client, "q/claims/")
-        assert drain(queue) == ["delayed", "soon"]
 
 
 def test_jobs_are_counted_listed_and_purged_by_state(client: petcd.Client) -> None:
@@ -299,7 +289,7 @@ def test_a_write_that_is_applied_over_the_quota_succeeds(client, endpoint: str) 
     async def exceed(call, send):
         result = await send()
         # etcd 3.5.1 also rejects a transaction that only reads the writer's marker.
-        if not call.what.startswith("transaction") or b"q/writers/" not in call.request:
+        if call.path not in (methods.TXN, methods.TAKE) or b"q/writers/" not in call.request:
             return result
         raise errors.ResourceExhausted("etcdserver: mvcc: database space exceeded")
 
@@ -461,8 +451,8 @@ def test_a_stale_claim_delays_no_job(client: petcd.Client, cause: str, is_busy: 
         jobs = [queue.pull(0) for _ in range(24)]
         if is_busy:
             queue.push("newer")
-        if cause != "expired while running":
-            jobs[15].again(LONG / 2)
+        if cause != "expired while running":  # Release 0.6.0 delays a job in this way.
+            client.put(queue.claim_of(jobs[15].pair.key), "", ttl=LONG // 2)
         if cause == "copied":
             timers = [each.key for each in client.range(prefix="q/") if "/timer" in each.key]
             for key in (queue.claim_of(jobs[16].pair.key), *timers):

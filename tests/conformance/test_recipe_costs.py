@@ -118,7 +118,8 @@ def test_a_waiter_watches_close_keys_with_one_request() -> None:
     assert _ranges([b"s/data", b"s/more"]) == [(b"s/data", b"s/data"), (b"s/more", b"s/more")]
 
 
-def test_a_job_wakes_few_idle_workers(endpoint: str, cost: Cost) -> None:
+@pytest.mark.parametrize("endpoint", ["etcd"], indirect=True)
+def test_a_job_wakes_few_idle_workers_on_etcd(endpoint: str, cost: Cost) -> None:
     async def measure(size: int) -> int:
         name, finished = f"idle-{size}", asyncio.Queue()
 
@@ -170,26 +171,19 @@ def test_a_write_does_not_count_the_backlog(endpoint: str, cost: Cost, kind: str
     assert_flat(cost, measure)
 
 
-def test_a_pull_counts_only_the_front_of_the_backlog(
-    endpoint: str, cost: Cost, monkeypatch
-) -> None:
-    monkeypatch.setattr("petcd.client.aio.recipes.backlog.WINDOW_JOBS", 100)  # Two batches.
-
+def test_delayed_jobs_cost_a_pull_nothing(endpoint: str, cost: Cost) -> None:
     async def measure(size: int) -> int:
-        async with clients(endpoint, 1) as (client,), client.queue(f"long-{size}") as queue:
-            await asyncio.gather(*[queue.push(str(number)) for number in range(25 * size)])
+        async with clients(endpoint, 1) as (client,):
+            queue = client.queue(f"later-{size}")  # Closing it would count the jobs.
+            await asyncio.gather(*[queue.push("later", delay=600) for _ in range(25 * size)])
             cost.clear()
             cost["in_transactions"] = 0
-            held = await queue.pull()
-            for number in range(1, 110):  # The window has to move.
-                async with await queue.pull(timeout=0) as job:
-                    assert job.value == str(number)
-            await queue.push("urgent", priority=0)
-            assert (await queue.pull()).value == "urgent" and await held.again()
-            assert (await queue.pull()).value == "0"
-        return 110
+            for _ in range(10):
+                await queue.push("now")
+                assert await (await queue.pull(0)).done() and await queue.pull(0) is None
+        return 10
 
-    assert_flat(cost, measure, floor=100)
+    assert_flat(cost, measure)
 
 
 def test_concurrent_calls_of_a_client_share_transactions(endpoint: str, cost: Cost) -> None:

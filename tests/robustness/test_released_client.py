@@ -253,13 +253,26 @@ def test_every_recipe_of_the_release_is_shared(release: Path) -> None:
     assert recipes_of(release) | {"singleton"} == set(SHARED)
 
 
-def test_a_released_worker_respects_a_retry_delay(released, server: Server) -> None:
+def test_a_released_worker_finishes_delayed_jobs(released, server: Server) -> None:
     endpoint = emptied(server)
     with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
-        queue.push("later"), queue.push("soon")
-        assert queue.pull().again(300) and queue.pull().again(1)
+        queue.push("retried"), queue.push("delayed", delay=300)
+        assert queue.pull().again(300)
+        with forked(released, endpoint) as run:
+            run('queue = client.queue("name"); assert all(queue.pull(30).done() for _ in "12")')
+        assert queue.size() == 0
+
+
+@pytest.mark.parametrize("version", ["0.6.0"], indirect=True)
+def test_the_delays_of_a_released_client_are_respected(version, released, server: Server) -> None:
+    endpoint = emptied(server)
     with forked(released, endpoint) as run:
-        run('assert client.queue("name").pull(30).value == "soon"')
+        run('queue = client.queue("name"); queue.push("retried"); assert queue.pull().again(300)')
+        run('queue.push("later", delay=300); queue.push("soon", delay=1)')
+    with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
+        job = queue.pull(30)
+        assert job.value == "soon" and queue.pull(0) is None
+        assert queue.counts() == petcd.JobCounts(0, 2, 1, 0)
 
 
 # Fails every third job once, and records the others in a transaction that the claim guards.
@@ -276,7 +289,7 @@ def work(queue):
 """
 
 
-@pytest.mark.parametrize("version", ["0.5.0"], indirect=True)
+@pytest.mark.parametrize("version", ["0.5.0", "0.6.0"], indirect=True)
 @pytest.mark.parametrize("kind", ["queue", "group"])
 def test_workers_of_two_releases_finish_each_job_once(
     version: str, released, current, server: Server, kind: str

@@ -1,12 +1,6 @@
 """The files of earlier releases, taken from the repository's history."""
 
-import json
-import os
-import subprocess
-import sys
-from dataclasses import asdict
 from pathlib import Path
-from types import ModuleType
 
 from external_tools import missing_tool, require_tool
 
@@ -33,12 +27,3 @@ def extract_release(*paths: str, version: str = "0.1.0") -> Path:
         return extract_commit(commit, *paths)
     except MissingCommit as error:
         missing_tool(str(error))
-
-
-def measure_release(script: ModuleType, endpoint: str, trials: list) -> list[dict]:
-    """Runs a script's trials with the client of release 0.5.0, and returns their results."""
-    command = [sys.executable, script.__file__, endpoint, json.dumps(list(map(asdict, trials)))]
-    source = extract_release("src", version="0.5.0") / "src"
-    return json.loads(
-        subprocess.check_output(command, env=os.environ | {"PYTHONPATH": str(source)})
-    )

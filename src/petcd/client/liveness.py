@@ -14,6 +14,8 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 
+from petcd.client.errors import Cancelled
+
 SILENCE_S = 0.8
 TIMEOUT_S = 2.0
 SLOW_MARGIN = 1.5
@@ -28,6 +30,25 @@ CHECK_S = 0.2
 Check = Callable[[float], None]
 """Called every `CHECK_S` with the time that a request has waited. Raises to end the request."""
 UNRESPONSIVE = f"the member did not respond to a ping within {TIMEOUT_S:g} s"
+
+
+class LongPoll:
+    """A request that the member may hold for `wait_s`. It ends once `is_wanted` returns False."""
+
+    def __init__(self, wait_s: float, is_wanted: Callable[[], bool]) -> None:
+        self.wait_s = wait_s
+        self._is_wanted = is_wanted
+
+    def around(self, overdue: Check | None) -> Check:
+        """Return the request's check, which does not count the member's wait as `overdue`."""
+
+        def check(waited_s: float) -> None:
+            if not self._is_wanted():
+                raise Cancelled("the caller no longer waits")
+            if overdue is not None:
+                overdue(waited_s - self.wait_s)
+
+        return check
 
 
 class Liveness:

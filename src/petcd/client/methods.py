@@ -15,6 +15,8 @@ DELETE_RANGE = b"/etcdserverpb.KV/DeleteRange"
 TXN = b"/etcdserverpb.KV/Txn"
 COMPACT = b"/etcdserverpb.KV/Compact"
 
+TAKE = b"/petcd.Claims/Take"
+
 WATCH = b"/etcdserverpb.Watch/Watch"
 
 LEASE_GRANT = b"/etcdserverpb.Lease/LeaseGrant"

@@ -71,7 +71,7 @@ def test_jobs_are_delayed_counted_and_purged(command: Run) -> None:
     command("queue", "push", "--delay=1h", "mails", "a")
     command("queue", "push", "mails", "b", "c")
     command("queue", "pull", "--attempts=1", "mails", "--", "false")
-    listed = "5   delayed a\n5   waiting c\n5   dead    b\texit status 1\n"
+    listed = "5   waiting c\n5   delayed a\n5   dead    b\texit status 1\n"
     assert command("queue", "list", "--errors", "mails") == (0, listed, "")
     assert '"last_error":"exit status 1"' in command("queue", "list", "-w=json", "mails")[1]
     assert command("queue", "purge", "mails", "c")[0] == 128

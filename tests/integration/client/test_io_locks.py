@@ -8,7 +8,7 @@ from petcd.client.aio.io import Io as AsyncIo
 from petcd.client.blocking.io import Io
 
 
-def test_the_task_with_the_latest_deadline_goes_first_once() -> None:
+def test_tasks_acquire_a_lock_in_the_order_of_arrival() -> None:
     async def run() -> list[int]:
         lock, order = AsyncIo(tls=None).lock(), []
 
@@ -17,16 +17,14 @@ def test_the_task_with_the_latest_deadline_goes_first_once() -> None:
             order.append(number)
             lock.release()
 
-        lock.prefer_latest_deadline()  # Without waiters, this has no effect.
         await lock.acquire()
         tasks = [asyncio.create_task(take(number)) for number in range(4)]
         await asyncio.sleep(0)
-        lock.prefer_latest_deadline()
         lock.release()
         await asyncio.gather(*tasks)
         return order
 
-    assert asyncio.run(run()) == [2, 0, 1, 3]
+    assert asyncio.run(run()) == [0, 1, 2, 3]
 
 
 def start_threads(lock, order: list[int], timeouts_s: list[float]) -> list[threading.Thread]:
@@ -45,26 +43,23 @@ def start_threads(lock, order: list[int], timeouts_s: list[float]) -> list[threa
     return threads
 
 
-def test_the_thread_with_the_latest_deadline_goes_first_once() -> None:
+def test_threads_acquire_a_lock_in_the_order_of_arrival() -> None:
     lock, order = Io(tls=None).lock(), []
-    lock.prefer_latest_deadline()  # Without waiters, this has no effect.
     lock.acquire()
     threads = start_threads(lock, order, [60, 60, 90, 60])
-    lock.prefer_latest_deadline()
     lock.release()
     for thread in threads:
         thread.join()
-    assert order == [2, 0, 1, 3]
+    assert order == [0, 1, 2, 3]
 
 
-def test_later_threads_continue_if_the_preferred_thread_times_out() -> None:
+def test_later_threads_continue_if_the_first_thread_times_out() -> None:
     lock, order = Io(tls=None).lock(), []
     lock.acquire()
-    (preferred,) = start_threads(lock, order, [0.2])
-    lock.prefer_latest_deadline()
-    preferred.join()
+    (first,) = start_threads(lock, order, [0.2])
+    first.join()
     threads = start_threads(lock, order, [60, 60])
     lock.release()
     for thread in threads:
         thread.join()
-    assert order == [0, 1] and lock.waiters() == 0
+    assert order == [0, 1] and not lock._waiting

@@ -1,7 +1,6 @@
 """Queues and topics when responses are lost, or requests are rejected or cancelled."""
 
 import asyncio
-from math import inf
 
 import pytest
 from watched_client import Send, WatchedClient, as_it_is, clean_up, pull_and_cancel
@@ -62,7 +61,7 @@ def test_a_claim_that_cannot_be_taken_back_is_renewed_no_more(petcd_server: petc
 
 def test_a_rejected_pull_keeps_renewing_other_claimed_jobs(petcd_server: petcd.Server) -> None:
     async def refuse(call: Call, send: Send) -> object:
-        if not call.what.startswith("transaction"):
+        if call.reads:
             return await send()
         raise errors.ResourceExhausted("no space")
 
@@ -73,11 +72,11 @@ def test_a_rejected_pull_keeps_renewing_other_claimed_jobs(petcd_server: petcd.S
             await queue.push("2")
             assert await queue.pull() is not None
             renewed = set(ann._leases._leases)
-            found = await queue._candidates.choose(queue, 0, inf)
             ann.calls.hook = refuse
             with pytest.raises(errors.ResourceExhausted):
-                await queue._claim(found, sent := [], inf)
-            assert not sent and set(ann._leases._leases) == renewed
+                await queue.pull(0)
+            await clean_up(ann)
+            assert set(ann._leases._leases) == renewed
 
     asyncio.run(main())
 

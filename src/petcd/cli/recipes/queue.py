@@ -166,7 +166,7 @@ rejects new jobs.""",
             "job priority from 0 to 999; lower numbers are delivered first",
             guard=None,
         ),
-        Flag("delay", DURATION, 0, "least time before the job is delivered", guard=None),
+        Flag("delay", DURATION, 0, "time before the job is delivered", guard=None),
         Flag(
             "max-jobs",
             UINT,
@@ -205,6 +205,7 @@ LIST = Command(
     list_jobs,
     """
 Prints the priority, state and content of each job in the queue <name>, in delivery order.
+Delayed jobs follow the others, in the order of their due times.
 
 The state is "waiting", "delayed", "taken" (the job is running) or "dead" (the job used up its
 delivery attempts and is in the dead-letter queue).""",

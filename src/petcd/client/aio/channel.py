@@ -43,7 +43,7 @@ from petcd.client.aio.pool import WANTED_CHECK_S, Pool
 from petcd.client.backoff import Backoff
 from petcd.client.dialing import DialError, DialTimeout
 from petcd.client.endpoint import Endpoint, parse_endpoint, target_authority
-from petcd.client.liveness import Check
+from petcd.client.liveness import Check, LongPoll
 from petcd.client.log import Log, silent
 from petcd.client.methods import Metadata
 from petcd.version import CLUSTER_VERSION
@@ -157,12 +157,13 @@ class Channel:
         timeout_s: float | None = None,
         metadata: Metadata = (),
         repeatable: bool = False,
-        idempotent: bool = False,
+        idempotent: bool | LongPoll = False,
     ) -> bytes:
         """Send a request and return the encoded response. Raises ClientError.
 
         Set `repeatable` for read-only requests, which are always safe to retry. Set `idempotent`
         if the channel or the caller retries the request, so that it leaves a partitioned member.
+        A `LongPoll` is such a request.
         """
         until = None if timeout_s is None else self.io.now() + timeout_s
         logins = self.logins
@@ -170,7 +171,7 @@ class Channel:
         connection = self._pool.take() if may_begin else None
         first = None
         if connection is not None and connection.usable:
-            check = self.check_of(connection, timeout_s) if idempotent else None
+            check = self.check_of(connection, timeout_s, idempotent) if idempotent else None
             try:  # Fast path: most requests succeed here, without entering the retry loop.
                 sent = self._with_token(metadata)
                 response = await connection.unary(path, request, timeout_s, sent, check)
@@ -197,7 +198,7 @@ class Channel:
         first: _Failure | None,
         *,
         repeatable: bool,
-        idempotent: bool,
+        idempotent: bool | LongPoll,
     ) -> bytes:
         """Run the retry loop of `unary`. `first` is the failed first attempt, if one was made."""
         await self._log_in_first(until)
@@ -229,7 +230,12 @@ class Channel:
         raise error
 
     async def _attempt(
-        self, path: bytes, request: bytes, until: float | None, metadata: Metadata, idempotent: bool
+        self,
+        path: bytes,
+        request: bytes,
+        until: float | None,
+        metadata: Metadata,
+        idempotent: bool | LongPoll,
     ) -> bytes:
         """Send a request and return the encoded response.
 
@@ -244,7 +250,7 @@ class Channel:
             if left is not None and left <= 0:
                 self._pool.give(connection)
                 raise self._deadline_error(tells_why=rejected_by is not None)
-            check = self.check_of(connection, left) if idempotent else None
+            check = self.check_of(connection, left, idempotent) if idempotent else None
             try:
                 response = await connection.unary(path, request, left, metadata, check)
             except e.ClientError as error:
@@ -291,8 +297,12 @@ class Channel:
         if count >= len(self.endpoints) or connection.generation == self._pool.generation:
             await self._pause(self._outage, until)
 
-    def check_of(self, connection: Connection, timeout_s: float | None) -> Check | None:
+    def check_of(
+        self, connection: Connection, timeout_s: float | None, poll: object = None
+    ) -> Check | None:
         """Return the check that ends a request on a partitioned member, if there are others."""
+        if isinstance(poll, LongPoll):
+            return poll.around(self.check_of(connection, timeout_s))
         if len(self.endpoints) < 2 or (member := connection.endpoint) is None:
             return None
 

@@ -119,6 +119,10 @@ class Io:
         """Return the time on the clock of lease deadlines, which includes machine sleep."""
         return lease_time()
 
+    def wall_time(self) -> float:
+        """Return the seconds since 1970, for times that other clients read."""
+        return time.time()
+
     def random(self) -> float:
         """Return a random number in [0, 1)."""
         return random.random()
@@ -271,7 +275,7 @@ def _time_is_up(future: asyncio.Future[bool]) -> None:
 class Lock:
     """A mutex that is free again in a forked child or a new event loop.
 
-    Waiters acquire it in the order of arrival, except after `prefer_latest_deadline`.
+    Waiters acquire it in the order of arrival.
     It waits on `Event` objects created by an `Io`, instead of using asyncio directly.
     """
 
@@ -279,18 +283,7 @@ class Lock:
         self._io = io
         self._home: object = None
         self._holder: object = None
-        self._waiting: deque[tuple[object, Event, float | None]] = deque()
-
-    def waiters(self) -> int:
-        """Return the number of calls that wait for the lock."""
-        return len(self._waiting)
-
-    def prefer_latest_deadline(self) -> None:
-        """Let the waiter with the latest deadline acquire the lock next."""
-        if self._waiting:
-            latest = max(self._waiting, key=lambda waiter: waiter[2] or float("inf"))
-            self._waiting.remove(latest)
-            self._waiting.appendleft(latest)
+        self._waiting: deque[tuple[object, Event]] = deque()
 
     async def acquire(self, until: float | None = None, holder: object = None) -> bool:
         """Acquire the lock. Return False if the deadline passes first.
@@ -303,7 +296,7 @@ class Lock:
         if self._holder is None:
             self._holder = holder
             return True
-        waiting, waiter = self._waiting, (holder, self._io.event(), until)
+        waiting, waiter = self._waiting, (holder, self._io.event())
         waiting.append(waiter)
         try:
             await waiter[1].wait(until)
@@ -321,7 +314,7 @@ class Lock:
             return
         self._holder = None
         if self._waiting and self._home == self._io.home():
-            self._holder, turn, _ = self._waiting.popleft()
+            self._holder, turn = self._waiting.popleft()
             turn.set()
 
 

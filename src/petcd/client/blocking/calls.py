@@ -50,7 +50,7 @@ class Calls:
                 None if timeout_s == inf else timeout_s,
                 () if call.leaderless else methods.REQUIRE_LEADER,
                 call.reads,
-                (idempotent or call.reads) and not call.leaderless,
+                call.poll or ((idempotent or call.reads) and not call.leaderless),
             )
             return call.decode(response)
         except e.ClientError as error:

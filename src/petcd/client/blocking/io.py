@@ -94,6 +94,10 @@ class Io:
         """Return the time on the clock of lease deadlines, which includes machine sleep."""
         return lease_time()
 
+    def wall_time(self) -> float:
+        """Return the seconds since 1970, for times that other clients read."""
+        return time.time()
+
     def random(self) -> float:
         """Return a random number in [0, 1)."""
         return int.from_bytes(os.urandom(4)) / (1 << 32)  # `random` is slow to import.
@@ -204,18 +208,8 @@ class Lock:
         self._io = io
         self._holders: dict[int, object] = {}
         """The holder by process ID. A child ignores the entry of its parent."""
-        self._waiting: dict[Event, tuple[int, float | None]] = {}
-        """The process ID and the deadline of each waiter, in the order of arrival."""
-        self._preferred: Event | None = None
-
-    def waiters(self) -> int:
-        """Return the number of calls that wait for the lock."""
-        return len(self._deadlines(os.getpid()))
-
-    def prefer_latest_deadline(self) -> None:
-        """Let the waiter with the latest deadline acquire the lock next."""
-        deadlines = self._deadlines(os.getpid())
-        self._preferred = max(deadlines, key=deadlines.__getitem__, default=None)
+        self._waiting: dict[Event, int] = {}
+        """The process ID of each waiter, in the order of arrival."""
 
     def acquire(self, until: float | None = None, holder: object = None) -> bool:
         """Acquire the lock. Return False if the deadline passes first.
@@ -227,7 +221,7 @@ class Lock:
         try:
             while self._holders.setdefault(process, holder) is not holder:
                 if turn not in self._waiting:
-                    self._waiting[turn] = process, until  # Try again, in case of a release now.
+                    self._waiting[turn] = process  # Try again, in case of a release now.
                 elif turn.wait(until):
                     turn.clear()
                 else:
@@ -249,16 +243,10 @@ class Lock:
 
     def _wake_next(self, process: int) -> None:
         if self._waiting and process not in self._holders:
-            deadlines = self._deadlines(process)
-            for turn in (self._preferred, *deadlines):
-                if turn and turn in deadlines:
+            for turn, owner in self._waiting.copy().items():
+                if owner == process:
                     turn.set()
                     return
-
-    def _deadlines(self, process: int) -> dict[Event, float]:
-        """Return the deadlines of a process's waiters, in the order of arrival."""
-        waiting = self._waiting.copy().items()
-        return {turn: until or float("inf") for turn, (owner, until) in waiting if owner == process}
 
 
 class Event:

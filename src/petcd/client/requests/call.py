@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Generic, NamedTuple, TypeVar
 
+from petcd.client.liveness import LongPoll
+
 T = TypeVar("T")
 
 
@@ -20,6 +22,7 @@ class Call(NamedTuple, Generic[T]):
         leaderless: Whether a member without a leader may handle the request. Otherwise such a
             member rejects the request, and the client tries another member.
         key: The key to show after `what` in error messages.
+        poll: Set if the member may hold the request.
     """
 
     path: bytes
@@ -29,6 +32,7 @@ class Call(NamedTuple, Generic[T]):
     what: str = ""
     leaderless: bool = False
     key: str | bytes | None = None
+    poll: LongPoll | None = None
 
     def shown(self) -> str:
         """Describe the operation for an error message."""

@@ -49,7 +49,7 @@ _ASPECTS: dict[str, tuple[int, str, Callable[[Codec[Any], Any], int | bytes]]] =
 
 def transaction(view: View[V], txn: Txn) -> Call[TransactionResult[V]]:
     """Run a transaction. Raises TypeError or InvalidArgument if it cannot be encoded."""
-    request = TxnRequest.encode_fields(_fields(view, txn))
+    request = TxnRequest.encode_fields(txn_fields(view, txn))
     decode = partial(_decoded, view, txn)
     return Call(methods.TXN, request, decode, _only_reads(txn), _shown(txn))
 
@@ -69,7 +69,7 @@ def replace(view: View[Any], wanted: Put, revision: int) -> Call[bool]:
 
 
 def _attempt(view: View[Any], txn: Txn, what: str) -> Call[bool]:
-    return Call(methods.TXN, TxnRequest.encode_fields(_fields(view, txn)), _succeeded, what=what)
+    return Call(methods.TXN, TxnRequest.encode_fields(txn_fields(view, txn)), _succeeded, what=what)
 
 
 def _succeeded(response: bytes) -> bool:
@@ -91,7 +91,8 @@ def _only_reads(txn: Txn) -> bool:
 # -- requests --------------------------------------------------------------------------------------
 
 
-def _fields(view: View[Any], txn: Txn) -> Fields:
+def txn_fields(view: View[Any], txn: Txn) -> Fields:
+    """Return the fields of a TxnRequest."""
     return {
         "compare": [_compare(view, each) for each in txn.when],
         "success": [_operation(view, each) for each in txn.then],
@@ -118,7 +119,7 @@ def _operation(view: View[Any], wanted: Operation) -> Fields:
     if isinstance(wanted, Delete):
         return {"request_delete_range": delete_fields(view, wanted)}
     if isinstance(wanted, Txn):
-        return {"request_txn": _fields(view, wanted)}
+        return {"request_txn": txn_fields(view, wanted)}
     hint = "an operation must be a Get, Put, Delete or Txn"
     raise TypeError(f"{hint}; got {type(wanted).__name__}: {wanted!r:.60}")
 
@@ -132,11 +133,15 @@ def _decoded(view: View[V], txn: Txn, response: bytes) -> TransactionResult[V]:
 
 def _result(view: View[V], txn: Txn, response: TxnResponse) -> TransactionResult[V]:
     branch: Sequence[Operation] = txn.then if response.succeeded else txn.otherwise
-    responses = [
-        _response(view, wanted, op_response)
-        for wanted, op_response in zip(branch, response.responses, strict=True)
-    ]
+    responses = read_responses(view, branch, response.responses)
     return TransactionResult(response.succeeded, responses, _revision(response))
+
+
+def read_responses(
+    view: View[Any], branch: Sequence[Operation], responses: Sequence[ResponseOp]
+) -> list[Any]:
+    """Decode the responses to the operations of one branch."""
+    return [_response(view, wanted, each) for wanted, each in zip(branch, responses, strict=True)]
 
 
 def _response(view: View[Any], wanted: Operation, op_response: ResponseOp) -> Any:

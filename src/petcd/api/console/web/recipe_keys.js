@@ -3,6 +3,7 @@
 //     NAME/LEASE              a waiter of a lock or election, attached to the lease whose hexadecimal ID ends the key
 //     NAME/read/LEASE         a reader of a read-write lock; NAME/write/LEASE is a writer
 //     NAME/jobs/PRIORITY/...  a job; NAME/claims/... is a worker's claim, and NAME/dead/... a dead-lettered job
+//     NAME/jobs/later/DUE/PRIORITY/...   a job that is delayed until DUE, in milliseconds since 1970
 //     TOPIC/groups/GROUP/position   a consumer group, which is also a queue
 //     services/NAME/ADDRESS   {"Op": 0, "Addr": ADDRESS, "Metadata": ...}; a namespace may precede it
 //
@@ -19,7 +20,7 @@ import { may } from "./permissions.js";
 const SERVICES = "services/";
 const WAITER = /^(.*)\/(-?[0-9a-f]{1,16})$/s;
 const SIDE = /^(.*)\/(read|write)$/s;
-const JOB = /^(.*)\/(jobs|dead)\/\d{3}\/[^/]+$/s;
+const JOB = /^(.*)\/(jobs|dead)\/(?:later\/\d{13}\/)?\d{3}\/[^/]+$/s;
 const GROUP = /^(.+)\/groups\/.*$/s;
 const POSITION = /^(.+\/groups\/.*)\/position$/s;
 const KEYS_PER_READ = 2000;
@@ -128,7 +129,8 @@ export const topicOf = (name) => GROUP.exec(name)?.[1];
 export async function queueState(name) {
   const { count, revision } = await under(`${name}/jobs/`, { count_only: true });
   const dead = (await under(`${name}/dead/`, { count_only: true, revision })).count;
-  const held = { delayed: 0, running: 0 };
+  const [notDue, laterEnd] = [`${name}/jobs/later/${Date.now() + 1}`, endOf(`${name}/jobs/later/`)];
+  const held = { delayed: (await read(notDue, laterEnd, { count_only: true, revision })).count, running: 0 };
   const claims = `${name}/claims/`;
   let stored = []; // the latest page of job keys
   let isLastPage = false;
@@ -140,7 +142,9 @@ export async function queueState(name) {
         isLastPage = stored.length < KEYS_PER_READ / 4;
       }
       // An expired job is deleted before its claim, so a claim counts only if its job exists.
-      if (lease !== "0" && stored.includes(job)) held[value ? "running" : "delayed"]++;
+      if (lease === "0" || !stored.includes(job)) continue;
+      held[value ? "running" : "delayed"]++;
+      if (notDue <= job && job < laterEnd) held.delayed--; // an older worker has claimed a delayed job
     }
   }
   const group = await groupState(name, revision);

@@ -16,7 +16,6 @@ from logging import DEBUG
 from typing import Any, Protocol, Self, TypeVar
 
 from petcd.client import errors as e
-from petcd.client.aio.recipes.backlog import Front
 from petcd.client.aio.recipes.copier import Copier
 from petcd.client.aio.recipes.group_progress import GroupProgress, Progress
 from petcd.client.aio.recipes.inventory import PAGE_KEYS
@@ -24,7 +23,8 @@ from petcd.client.aio.recipes.job_keys import PRIORITY
 from petcd.client.aio.recipes.message_log import (
     MessageLog,
 )
-from petcd.client.aio.recipes.queue import Queue
+from petcd.client.aio.recipes.queue import Job, Queue
+from petcd.client.aio.recipes.waiting import Wait
 from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.logger import LOGGER
 from petcd.client.results import Event, Page
@@ -57,6 +57,7 @@ class Group(Queue[V]):
             context, self._log, self._progress, self._keys, self.writer, self._age_s
         )
         self._watched = (self._watched[0], self._log.prefix[:-1] + "0")
+        self._signals.append(self._log.prefix)
         advice = "use it in a `with` statement, or pull from it"
         self._unused = Unused(self._progress.reader, advice, level=DEBUG)
         return self
@@ -74,16 +75,11 @@ class Group(Queue[V]):
                 await self._progress.create(progress, until)
         return await super().__aenter__()
 
-    async def _front(self, limit: int, until: float) -> Front:
+    async def _pull(self, wait: Wait, *, is_iterating: bool = False) -> Job[V] | None:
         self._unused.dismiss()
-        while True:
-            front = await super()._front(limit, until)
-            if front.free or not await self._feed(front.revision, until):
-                return front
+        return await super()._pull(wait, is_iterating=is_iterating)
 
-    async def _feed(self, searched: int, until: float) -> bool:
-        """Copy the next messages to the queue, which had no free job at the revision `searched`.
-        Return whether the queue may have changed."""
+    async def _refill(self, searched: int, until: float) -> bool:
         return await self._copier.copy(searched, until)
 
     async def _size(self) -> int:

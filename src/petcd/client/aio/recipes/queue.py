@@ -1,20 +1,18 @@
 """A distributed job queue with priorities, at-least-once delivery and a dead-letter queue.
 
     NAME/jobs/PRIORITY/REVISION-ID   the job, encoded by the queue's codec
+    NAME/jobs/later/DUE/...          a delayed job
     NAME/claims/...                  a worker's claim on a job, attached to the worker's lease
     NAME/dead/...                    a job that exceeded its delivery attempts
     NAME/writers/last-errors/...     the last error of a job, attached to the job's lease
-    NAME/waiters/<lease in hex>      an idle worker
+    NAME/waiters/<lease in hex>      an idle worker, on etcd and older members
 
 Workers claim jobs in order of priority and then age, and only one worker at a time holds the claim
 on a job. If that worker dies or is partitioned for `ttl` seconds, its claim expires and the job is
 redelivered. Once `Job.done` has returned True, the job is never delivered again. The module
 `job_keys` describes how deliveries are counted. A claim key without a lease, which a copy of the
-keys can leave behind, belongs to no worker and is overwritten. A delayed job has an empty claim on
-a lease that nobody renews. `candidates` describes how competing workers divide the jobs.
-
-Idle workers wait in a semaphore, and only its holders watch for jobs, so a job does not wake every
-worker. The semaphore only saves requests: a worker that ignores it can still claim any job.
+keys can leave behind, belongs to no worker and is overwritten. `claiming` chooses the job, and
+`delays` moves the jobs that are due. `contributing/queues.md` explains the design.
 
 A job's age is determined by the store's revision at the time of the push, not by a clock: if one
 push returns before another starts, the first job is ordered before the second job of equal
@@ -39,44 +37,47 @@ from petcd.client.aio.items import guard_block, guarded_exit
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes import job_keys
-from petcd.client.aio.recipes.backlog import Backlog, Front
 from petcd.client.aio.recipes.batching import BATCH_CALLS
-from petcd.client.aio.recipes.candidates import BACKLOG_JOBS, SEARCH_JOBS, Candidate, Candidates
+from petcd.client.aio.recipes.claiming import Claimed, Claimer, Pull
 from petcd.client.aio.recipes.context import RecipeContext, check_limits, check_name, whole_number
+from petcd.client.aio.recipes.delays import HORIZON_S, Delays
 from petcd.client.aio.recipes.idle_worker import IdleWorker
 from petcd.client.aio.recipes.inventory import Inventory
 from petcd.client.aio.recipes.job import Claims, Sent
 from petcd.client.aio.recipes.job import Job as Job
 from petcd.client.aio.recipes.job_keys import PRIORITY, PRIORITY_MAX
 from petcd.client.aio.recipes.key_count import KeyCount
-from petcd.client.aio.recipes.stale_claims import StaleClaims
+from petcd.client.aio.recipes.search import Search
 from petcd.client.aio.recipes.tally import Tally
-from petcd.client.aio.recipes.tickets import Tickets
-from petcd.client.aio.recipes.turns import Turns
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
-from petcd.client.aio.recipes.writer import TOO_MANY_OPERATIONS, Writer, Written
+from petcd.client.aio.recipes.writer import WriterPool
 from petcd.client.codecs import to_text
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.job_reports import JobCounts, JobInfo
-from petcd.client.requests import kv, leases, txn
+from petcd.client.requests import kv
 from petcd.client.results import Event, KeyValue, Page
-from petcd.client.transactions import Delete, Get, Key, Put, Txn
+from petcd.client.transactions import Delete, Get, Put, Txn
 
 if TYPE_CHECKING:
     from petcd.client.aio.lifecycle import Status
 
 V = TypeVar("V")
-CHECKED_PUSH_ROUND_TRIPS = 6
-"""The time to read and delete a tally, grant two leases and write the job, with a margin. A push
-with less time leaves the tallies to the workers."""
+WAIT_MAX_S = 3.0
+"""The longest wait on the member. A stalled worker can delay a due job by this time."""
 
 
 class _Push(NamedTuple):
     priority: int
     data: bytes
-    timer: int
-    """The ID of a lease that lasts at least until `due`, or 0 if the job has no delay."""
     due: float
+    """When the job is due, or 0 if it has no delay."""
+
+
+class _Idle(NamedTuple):
+    """Up to `revision`, a worker has nothing to add to the queue before the time `due`."""
+
+    revision: int = 0
+    due: float = inf
 
 
 class Queue(Stateful, Generic[V]):
@@ -110,24 +111,23 @@ class Queue(Stateful, Generic[V]):
         self._jobs, self._claims, self._dead = keys.jobs, keys.claims, keys.dead
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """The key range to watch for new jobs and released claims."""
-        self.writer = Writer(context, name, ttl)
-        self._turns = Turns(context, self.writer)
-        self._pace = self._turns.pace
-        self._tally = Tally(context, keys, self._pace, max_age)
-        self._backlog = Backlog(keys, self._tally.read, self._pace)
-        self._tickets = Tickets(context, keys, self.writer)
-        self._candidates = Candidates(context, keys, self._backlog, self._tickets)
+        self._signals = [keys.later]
+        """The prefixes whose new keys end a wait on the member."""
+        # A waiting pull occupies its writer, so a bounded pool could block the acknowledgments.
+        self.writer = WriterPool(context, name, ttl, size=None)
+        self._tally = Tally(context, keys, max_age)
+        self._delays, search = Delays(context, keys), Search(context, keys)
         self._held = Claims(
             context,
             name,
-            writer=self.writer,
-            lookahead=self._candidates.lookahead,
-            ttl=ttl,
+            writers=self.writer,
+            on_requeue=search.forget,
             attempts=attempts,
             retry_delay=retry_delay,
         )
+        self._claimer = Claimer(context, self._held, search, self._delays)
         self._inventory = Inventory(context, keys)
-        self._stale = StaleClaims(context, keys, self.writer, self._pace)
+        self._idle = _Idle()
         self._error: e.ClientError | None = None
         """Why the last search failed. A pull that times out does not raise this error."""
         self._count = KeyCount(context, self._jobs, BATCH_CALLS)
@@ -162,7 +162,7 @@ class Queue(Stateful, Generic[V]):
         Args:
             value: The job's payload, which the queue's codec encodes.
             priority: From 0 to 999. Jobs with lower numbers are delivered first.
-            delay: The least number of seconds before the job is delivered.
+            delay: The seconds before the job is delivered, by the clocks of the clients.
             timeout: Time limit in seconds. `None` uses the client's timeout.
 
         Raises:
@@ -178,43 +178,33 @@ class Queue(Stateful, Generic[V]):
             limit = f"max_age={self._age_s:g}, after which the job expires"
             raise e.invalid(f"delay={delay:g}: must be 0 or more seconds, and less than {limit}")
         context, until = self._context, self._context.deadline(timeout)
-        data, due = context.view.codec.encode(value), context.io.lease_time() + delay
-        timer = (await context.send(leases.grant(delay), until))[0] if delay else 0
-        try:
-            job = _Push(priority, data, timer, due)
-            await self._batcher.run(self._push_all, job, until, len(data))
-            self._has_pushed = True
-        except (e.ResourceExhausted, e.InvalidArgument, e.PermissionDenied):
-            if timer:
-                with suppress(e.ClientError):
-                    await context.once(leases.revoke(timer), until)
-            raise
+        data = context.view.codec.encode(value)
+        job = _Push(priority, data, context.wall_time() + delay if delay else 0)
+        await self._batcher.run(self._push_all, job, until, len(data))
+        self._has_pushed = True
 
     async def _push_all(self, jobs: list[_Push], until: float) -> list[e.ClientError | None]:
         """Push as many of `jobs` as fit, in one write. Return an error for each of the others."""
         if self._tally.is_due():
-            began = self._context.io.now()
             before = await self._count.exact(until)
-            now = self._context.io.now()
-            if now + (now - began) * CHECKED_PUSH_ROUND_TRIPS <= until:
-                await self._tally.check_counted(before, until)
+            await self._tally.check_counted(before, until)
         else:
             before = await self._count.read(self._jobs_max - len(jobs), until)
         fitting = jobs[: int(min(max(self._jobs_max - before.keys, 0), len(jobs)))]
         if fitting:
 
             def pushing(age: int, lease: AsyncLease) -> Txn:
-                name = f"{before.revision:016x}-{self.writer.new_name(lease)}"
+                name = f"{before.revision:016x}-{writer.new_name(lease)}"
                 names = [name, *(f"{name}.{index:02}" for index in range(1, len(fitting)))]
-                puts, now = self._keys.counting(age, len(fitting)), self._context.io.lease_time()
+                puts = self._keys.counting(age, len(fitting))
                 for name, job in zip(names, fitting, strict=True):
-                    place = f"{job.priority:03}/{name}"
-                    puts.append(Put(self._jobs + place, job.data, lease=age))
-                    if job.timer and now < job.due:  # A slow push can outlast the timer.
-                        puts.append(Put(self._claims + place, b"", lease=job.timer))
-                return Txn([], [*puts, self.writer.headroom()])
+                    key = f"{self._jobs}{job.priority:03}/{name}"
+                    key = self._keys.delayed(key, job.due) if job.due else key
+                    puts.append(Put(key, job.data, lease=age))
+                return Txn([], [*puts, writer.headroom()])
 
-            written = await self.writer.write_expiring(pushing, self._age_s, until)
+            with self.writer.borrow() as writer:
+                written = await writer.write_expiring(pushing, self._age_s, until)
             assert written is not None
             self._count.added(before, len(fitting), written.revision)
         full, call = f"the queue is full (max_jobs={self._jobs_max})", f"push to {self._name!r}"
@@ -237,8 +227,8 @@ class Queue(Stateful, Generic[V]):
     async def counts(self) -> JobCounts:
         """Count the waiting, delayed, running, dead and expired jobs at one revision.
 
-        Unlike `size`, this reads one key for each delayed or running job, and a few keys for each
-        client whose jobs are in the queue.
+        Unlike `size`, this reads one key for each running job, and a few keys for each client
+        whose jobs are in the queue.
         """
         while True:
             with suppress(e.Compacted):
@@ -252,8 +242,8 @@ class Queue(Stateful, Generic[V]):
         """List the jobs with their states and last errors, without claiming them.
 
         Returns:
-            An iterator over the jobs in delivery order, and then the dead jobs. It reads one page
-            at a time, so it is not a snapshot.
+            An iterator over the jobs in delivery order, then the delayed jobs by due time, and then
+            the dead jobs. It reads one page at a time, so it is not a snapshot.
         """
         async for job in self._live_jobs():
             yield job
@@ -286,7 +276,8 @@ class Queue(Stateful, Generic[V]):
         return purged
 
     async def _purge(self, states: list[str]) -> int:
-        return await self._inventory.purge(self.writer, states)
+        with self.writer.borrow() as writer:
+            return await self._inventory.purge(writer, states)
 
     # -- pulling -----------------------------------------------------------------------------------
 
@@ -341,135 +332,87 @@ class Queue(Stateful, Generic[V]):
             raise
 
     async def _wait_for_job(self, wait: Wait, idle: IdleWorker, sent: Sent) -> Job[V]:
+        context = self._context
         while True:
-            began = self._context.io.now()
             try:
-                found = await wait.retry(partial(self._search, sent, wait))
+                found = await wait.retry(partial(self._attempt, sent, wait))
             except e.ResourceExhausted as error:
                 # At a tenant limit, the jobs that other workers finish make room for the claim.
                 wait.has_run = wait.has_run or error.unprocessed
                 raise
-            if not isinstance(found, int):
+            if isinstance(found, Job):
                 return found
+            if self._claimer.uses_rpc:
+                wait.running()
+                await idle.leave()
+                wait.check()
+                continue
             start, end = self._watched
-            watch = self._context.client.watch(
-                start=start, end=end, revision=found + 1, compacted="relist"
+            watch = context.client.watch(
+                start=start, end=end, revision=found.revision + 1, compacted="relist"
             )
-            read_s = min(self._context.io.now() - began, self._held.ttl / 3)
-            await idle.wait_for(watch, self._may_be_work, read_s)
+            due_at = context.until(found.due - context.wall_time())
+            await idle.wait_for(watch, self._may_be_work, due_at)
 
-    async def _search(self, sent: Sent, wait: Wait, until: float) -> Job[V] | int:
-        """Claim a job. If there is none, return the revision after which a job may appear."""
+    async def _attempt(self, sent: Sent, wait: Wait, until: float) -> Job[V] | _Idle:
+        """Claim a job. If there is none, return what the worker has to wait for."""
         try:
-            found = await self._turns.take(partial(self._claim_any, sent), wait, until)
+            self._held.revoke_lost()
+            await self._context.revoke_abandoned(until)
+            if self._tally.is_due():
+                await self._tally.check(until)
+            found = await self._claim_any(sent, wait, until)
         except BaseException as error:
             self._held.undo(sent)
             if isinstance(error, e.ClientError):
-                self._error = error
+                # The next attempt does not wait, so that a recovery shows in the state at once.
+                self._error, self._idle = error, _Idle()
             raise
         self._error = None
         return found
 
-    async def _claim_any(self, sent: Sent, until: float) -> Job[V] | int | None:
-        conflicts = 0
+    async def _claim_any(self, sent: Sent, wait: Wait, until: float) -> Job[V] | _Idle:
+        context, idle = self._context, self._idle
+        may_wait, yields_to_due, first_key = idle.revision > 0, True, None
         while True:
-            self._held.revoke_lost()
-            await self._context.revoke_abandoned(until)
-            must_search = self._candidates.must_search()
-            searched_at = self._context.io.now() if must_search else -inf
-            await self._tally.check_if_due(until, with_next_read=must_search)
-            candidate = await self._candidates.choose(self, conflicts, until)
-            if isinstance(candidate, int):
-                return candidate
-            if must_search and self._pace.skips_claim(until):  # The search has measured the link.
-                return None
-            try:
-                job = await self._claim(candidate, sent, until)
-            except e.ResourceExhausted:  # At a tenant limit, claims matter more than the plan.
-                if await self._tickets.discard(until):
-                    continue
-                raise
-            if job is None:
-                self._candidates.lost(candidate)
-                conflicts += not candidate.when
-                if self._candidates.needs_backoff(conflicts):
-                    # The unit is a search and a claim, without any wait for a plan.
-                    # A first claim also grants a lease, so twice its duration would be too long.
-                    started = self._context.io.now() - 2 * self._tickets.round_trip_s
-                    await self._context.back_off(conflicts // 2, max(started, searched_at), until)
-            else:
-                self._candidates.won(candidate)
-                self._stale.claimed()
+            if idle.due <= context.wall_time():
+                self._idle = idle = idle._replace(due=await self._delays.release(until))
+                yields_to_due = False
+            now, began = context.wall_time(), context.io.now()
+            wait_s = min(WAIT_MAX_S, idle.due - now, wait.until - began) if may_wait else 0
+            horizon = now + HORIZON_S
+            pull = Pull(wait, sent, until, horizon, yields_to_due, max(wait_s, 0), idle.revision)
+            found = await self._claimer.claim(pull, self._signals)
+            if wait_s > 0:  # The member's wait does not count against the client's timeout.
+                may_wait, until = False, wait.attempt_deadline()
+            if isinstance(found, Claimed):
+                job = await self._job(found, until)
                 if job.attempts <= self._attempts_max:
                     return job
                 await self._held.dead_letter(job, until)
-            sent.clear()
+                sent.clear()
+                continue
+            # If the first delayed job has outlasted `release`, an older worker has claimed it.
+            if not found.delayed or found.delayed[0].key != first_key:
+                first_key = found.delayed[0].key if found.delayed else None
+                idle = _Idle(found.revision, self._keys.due(first_key) if first_key else horizon)
+            may_wait = False
+            if found.is_rejected:
+                yields_to_due = False
+            elif idle.due > context.wall_time() and not await self._refill(found.revision, until):
+                self._idle = idle
+                return idle
 
-    async def _front(self, limit: int, until: float) -> Front:
-        return await self._stale.front(partial(self._backlog.front, limit, until), until)
+    async def _refill(self, searched: int, until: float) -> bool:
+        """Add jobs, because none was free at the revision `searched`. Return whether any may be."""
+        return False
 
-    async def _before(self, end: str, until: float) -> Front:
-        front = await self._backlog.before(end, until)
-        return await self._stale.correct(front, until, is_busy=True)
-
-    async def _plan_jobs(self, limit: int, until: float) -> list[KeyValue[bytes]]:
-        """Return up to `limit` of the first free jobs, or no jobs if there are only a few."""
-        front = await self._front(SEARCH_JOBS, until)
-        if front.available < BACKLOG_JOBS:
-            return []
-        return await self._backlog.following(front, limit, until)
-
-    async def _claim(self, candidate: Candidate, sent: Sent, until: float) -> Job[V] | None:
-        """Claim a job. Return None if another worker was faster, or the job is no longer next.
-
-        The claim is recorded in `sent` before it is sent, so that the caller can undo it.
-        """
-        key = candidate.key
-        is_new = candidate.version == 1 and key == job_keys.original(key)
-        reads = [Get(key)] if is_new else [Get(key), Get(self._keys.error(key))]
-        if may_compete := self._candidates.may_compete():
-            reads.append(Get(self._keys.ticket))
-        written = await self._write_claim(candidate, reads, sent, until)
-        if written is None or (lease := sent[-1][0]).lost:  # A paused process can lose its lease.
-            return None
-        responses = written.responses[2:-1]
-        if not responses:
-            call = txn.transaction(self._context.raw, Txn([], reads))
-            responses = (await self._context.send(call, until)).responses
-        if may_compete:
-            self._candidates.saw_counter(responses.pop())
-        pair, *errors = responses
-        if pair is None:  # The job reached `max_age` in the meantime.
-            self._held.undo(sent)  # The claim would otherwise last as long as this worker.
-            return None
-        text = next((to_text(each.raw_value) for each in errors if each), None)
-        return Job(self, self._context.with_codec(pair), lease, written.revision, last_error=text)
-
-    async def _write_claim(
-        self, candidate: Candidate, reads: list[Get], sent: Sent, until: float
-    ) -> Written | None:
-        """Write the claim, together with `reads` if `--max-txn-ops` allows that."""
-        key, claim = candidate.key, self._held.claim_of(candidate.key)
-
-        def claiming(lease: AsyncLease) -> Txn:
-            name = self.writer.new_name(lease)
-            sent[:] = [(lease, key, name)]
-            self._held.delivered.setdefault(lease, set())
-            return Txn(
-                [Key(key).version == candidate.version, Key(claim).lease == 0, *candidate.when],
-                [Put(claim, name, lease=lease), Put(key, keep_lease=True), *reads],
-            )
-
-        try:
-            return await self.writer.write(claiming, until)
-        except e.ClientError as error:
-            if not isinstance(error, e.OutcomeUnknown):
-                sent.clear()  # The claim was rejected, so there is nothing to undo.
-                if TOO_MANY_OPERATIONS in str(error) and reads:
-                    return await self._write_claim(candidate, [], sent, until)
-                if TOO_MANY_OPERATIONS in str(error) and candidate.when:
-                    return None  # After a new search, the claim needs fewer conditions.
-            raise
+    async def _job(self, claimed: Claimed, until: float) -> Job[V]:
+        context, pair, text = self._context, claimed.pair, None
+        if job_keys.deliveries(pair) > 1 or "~" in self._keys.place(pair.key):
+            error = await context.send(kv.get(context.raw, self._keys.error(pair.key)), until)
+            text = None if error is None else to_text(error.raw_value)
+        return Job(self, context.with_codec(pair), claimed.lease, claimed.token, last_error=text)
 
     def _may_be_work(self, event: Event[Any]) -> bool:
         if event.key.startswith(self._jobs):
@@ -486,7 +429,7 @@ class Queue(Stateful, Generic[V]):
 
     async def give_back(self, job: Job[V]) -> bool:
         """Requeue a job by deleting its claim. For internal use."""
-        return await self._held.give_back(job, 0)
+        return await self._held.give_back(job)
 
     async def drop_claim(self, job: Job[V]) -> None:
         """Requeue a job whose `with` block was interrupted. For internal use."""
@@ -505,7 +448,9 @@ class Queue(Stateful, Generic[V]):
         Returns:
             The number of jobs that were moved.
         """
-        return await self._inventory.revive(self.writer, await self._page(Get(prefix=self._dead)))
+        dead = await self._page(Get(prefix=self._dead))
+        with self.writer.borrow() as writer:
+            return await self._inventory.revive(writer, dead)
 
     # ----------------------------------------------------------------------------------------------
 
@@ -545,7 +490,7 @@ class Queue(Stateful, Generic[V]):
         start, self._held.first_tally = self._held.first_tally, job_keys.END
         if start != job_keys.END and not self._context.is_late(until):
             with suppress(e.ClientError):  # This deletes the last keys of a drained queue.
-                await self._tally.check(start, until)
+                await self._tally.check(until, start)
 
     def __aiter__(self) -> Self:
         self._is_closed = self._held.is_closing = False

@@ -20,7 +20,6 @@ a claim for each waiting job would be downloaded by each pull of an older worker
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from contextlib import suppress
 from itertools import groupby
 from math import inf
@@ -30,10 +29,9 @@ from petcd.client import errors as e
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.job_keys import END, QueueKeys
 from petcd.client.aio.recipes.key_count import Bound
-from petcd.client.aio.recipes.pace import Pace
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, txn
-from petcd.client.results import KeyValue, Page, TransactionResult
+from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
 PAGE_KEYS = 40
@@ -42,9 +40,6 @@ CHECK_S, CHECK_AGE_SHARE = 60, 0.1
 """The pause between two checks by one object: at most this time, and this share of `max_age`."""
 TIME_SHARE = 0.25
 """A check starts no request after this share of the caller's time."""
-FIRST_ROUND_TRIPS = 3
-"""A worker's first check starts a request only if the pull has this many round trips to spare. The
-worker may never pull again. Later checks ignore this, so that a slow link also reports losses."""
 _AMOUNT = re.compile(r"/([+-]\d{1,9})\Z")
 _TOTALS = re.compile(rb"(\d+) (\d+)")
 
@@ -92,16 +87,12 @@ def _split(page: Page[bytes]) -> _Page:
 class Tally:
     """Reads and deletes the tallies of one queue."""
 
-    def __init__(
-        self, context: RecipeContext[Any], keys: QueueKeys, pace: Pace, max_age: float
-    ) -> None:
+    def __init__(self, context: RecipeContext[Any], keys: QueueKeys, max_age: float) -> None:
         self._context = context
         self._keys = keys
-        self._pace = pace
         self._pause_s = min(CHECK_S, max_age * CHECK_AGE_SHARE)
         self._check_at = -inf
         self._rest = ""
-        self._checks_with_read = False
         self._search = ("", 0, 0)
         """The timer and the bounds of the last binary search, so that a slow link can resume it."""
 
@@ -120,48 +111,22 @@ class Tally:
         """Return whether the pause after this object's last check has ended."""
         return self._context.io.now() >= self._check_at
 
-    async def check_if_due(self, until: float, *, with_next_read: bool) -> None:
-        """Call `check`, unless this object has done so recently. If the caller is about to `read`,
-        the check can share that request."""
-        if self.is_due():
-            self._checks_with_read = with_next_read
-            if not with_next_read:
-                await self.check(self._rest, until)
-
-    async def read(self, reads: list[Get], until: float) -> TransactionResult[bytes]:
-        """Send `reads` in one transaction, together with a check that `check_if_due` deferred."""
-        if self._checks_with_read:
-            self._checks_with_read = False
-            try:
-                if read := await self.check(self._rest, until, reads):
-                    return read
-            except e.InvalidArgument:  # The server allows fewer operations than by default.
-                await self.check(self._rest, until)
-        return await self._pace.read(reads, until)
-
-    async def check(
-        self, start: str, until: float, reads: Sequence[Get] = ()
-    ) -> TransactionResult[bytes] | None:
+    async def check(self, until: float, start: str | None = None) -> None:
         """Log the losses in the page of tallies at `start`, and delete those that have no jobs.
 
         Each short-lived producer leaves a tally, so no fixed rate of deletions suffices. The next
         page is due immediately if this page had a tally to delete.
 
-        Return the result of the additional `reads`, or None if they were rejected. Raises a
-        transient ClientError. A later call repeats whatever this call did not finish.
+        Without `start`, check the next page. Raises a transient ClientError. A later call repeats
+        whatever this call did not finish.
         """
-        pace, is_first = self._pace, not self._pace.round_trip_s
-        self._check_at = self._context.io.now() + self._pause_s
-        stop_at, read = self._share(until), None
+        context, stop_at = self._context, self._share(until)
+        self._check_at = context.io.now() + self._pause_s
+        reads = [self._page(start or self._rest), Get(prefix=self._keys.jobs, count_only=True)]
         with suppress(e.PermissionDenied, e.ResourceExhausted, e.Compacted):
-            jobs = Get(prefix=self._keys.jobs, count_only=True)
-            read = await pace.read([*reads, self._page(start), jobs], until)
-            if reads and is_first:
-                search_end = pace.search_end(until, has_job=False)
-                stop_at = min(stop_at, search_end - FIRST_ROUND_TRIPS * pace.round_trip_s)
-            counted = Bound(read.responses.pop().count, read.revision)
-            await self._settle(_split(read.responses.pop()), counted, stop_at, until)
-        return read
+            read = await context.send(txn.transaction(context.raw, Txn([], reads)), until)
+            page, jobs = read.responses
+            await self._settle(_split(page), Bound(jobs.count, read.revision), stop_at, until)
 
     async def check_counted(self, jobs: Bound, until: float, *, restart: bool = False) -> None:
         """Like `check`, but without a read-only transaction (see `context`), for a caller that has
@@ -238,7 +203,7 @@ class Tally:
             Key(prefix=prefix).revision < jobs.revision + 1,
         ]
         then: list[Delete | Put] = [Delete(prefix=prefix)]
-        if not jobs.keys:  # A comparison of `stale_claims` may have left its progress.
+        if not jobs.keys:
             then.append(Delete(keys.verified))
         if any(lost):
             stored = await context.send(kv.get(context.raw, keys.lost), until)

@@ -37,6 +37,7 @@ from petcd.client.requests import kv
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
 from petcd.client.results import DeleteResult, Event, KeyValue
+from petcd.client.simulated_time import advanced_s
 from petcd.client.transactions import Get
 
 T = TypeVar("T")
@@ -53,8 +54,8 @@ class Shared:
         self.batchers: WeakValueDictionary[object, Batcher] = WeakValueDictionary()
         self.key_counts: dict[bytes, tuple[int, int]] = {}
         """The bounds that `KeyCount` remembers, by prefix."""
-        self.slow_rejections: dict[bytes, tuple[float, str]] = {}
-        """Until when `Writer.optional` repeats a rejection, and its message, by queue and kind."""
+        self.take_unimplemented_until = -inf
+        """Until when queues assume that the member lacks the Take RPC."""
 
 
 _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()
@@ -121,6 +122,10 @@ class RecipeContext(Generic[V]):
         """Return the deadline `timeout` seconds from now. `None` means the client's timeout."""
         return self.until(self._calls.timeout_s if timeout is None else timeout)
 
+    def wall_time(self) -> float:
+        """Return the time on the clock of due times, in seconds since 1970."""
+        return self.io.wall_time() + advanced_s(self._calls.channel.endpoints)
+
     def with_codec(self, pair: KeyValue[Any]) -> KeyValue[V]:
         """Return a copy of `pair` that decodes its value with the recipe's codec."""
         return KeyValue(pair._pair, self.view.codec)
@@ -142,17 +147,6 @@ class RecipeContext(Generic[V]):
         """
         return self.retry(partial(self.once, call), until)
 
-    def timed(self, call: Call[T], until: float) -> tuple[T, float]:
-        """Like `send`, but also return the duration of the last attempt, without the time to
-        connect and log in."""
-
-        def attempt(until: float) -> tuple[T, float]:
-            self._calls.prepare(call, min(until, self.deadline(None)))
-            began = self.io.now()
-            return self.once(call, until), self.io.now() - began
-
-        return self.retry(attempt, until)
-
     def retry(self, attempt: Callable[[float], T], until: float | None) -> T:
         """Call `attempt` with the deadline until it no longer raises a transient error."""
         return self._calls.repeat(attempt, self.deadline(None) if until is None else until)
@@ -164,7 +158,8 @@ class RecipeContext(Generic[V]):
     def once(self, call: Call[T], until: float = inf) -> T:
         """Send a request without the retry loop that `send` adds. The channel still retries the
         request where that is safe. Raises ClientError."""
-        return self._calls.send(call, self._left(until), True)
+        held_s = 0 if call.poll is None else call.poll.wait_s
+        return self._calls.send(call, self._left(until - held_s) + held_s, True)
 
     def is_late(self, until: float) -> bool:
         """Return whether the deadline `until` is too close for another attempt."""

@@ -33,7 +33,7 @@ from petcd.client.blocking.recipes.message_log import (
     report_skipped,
 )
 from petcd.client.blocking.recipes.message_reader import MessageReader
-from petcd.client.blocking.recipes.writer import AGE_SHARE, NO_SPACE, Writer
+from petcd.client.blocking.recipes.writer import AGE_SHARE, NO_SPACE, WriterPool
 from petcd.client.requests import leases, txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get, Put, Txn
@@ -53,14 +53,14 @@ class Copier:
         log: MessageLog,
         progress: GroupProgress,
         keys: QueueKeys,
-        writer: Writer,
+        writers: WriterPool,
         max_age: float,
     ) -> None:
         self._context = context
         self._log = log
         self._progress = progress
         self._keys = keys
-        self._writer = writer
+        self._writers = writers
         self._age_s = max_age
         self._reader = MessageReader(context, log)
         self._busy = context.io.lock()
@@ -125,7 +125,7 @@ class Copier:
 
     def _copy(self, old: Progress, published: Published, until: float) -> bool:
         span, keys, new = old.unscanned or Span(old.position, old.position), None, old
-        if span.last == old.position and not self._writer.has_low_limit:
+        if span.last == old.position and not self._writers.has_low_limit:
             keys = self._reader.newest(old.position, old.passed, published, until)
         if keys is None:
             if old.unscanned:
@@ -186,7 +186,7 @@ class Copier:
             try:
                 revision = self._write(old, moved, batch, until)
             except e.InvalidArgument:  # The server has lower limits than by default.
-                if len(batch) == 1 and not (moved.unscanned and self._writer.has_low_limit):
+                if len(batch) == 1 and not (moved.unscanned and self._writers.has_low_limit):
                     raise
                 self._copied_max = len(batch) // 2 or 1
                 if len(batch) == 1:
@@ -217,9 +217,11 @@ class Copier:
             self._keys.counting(lease, len(jobs)),
             self._progress.changing(old, new),
         )
-        copying = Txn(changing.when, [*jobs, *counting, *changing.then, self._writer.headroom()])
+        copying = Txn(
+            changing.when, [*jobs, *counting, *changing.then, self._writers.owner.headroom()]
+        )
         try:
-            if (written := self._writer.write(copying, until)) is None:
+            if (written := self._writers.write(copying, until)) is None:
                 return 0  # The faster consumer reports the skipped messages.
         except e.NotFound:
             self._lease_until = -inf

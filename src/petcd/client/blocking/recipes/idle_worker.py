@@ -1,6 +1,6 @@
 # Generated from petcd/client/aio/recipes/idle_worker.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
-"""How a queue's worker waits for a job without being woken by every job.
+"""How a queue's worker waits on etcd and older members, without being woken by every job.
 
 A worker first watches the queue itself. If it is woken in vain, or stays idle, it waits in the
 semaphore `NAME/waiters`, and watches the queue again when it has a seat. A busy worker therefore
@@ -11,7 +11,6 @@ taken joins the semaphore immediately the next time it is idle.
 from __future__ import annotations
 
 from contextlib import suppress
-from math import inf
 from typing import Any
 
 from petcd.client import errors as e
@@ -26,8 +25,6 @@ SEATS = 2
 """The number of idle workers that watch the queue. With two, one stalled worker delays no job."""
 TTL_S = 3
 """How long jobs can be delayed if all workers that watch the queue die."""
-TTL_READS = 4
-"""On a slow link, the TTL is instead this many times the duration of a read of the queue."""
 IDLE_S = 0.25
 """How long a worker waits for a job before it joins the semaphore."""
 SHORT_WAIT_S = 2.0
@@ -51,27 +48,28 @@ class IdleWorker:
         self._has_watched = is_crowded
         self._can_join = True
 
-    def wait_for(self, watch: Watch[Event[Any]], wanted: Wanted, read_s: float) -> None:
-        """Wait until the queue is worth reading again. Raises WaitOver or ClientError."""
+    def wait_for(self, watch: Watch[Event[Any]], wanted: Wanted, until: float) -> None:
+        """Wait for a change of the queue, at most until `until`. Raises WaitOver or ClientError."""
         wait, seat = self._wait, None if self._waiter is None else self._waiter.ownership
         wait.check()
         if not self._has_watched:
             self._has_watched = True
             is_short = wait.until <= self._context.until(SHORT_WAIT_S)
-            wait.event(watch, wanted=wanted, until=inf if is_short else self._context.until(IDLE_S))
+            until = until if is_short else min(until, self._context.until(IDLE_S))
+            wait.event(watch, wanted=wanted, until=until)
         elif not self._can_join or (seat is not None and not seat.lost):
-            wait.event(watch, wanted=wanted)
+            wait.event(watch, wanted=wanted, until=until)
         else:
-            self._take_seat(max(TTL_S, TTL_READS * read_s))
+            self._take_seat()
 
-    def _take_seat(self, ttl: float) -> None:
+    def _take_seat(self) -> None:
         self.leave()
         self._waiter = Waiter(
             self._context, self._queue, self._wait, on_lost=self._wait.wake, is_optional=True
         )
         try:
             with suppress(WaitOver):  # The caller reads the queue once more before it gives up.
-                self._waiter.take(ttl)
+                self._waiter.take(TTL_S)
             self.is_crowded = self._waiter.was_blocked
         except (e.PermissionDenied, e.ResourceExhausted, e.FailedPrecondition):
             self._can_join = False

@@ -2,9 +2,10 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Counts, lists, revives and deletes the jobs of a queue by state.
 
-A job is delayed if its claim has an empty value, running if its claim has another value, and
-otherwise waiting. A claim without a lease or without a job is ignored. The web console applies the
-same rules in `recipe_keys.js`.
+A job is running if its claim has a value. It is delayed if its due time is in the future, or if its
+claim is empty, which is how releases before 0.7.0 delay a job. Other jobs are waiting. A claim
+without a lease or without a job is ignored. The web console applies the same rules in
+`recipe_keys.js`.
 """
 
 from __future__ import annotations
@@ -16,7 +17,6 @@ from typing import Generic, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes import job_keys
-from petcd.client.blocking.recipes.backlog import READ_JOBS_MAX
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import QueueKeys
 from petcd.client.blocking.recipes.writer import TOO_MANY_OPERATIONS, Writer
@@ -30,15 +30,11 @@ V = TypeVar("V")
 
 PAGE_KEYS, PURGE_JOBS = 100, 30
 """The jobs per read and per deletion. By default, a transaction may have 128 operations."""
+READ_JOBS_MAX = 512
+"""The most jobs in one read. etcd 3.6 loads their values into memory despite `keys_only`."""
 PURGE_LISTED_JOBS = 3000
 """A purge lists this many jobs, and deletes the last ones first. At the front, it would keep
 finding jobs that workers have just taken."""
-
-
-def _state(claim: KeyValue[bytes] | None) -> JobState:
-    if claim is None or not claim.lease:
-        return "waiting"
-    return "running" if claim.raw_value else "delayed"
 
 
 class Inventory(Generic[V]):
@@ -51,13 +47,23 @@ class Inventory(Generic[V]):
     def counts(self, revision: int) -> JobCounts:
         """Count the jobs at `revision`. Raises Compacted."""
         keys, states = self._keys, Counter[JobState]()
-        jobs, dead = self._count([Get(prefix=keys.jobs), Get(prefix=keys.dead)], revision)
+        now = self._context.wall_time()
+        later = Get(start=keys.due_after(now), end=keys.later + job_keys.END)
+        ranges = [Get(prefix=keys.jobs), Get(prefix=keys.dead), later]
+        jobs, dead, states["delayed"] = self._count(ranges, revision)
         for claims in self._pages(keys.claims, Get(revision=revision, limit=PAGE_KEYS)):
             wanted = [keys.jobs + each.key.removeprefix(keys.claims) for each in claims]
             found = self._count([Get(start=x, end=x + "\0") for x in wanted], revision)
-            states.update(_state(claim) for claim, job in zip(claims, found, strict=True) if job)
+            for key, claim, exists in zip(wanted, claims, found, strict=True):
+                states[self._state(key, None, now)] -= exists
+                states[self._state(key, claim, now)] += exists
         delayed, running = states["delayed"], states["running"]
         return JobCounts(jobs - delayed - running, delayed, running, dead)
+
+    def _state(self, key: str, claim: KeyValue[bytes] | None, now: float) -> JobState:
+        if claim is not None and claim.lease:
+            return "running" if claim.raw_value else "delayed"
+        return "delayed" if self._keys.due(key) > now else "waiting"
 
     def jobs(self, *, dead: bool) -> Iterator[JobInfo[V]]:
         """Yield either the dead jobs or the others, in the order of their keys."""
@@ -65,10 +71,11 @@ class Inventory(Generic[V]):
         for page in self._pages(keys.dead if dead else keys.jobs, Get(limit=PAGE_KEYS)):
             errors = self._read([keys.error(each.key) for each in page])
             claims = [] if dead else self._read([keys.claim(each.key) for each in page])
+            now = self._context.wall_time()
             for index, (pair, error) in enumerate(zip(page, errors, strict=True)):
                 yield JobInfo(
                     self._context.with_codec(pair),
-                    "dead" if dead else _state(claims[index]),
+                    "dead" if dead else self._state(pair.key, claims[index], now),
                     job_keys.priority(keys.place(pair.key)),
                     None if error is None else to_text(error.raw_value),
                 )
@@ -125,10 +132,12 @@ class Inventory(Generic[V]):
         # A claim changes its job, so a job that is unchanged afterwards has no newer claim.
         claims = self._read([keys.claim(job.key) for job in jobs])
         found = self._read([job.key for job in jobs], keys_only=True)
+        now = self._context.wall_time()
         return [
             job
             for job, stored, claim in zip(jobs, found, claims, strict=True)
-            if stored and stored.revision == job.revision and _state(claim) in states
+            if stored and stored.revision == job.revision
+            if self._state(job.key, claim, now) in states
         ]
 
     def _delete(self, writer: Writer, jobs: list[KeyValue[bytes]]) -> int:

@@ -1,21 +1,17 @@
 # Generated from petcd/client/aio/recipes/job.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
-"""A claimed job, and the ways in which its claim ends. `queue` describes the keys.
-
-To delay a retry, a worker moves its claim to a lease that is never renewed. The delay therefore
-needs no clock, outlasts the worker, and is respected by the workers of every release.
-"""
+"""A claimed job, and the ways in which its claim ends. `queue` describes the keys."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass
 from functools import partial
 from math import inf, isnan
 from traceback import format_exception_only
 from types import TracebackType
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.backoff import Backoff
@@ -24,14 +20,14 @@ from petcd.client.blocking.io import Event as Signal
 from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes import job_keys
-from petcd.client.blocking.recipes.candidates import Lookahead
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
-from petcd.client.blocking.recipes.writer import NO_SPACE, TOO_MANY_OPERATIONS, Writer
+from petcd.client.blocking.recipes.writer import Writer, WriterPool
+from petcd.client.codecs import to_bytes
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
-from petcd.client.requests import leases, txn
+from petcd.client.requests import kv, leases, txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Comparison, Delete, Get, Key, Put, Txn
 
@@ -42,12 +38,32 @@ RETRY_DELAY_MAX_S = 300
 ERROR_CHARS_MAX = 1000
 """A longer error text is shortened to this length, and then ends with "..."."""
 _REJECTIONS = (e.ResourceExhausted, e.NotFound, e.PermissionDenied, e.InvalidArgument)
-Sent = list[tuple[Lease, str, str]]
-"""The claims that a pull has sent and may have to undo: lease, job key and the claim's value."""
 
 
-class _Rejected(Exception):
-    """The server rejected a transaction, but may accept it without its lookahead."""
+@dataclass
+class SentClaim:
+    """A claim with the value `name`, under `prefix`. The member may have chosen its key."""
+
+    writer: Writer
+    lease: Lease
+    name: str
+    prefix: str
+    may_exist: bool = False
+    """Whether an attempt has succeeded, or got no response."""
+
+
+Sent = list[SentClaim]
+"""The claim that a pull has sent and may have to undo, if any."""
+
+
+class _Retry(NamedTuple):
+    """How a worker gives a job back."""
+
+    delay: float = 0
+    reason: bytes | None = None
+    is_counted: bool = True
+    is_final: bool = False
+    """Whether the job moves to the dead-letter queue in any case."""
 
 
 class _Queue(Protocol):
@@ -121,13 +137,21 @@ class Job(Generic[V]):
         errors = [] if self.last_error is None else [Delete(self._claims.keys.error(key))]
         return self._claims.finish(self, [Delete(key), *errors])
 
-    def again(self, delay: Duration = 0, *, error: BaseException | str | None = None) -> bool:
+    def again(
+        self,
+        delay: Duration = 0,
+        *,
+        error: BaseException | str | None = None,
+        count_attempt: bool = True,
+    ) -> bool:
         """Requeue the job, so that any worker can pull it.
 
         Args:
-            delay: The least number of seconds before the job is delivered again.
+            delay: The seconds before the job is delivered again, by the clocks of the clients.
             error: Why the job failed. Up to 1,000 characters are stored as its `last_error`. If
                 this was the last attempt, the job moves to the dead-letter queue immediately.
+            count_attempt: With `False`, this delivery uses up none of the job's attempts, for
+                example after a rate limit.
 
         Returns:
             `True` if the job was requeued. `False` if the claim had expired, or expired while the
@@ -135,7 +159,22 @@ class Job(Generic[V]):
         """
         if isnan(delay := to_seconds(delay)) or delay == inf:
             raise e.invalid(f"delay={delay}: must be a finite number of seconds")
-        return self._claims.give_back(self, delay, None if error is None else _text(error))
+        retry = _Retry(delay, None if error is None else _text(error), count_attempt)
+        return self._claims.give_back(self, retry)
+
+    def dead_letter(self, error: BaseException | str | None = None) -> bool:
+        """Move the job to the dead-letter queue now, even if it has attempts left.
+
+        Args:
+            error: Why the job cannot succeed. Up to 1,000 characters are stored as its
+                `last_error`.
+
+        Returns:
+            `True` if the job was moved. `False` if the claim had expired, or expired while the
+            cluster was unreachable; the job may then be delivered again.
+        """
+        retry = _Retry(reason=None if error is None else _text(error), is_final=True)
+        return self._claims.give_back(self, retry)
 
     def __enter__(self) -> Self:
         guard_block(self, self._claims._context.io, partial(self._claims.drop_claim, self))
@@ -198,22 +237,19 @@ class Claims:
         context: RecipeContext[Any],
         name: str,
         *,
-        writer: Writer,
-        lookahead: Callable[[KeyValue[Any] | None], Lookahead],
-        ttl: float,
+        writers: WriterPool,
+        on_requeue: Callable[[], None],
         attempts: int,
         retry_delay: float,
     ) -> None:
-        self.writer = writer
-        self.ttl = ttl
+        self.writers = writers
         self.is_closing = False
         """Whether the last running job has to revoke the lease."""
         self.first_tally = job_keys.END
         """The first tally from which a job was removed, and which may no longer be needed."""
         self._context = context
         self.keys = job_keys.QueueKeys(name)
-        self._lookahead = lookahead
-        self._lookahead_fits = True
+        self._on_requeue = on_requeue
         self._attempts_max = attempts
         self._retry_delay = retry_delay
         self._running: dict[Job[Any], tuple[Owner, object, Signal]] = {}
@@ -263,7 +299,8 @@ class Claims:
             if not owner.is_inherited:
                 context.wait(finished, until)
         self.delivered.clear()
-        self.writer.close(None if until == inf else max(until - context.io.now(), GRACE_S))
+        wait_s = None if until == inf else max(until - context.io.now(), GRACE_S)
+        self.writers.owner.close(wait_s)
 
     def revoke_lost(self) -> None:
         """Revoke the lost leases whose jobs no worker has. Their claims can outlast an outage."""
@@ -278,38 +315,56 @@ class Claims:
 
     def undo(self, sent: Sent) -> None:
         """Undo the claim in `sent`, if any, in the background."""
-        for lease, key, name in sent:
-            self._clean_up(lease, partial(self._unclaim, key, name))
+        for claim in sent:
+            self.writers.reserve(claim.writer)  # Another pull could wait with this writer.
+            release = partial(self.writers.release, claim.writer)
+            self._clean_up(claim.lease, partial(self._unclaim, claim), release)
         sent.clear()
 
-    def _unclaim(self, key: str, name: str, until: float) -> None:
-        """Delete the claim on the job `key` if its value is `name`, and discount the delivery."""
-        claim = self.claim_of(key)
-        is_ours = Key(claim).value == name
-        # Any write of this writer makes the claim fail if it is still in flight.
-        written = self.writer.write(Txn(), until)
-        reading = txn.transaction(self._context.raw, Txn([is_ours], [Get(key)]))
-        read = self._context.send(reading, until)
-        if written is None or not read.succeeded:
-            return
-        moving: list[Txn] = []
-        if pair := read.responses[0]:
-            moved = Put(job_keys.unclaimed(pair), pair.raw_value, lease=pair.lease)
-            moving = [Txn([Key(key).revision == pair.revision], [Delete(key), moved])]
-        self.writer.write(Txn([is_ours], [Delete(claim), *moving]), until)
+    def find(self, sent: SentClaim, until: float) -> tuple[str, KeyValue[bytes] | None]:
+        """Return the key of a claim, or "" if it does not exist, and its job."""
+        context, keys = self._context, self.keys
+        for claim in context.send(kv.page(context.raw, Get(prefix=sent.prefix)), until):
+            if claim.raw_value == sent.name.encode():
+                key = keys.jobs + claim.key.removeprefix(keys.claims)
+                return claim.key, context.send(kv.get(context.raw, key), until)
+        return "", None
 
-    def _clean_up(self, lease: Lease, work: Callable[[float], object]) -> None:
+    def _unclaim(self, sent: SentClaim, until: float) -> None:
+        """Delete a claim if it exists, and discount the delivery."""
+        # Any write of this writer makes the claim fail if it is still in flight.
+        sent.writer.write(Txn(), until)
+        claim, pair = self.find(sent, until)
+        moving: list[Txn] = []
+        if pair is not None:
+            key = self.keys.moved(pair, job_keys.deliveries(pair) - 1)
+            moved = Put(key, pair.raw_value, lease=pair.lease)
+            moving = [Txn([Key(pair.key).revision == pair.revision], [Delete(pair.key), moved])]
+        if claim:
+            is_ours = Key(claim).value == sent.name
+            sent.writer.write(Txn([is_ours], [Delete(claim), *moving]), until)
+            self._on_requeue()
+
+    def _clean_up(
+        self,
+        lease: Lease,
+        work: Callable[[float], object],
+        afterwards: Callable[[], None] = lambda: None,
+    ) -> None:
         """Run `work` on a claim in the background, until it succeeds or the lease is lost."""
         finished = self._context.io.event()
 
         def clean_up() -> None:
             try:
-                self.writer.settle(lease, work)
+                self.writers.owner.settle(lease, work)
             finally:
+                afterwards()
                 finished.set()
                 self._cleanups.pop(finished, None)
 
-        if not lease.lost:
+        if lease.lost:
+            afterwards()
+        else:
             self._cleanups[finished] = Owner()
             self._context.io.finish_later(clean_up)
 
@@ -354,15 +409,27 @@ class Claims:
         is still in flight. If the claim is already gone, and the job is in neither the queue nor
         the dead-letter queue, assume that the request was applied.
         """
-        key = job_keys.original(job.pair.key)
-        keys = [key, self.dead_letter_key(key)]
-        places = [*map(Get, keys), *(Get(prefix=f"{each}~") for each in keys)]
+        context, place = self._context, job_keys.original(self.keys.place(job.pair.key))
+        prefixes = [self.keys.jobs, self.keys.dead]
+        places = [Get(x + place) for x in prefixes] + [Get(prefix=f"{x}{place}~") for x in prefixes]
         leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], places)
-        left = self._context.send(txn.transaction(self._context.raw, leaving))
-        return not left.succeeded and not any(left.responses)
+        left = context.send(txn.transaction(context.raw, leaving))
+        if left.succeeded or any(left.responses):
+            return False
+        for prefix in prefixes:  # Another worker may have delayed the job until an unknown time.
+            delayed = Get(
+                prefix=f"{prefix}later/",
+                keys_only=True,
+                revision=left.revision,
+                min_create_revision=job.token,
+            )
+            for pair in context.send(kv.page(context.raw, delayed)):
+                if job_keys.original(self.keys.place(pair.key)) == place:
+                    return False
+        return True
 
-    def give_back(self, job: Job[V], delay: float, reason: bytes | None = None) -> bool:
-        """Requeue a job by ending its claim after `delay` seconds, and record why it failed.
+    def give_back(self, job: Job[V], retry: _Retry | None = None) -> bool:
+        """End a job's claim without finishing the job.
 
         Transient errors are retried until the claim's lease is lost. Return False if the claim or
         its lease was lost first.
@@ -371,7 +438,7 @@ class Claims:
             while not job.lost:
                 with suppress(*e.TRANSIENT):
                     until = self._context.until(job._lease.remaining() + 2 * ATTEMPT_MIN_S)
-                    return self._give_back(job, delay, reason, until)
+                    return self._give_back(job, retry or _Retry(), until)
             return False
         except BaseException as error:
             if not isinstance(error, e.ClientError):  # The caller was cancelled or interrupted.
@@ -379,70 +446,77 @@ class Claims:
             raise
         finally:
             self._returned(job)
+            self._on_requeue()
 
-    def _give_back(self, job: Job[V], delay: float, reason: bytes | None, until: float) -> bool:
-        """Try once. If the store has no room, omit first the reason and then the delay."""
-        pair, timer = job.pair, None
-        if reason is not None:
-            failing: list[Delete | Put] = [Put(self.keys.error(pair.key), reason, lease=pair.lease)]
-            if job.attempts >= self._attempts_max:
-                failing, delay = [*failing, *self._dead_lettering(job), *self._uncounting(job)], 0
+    def _give_back(self, job: Job[V], retry: _Retry, until: float) -> bool:
+        """Try once. If the store has no room, omit first the reason and then the move."""
+        pair, moving = job.pair, self._moving(job, retry, until)
+        if retry.reason is not None:
+            reason = Put(self.keys.error(pair.key), retry.reason, lease=pair.lease)
+            is_dead = retry.is_final or (retry.is_counted and job.attempts >= self._attempts_max)
+            failing = [*self._dead_lettering(job), *self._uncounting(job)] if is_dead else moving
             try:
-                timer = self._timer(pair, delay, until) if delay > 0 else None
-                with self.writer.optional("errors"):
-                    return self._requeue(job, timer, failing, until)
+                return self._requeue(job, [reason, *failing], until, adds_key=True)
             except _REJECTIONS as error:
-                LOGGER.warning("requeueing job %r without its error text: %s", pair.key, error)
-                timer = None if isinstance(error, e.NotFound) else timer
-        if delay > 0:
+                LOGGER.warning("cannot store the error text of job %r: %s", pair.key, error)
+        if retry.is_final:
+            with suppress(e.NotFound):  # The job has expired.
+                return self.dead_letter(job, until)
+        elif moving:
             try:
-                timer = timer or self._timer(pair, delay, until)
-                return self._requeue(job, timer, [], until)
-            except (e.ResourceExhausted, e.NotFound) as error:
-                LOGGER.warning("requeueing job %r without its delay: %s", pair.key, error)
+                return self._requeue(job, moving, until, adds_key=False)
+            except _REJECTIONS as error:
+                text = "requeueing job %r without a delay, and as a used attempt: %s"
+                LOGGER.warning(text, pair.key, error)
         return self.end(job, [], until)
 
+    def _moving(self, job: Job[V], retry: _Retry, until: float) -> list[Delete | Put]:
+        """Return the operations that delay a job or discount its delivery, if it needs either."""
+        if retry.delay <= 0 and retry.is_counted:
+            return []
+        context, pair = self._context, job.pair
+        key = self.keys.moved(pair, job.attempts if retry.is_counted else job.attempts - 1)
+        if retry.delay > 0:
+            key = self.keys.delayed(key, context.wall_time() + retry.delay)
+            age = context.send(leases.status(context.raw, pair.lease), until)
+            if age is not None and age.remaining_s + 1 <= retry.delay:  # The server rounds down.
+                text = "job %r will not be delivered again: it reaches max_age during its delay"
+                LOGGER.error(text + " of %g s", pair.key, retry.delay)
+        return [Put(key, pair.raw_value, lease=pair.lease), Delete(pair.key)]
+
     def _requeue(
-        self, job: Job[V], timer: int | None, failing: list[Delete | Put], until: float
+        self, job: Job[V], then: list[Delete | Put], until: float, *, adds_key: bool
     ) -> bool:
-        """Write `failing`, and move the claim to the lease `timer`, or else delete the claim."""
-        pair, claim = job.pair, self.claim_of(job.pair.key)
-        ending = Delete(claim) if timer is None else Put(claim, b"", lease=timer)
-        # A job that has expired meanwhile needs neither an error nor a delay.
-        if_stored = Txn([Key(pair.key).version > 0], [ending, *failing], [Delete(claim)])
-        # At a tenant limit, an error text must not take the quota headroom that a claim needs.
-        # `Writer._must_nest` ignores a copy, so the responses to the lookahead stay in place.
-        headroom = [replace(self.writer.headroom())] if failing else []
-        requeueing = Txn([job.guard], [if_stored, *headroom])
-        is_free = timer is None and job.attempts < self._attempts_max
-        try:
-            return self._write_ahead(requeueing, pair if is_free else None, until)
-        except _Rejected as rejected:
-            if failing and isinstance(rejected.__cause__, e.ResourceExhausted):
-                raise rejected.__cause__ from None
-        return self.writer.write(requeueing, until) is not None
+        """Delete the claim, and write `then` unless the job has expired or was deleted."""
+        claim, when = self.claim_of(job.pair.key), [job.guard, Key(job.pair.key).version > 0]
 
-    def _timer(self, pair: KeyValue[V], delay: float, until: float) -> int:
-        """Return a lease that expires after `delay`, or with the job if that is earlier. A claim
-        that outlasts its job makes searches expensive (see `stale_claims`)."""
-        context = self._context
-        age = context.send(leases.status(context.raw, pair.lease), until)
-        if age is not None and age.remaining_s + 1 <= delay:  # The server rounds down.
-            text = "job %r will not be delivered again: it reaches max_age during its delay of %g s"
-            LOGGER.error(text, pair.key, delay)
-            return pair.lease
-        timer, _ = context.send(leases.grant(delay), until)
-        return timer
+        def requeueing(_: Lease) -> Txn:
+            # At a tenant limit, neither a new key nor a longer key may take the room for a claim.
+            if adds_key or not writer.has_marker:
+                return Txn(when, [*then, Delete(claim), writer.headroom()])
+            room = [] if writer.has_low_limit else [self._claim_headroom(claim)]
+            return Txn(when, [*then, Delete(claim), *room])
 
-    def dead_letter(self, job: Job[V], until: float) -> None:
+        with self.writers.borrow() as writer:
+            written = writer.write(requeueing, until)
+        return written is not None or self.end(job, [], until)
+
+    def _claim_headroom(self, claim: str) -> Txn:
+        """Return a smaller `Writer.headroom` for a worker whose marker exists."""
+        key = f"{self.keys.writers}claim"
+        return Txn([Key(key).version < 0], [Put(key, bytes(len(to_bytes(claim)) + 32))])
+
+    def dead_letter(self, job: Job[V], until: float) -> bool:
         """Try once to move a claimed job to the dead-letter queue."""
         moving = [*self._dead_lettering(job), Delete(self.claim_of(job.pair.key))]
-        self.writer.move(Txn([job.guard], moving), self._uncounting(job), until)
+        with self.writers.borrow() as writer:
+            written = writer.move(Txn([job.guard], moving), self._uncounting(job), until)
+        return written is not None
 
     def _dead_lettering(self, job: Job[V]) -> list[Delete | Put]:
         """Return the operations that move a job to the dead-letter queue."""
         pair = job.pair
-        dead = Put(self.dead_letter_key(pair.key), pair.raw_value, lease=pair.lease)
+        dead = Put(self.keys.dead + self.keys.place(pair.key), pair.raw_value, lease=pair.lease)
         return [Delete(pair.key), dead]
 
     def drop_claim(self, job: Job[V]) -> None:
@@ -452,8 +526,9 @@ class Claims:
         """
         dropping = Txn([job.guard], [Delete(self.claim_of(job.pair.key))])
         call = txn.transaction(self._context.raw, dropping)
-        self.writer.settle(job._lease, partial(self._context.send, call))
+        self.writers.owner.settle(job._lease, partial(self._context.send, call))
         self._returned(job)
+        self._on_requeue()
         self.leave(job)
 
     def end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
@@ -461,31 +536,12 @@ class Claims:
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
         is_removed = any(isinstance(x, Delete) and x.key == job.pair.key for x in then)
         counting = self._uncounting(job) if is_removed else []
-        try:
-            counted = Txn(ending.when, [*ending.then, *counting])
-            return self._write_ahead(counted, None if is_removed else job.pair, until)
-        except _Rejected as rejected:
-            if NO_SPACE in str(rejected.__cause__):
-                return self.writer.delete_unmarked(ending, until)
-        return self.writer.delete(ending, until, counting)
-
-    def _write_ahead(self, wanted: Txn, requeued: KeyValue[V] | None, until: float) -> bool:
-        """Write `wanted` together with a lookahead. Return whether its conditions held."""
-        ahead = self._lookahead(requeued)
-        operations = ahead.operations if self._lookahead_fits else ()
-        try:
-            written = self.writer.write(Txn(wanted.when, [*wanted.then, *operations]), until)
-        except (e.InvalidArgument, e.ResourceExhausted, e.PermissionDenied) as error:
-            self._lookahead_fits &= TOO_MANY_OPERATIONS not in str(error)
-            raise _Rejected from error
-        if written is not None:
-            ahead.record(written.responses[len(wanted.then) : -1])
-        return written is not None
+        with self.writers.borrow() as writer:
+            if not writer.has_marker:  # A new marker must not take the headroom of a claim.
+                with suppress(e.InvalidArgument):  # The server allows few operations.
+                    return writer.delete(ending, until, [*counting, writer.headroom()])
+            return writer.delete(ending, until, counting)
 
     def _uncounting(self, job: Job[V]) -> list[Put]:
         self.first_tally = min(self.first_tally, self.keys.tally(job.pair.lease))
         return self.keys.counting(job.pair.lease, -1)
-
-    def dead_letter_key(self, key: str) -> str:
-        """Return the dead-letter key for a job key."""
-        return self.keys.dead + self.keys.place(key)

@@ -3,28 +3,32 @@
 """The keys of the jobs in a queue, and the number of deliveries that a key records.
 
     NAME/jobs/PRIORITY/REVISION-ID              a job
-    NAME/jobs/PRIORITY/REVISION-ID~COUNT.CLAIM  a job whose last claim was undone
+    NAME/jobs/PRIORITY/REVISION-ID~COUNT.CLAIM  a job that was moved after COUNT deliveries
+    NAME/jobs/later/DUE/PRIORITY/...            a job that is delayed until DUE, in ms since 1970
 
-The part after `NAME/jobs/` is the job's place. Its claim and its last error have the same place
-under their own prefixes.
+The part after `NAME/jobs/` is the job's place. Its claim has the same place under `NAME/claims/`.
+Its last error has the place that `original` returns, which stays the same when the job moves.
 
 Each claim rewrites the job's key, so the key's version counts the deliveries. A version cannot be
 lowered. To undo a claim whose job no worker has seen, the queue therefore moves the job to a new
-key, which sorts like the old key and records the COUNT of earlier deliveries.
+key, which sorts like the old key and records the COUNT of earlier deliveries. A delay moves the
+job in the same way.
 """
 
 from __future__ import annotations
 
 import re
+from math import ceil
 from typing import Any
 
 from petcd.client.results import KeyValue
-from petcd.client.transactions import Get, Put
+from petcd.client.transactions import Put
 
 PRIORITY, PRIORITY_MAX = 5, 999
 END = "\U0010ffff"
 """A place after all jobs."""
-_PLACE = re.compile(r"(\d{3}/)([0-9a-f]{16})")
+_DUE_MS_MAX = 10**13 - 1
+_LATER = re.compile(r"\Alater/(\d{13})/(?=\d)")
 _MOVED = re.compile(r"~(\d{1,9})\.[0-9a-f]+\Z")
 
 
@@ -37,7 +41,8 @@ class QueueKeys:
         self.name, self.writers = name, f"{name}/writers/"
         self.tallies, self.lost = f"{self.writers}tally/", f"{self.writers}lost"
         self.verified = f"{self.writers}verified"
-        self.plan, self.ticket = f"{self.writers}plan", f"{self.writers}ticket"
+        """A key that workers of release 0.6.0 leave behind."""
+        self.later = f"{self.jobs}later/"
 
     def tally(self, lease: int) -> str:
         """Return the prefix of the keys that count the jobs of a lease."""
@@ -62,47 +67,33 @@ class QueueKeys:
         """Return the key of a job's last error, which stays the same when the job moves."""
         return self.errors + original(self.place(key))
 
-    def pages(self, start: str, end: str, *, jobs: int, claims: int) -> list[Get]:
-        """Return the reads of the first jobs and the first claims in a range of places."""
-        return [
-            Get(start=self.jobs + start, end=self.jobs + end, keys_only=True, limit=jobs),
-            # With `keys_only`, etcd 3.7 omits the leases.
-            Get(start=self.claims + start, end=self.claims + end, limit=claims),
-        ]
+    def delayed(self, key: str, due: float) -> str:
+        """Return the key under which the job `key` waits until the time `due`."""
+        return f"{self.later}{ceil(min(due * 1000, _DUE_MS_MAX)):013}/{self.place(key)}"
+
+    def due_after(self, moment: float) -> str:
+        """Return a key after the delayed jobs that are due at `moment`, and before the others."""
+        return f"{self.later}{int(moment * 1000) + 1:013}"
+
+    def due(self, key: str) -> float:
+        """Return when a job is due, or 0 if it has no due time."""
+        found = _LATER.match(self.place(key))
+        return int(found[1]) / 1000 if found else 0
+
+    def moved(self, pair: KeyValue[Any], count: int) -> str:
+        """Return a new key without a due time for a job that has been delivered `count` times."""
+        return f"{self.jobs}{original(self.place(pair.key))}~{count}.{pair.revision:x}"
+
+
+def is_delayed(place: str) -> bool:
+    """Return whether a place has a due time."""
+    return _LATER.match(place) is not None
 
 
 def priority(place: str) -> int:
     """Return the priority of a place."""
-    digits = place.partition("/")[0]
+    digits = original(place).partition("/")[0]
     return int(digits) if digits.isdecimal() else PRIORITY
-
-
-def priority_start(place: str) -> str:
-    """Return the prefix of all places, or all keys, that have the priority of a place or key."""
-    return place[: place.rfind("/") + 1]
-
-
-def priority_end(place: str) -> str:
-    """Return a place after all jobs that have the priority of `place`."""
-    return place.partition("/")[0] + "0"
-
-
-def distance(start: str, end: str, revision: int) -> int:
-    """Return the revisions from `start` to `end`, or to `revision` if the priorities differ."""
-    first, last = _PLACE.match(start), _PLACE.match(end)
-    if first is None:
-        return 0
-    return max(
-        (int(last[2], 16) if last and last[1] == first[1] else revision) - int(first[2], 16), 0
-    )
-
-
-def later(place: str, revisions: int) -> str:
-    """Return the first place of the jobs that were pushed `revisions` after the job at `place`."""
-    found = _PLACE.match(place)
-    if found is None:
-        return place
-    return max(f"{found[1]}{min(int(found[2], 16) + revisions, 2**63):016x}", place)
 
 
 def deliveries(pair: KeyValue[Any]) -> int:
@@ -111,11 +102,6 @@ def deliveries(pair: KeyValue[Any]) -> int:
     return pair.version - 1 + (int(moved[1]) if moved else 0)
 
 
-def original(key: str) -> str:
-    """Return the key under which the job was pushed."""
-    return _MOVED.sub("", key)
-
-
-def unclaimed(pair: KeyValue[Any]) -> str:
-    """Return the job's key after its last claim is undone."""
-    return f"{original(pair.key)}~{deliveries(pair) - 1}.{pair.revision:x}"
+def original(place: str) -> str:
+    """Return a place without its due time and its number of deliveries."""
+    return _LATER.sub("", _MOVED.sub("", place))

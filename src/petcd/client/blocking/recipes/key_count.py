@@ -16,7 +16,7 @@ from petcd.client.requests import kv
 from petcd.client.transactions import Get
 
 PREFIXES_MAX = 1000
-"""The number of prefixes for which a client remembers a bound or a rejection."""
+"""The number of prefixes for which a client remembers a bound."""
 
 
 class Bound(NamedTuple):

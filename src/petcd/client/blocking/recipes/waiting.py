@@ -60,9 +60,6 @@ class Wait(Lifecycle):
             if self.is_one_try
             else max(self.until, context.until(REQUESTS_MIN_S))
         )
-        self.began = context.io.now()
-        self.attempt_s = min(self._requests_until, context.deadline(None)) - self.began
-        """The time that an attempt has at the start of the call."""
         self._is_woken = False
         self._blocked: e.ClientError | None = None
         self._watches: Sequence[Watch[Any]] = ()
@@ -73,12 +70,10 @@ class Wait(Lifecycle):
         has_time = self.is_one_try and not self._context.is_late(self._requests_until)
         return None if has_time else GRACE_S
 
-    def extend(self, until: float) -> float:
-        """Return a new deadline for an attempt that has waited for other calls since it got the
-        deadline `until`. That wait counts against the call's timeout, but not the client's."""
-        if self.is_ended:
-            return until
-        return max(until, min(self._requests_until, self._context.deadline(None)))
+    def attempt_deadline(self) -> float:
+        """Return the deadline for requests that start now."""
+        until = max(self._requests_until, self._context.until(GRACE_S))
+        return min(until, self._context.deadline(None))
 
     def end(self) -> None:
         """Make the call give up."""
@@ -144,9 +139,8 @@ class Wait(Lifecycle):
         transient error is raised instead of WaitOver.
         """
         while not self.is_ended:
-            until = max(self._requests_until, self._context.until(GRACE_S))
             try:
-                return attempt(min(until, self._context.deadline(None)))
+                return attempt(self.attempt_deadline())
             except e.TRANSIENT as error:
                 if not e.is_transient(error):
                     raise

@@ -24,7 +24,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count
-from math import inf
 from typing import Any, NamedTuple
 from weakref import finalize
 
@@ -33,10 +32,8 @@ from petcd.client.backoff import Backoff
 from petcd.client.blocking.calls import ATTEMPT_MIN_S
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.context import RecipeContext
-from petcd.client.blocking.recipes.key_count import PREFIXES_MAX
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, leases, txn
-from petcd.client.requests.call import Call
 from petcd.client.results import KeyValue, TransactionResult
 from petcd.client.transactions import Get, Key, Operation, Put, Txn
 from petcd.wire.codec import BOOL, Message, field
@@ -52,12 +49,10 @@ get a new lease. A key can therefore outlive its maximum age by up to this fract
 NO_SPACE = "database space exceeded"
 TOO_MANY_OPERATIONS = "too many operations"
 """Part of the error for a transaction that exceeds `--max-txn-ops`."""
-SLOW_REJECTION_S = 0.4
-"""A rejection counts as delayed if it takes this much longer than the last accepted write."""
-REPEATED_REJECTION_S = 5
-"""How long optional writes are omitted after a delayed rejection."""
 POOL_WRITERS = 256
-"""The most transactions that a `WriterPool` has in flight. Each needs a marker key."""
+"""The most transactions that a `WriterPool` has in flight by default. Each needs a marker key."""
+Send = Callable[[Txn, float], TransactionResult[bytes]]
+"""Sends a transaction once, with a deadline."""
 
 
 class Written(NamedTuple):
@@ -105,9 +100,6 @@ class Writer:
         self._count = 0
         """The expected version of the marker key, which every transaction checks and rewrites."""
         self._number = 0
-        self._sent_at = -inf
-        self.response_s = 0.0
-        """The duration of the last request that the server accepted."""
         self.has_low_limit = False
         """Whether the server has rejected a write for its number of operations."""
         keys = [f"{self._below}{name}" for name in ("claim", "marker")]
@@ -122,9 +114,7 @@ class Writer:
             granted: list[Lease] = []
             grant = partial(self._context.grant, self._ttl, store=granted.append)
             try:
-                began = self._context.io.now()
                 lease = self._context.retry(grant, until)
-                self.response_s = self._context.io.now() - began
                 self._leases[lease] = finalizer = finalize(self, _let_expire, lease)
                 finalizer.atexit = False
                 self._count, self._lease = 0, lease
@@ -153,26 +143,28 @@ class Writer:
         if finalizer := self._leases.pop(lease, None):
             finalizer.detach()
 
-    def write(self, wanted: Txn | Callable[[Lease], Txn], until: float) -> Written | None:
+    def write(
+        self, wanted: Txn | Callable[[Lease], Txn], until: float, send: Send | None = None
+    ) -> Written | None:
         """Apply a transaction at most once, despite retries. Return None if its conditions fail.
 
         `wanted` is the transaction, or a function that builds it from the writer's session lease.
         Raises OutcomeUnknown if the deadline passes or that lease is lost before the outcome is
-        known.
+        known. `send` replaces the method `send` for this transaction.
         """
         holder = object()
         try:
             if not self._busy.acquire(self._context.finite(until), holder):
                 raise e.DeadlineExceeded("waiting for an earlier write on this object", local=True)
             self._number += 1
-            written = self._write_with_retries(wanted, until)
+            written = self._write_with_retries(wanted, until, send or self.send)
             self._busy.release(holder)
         except BaseException:  # Unlike `finally`, this also covers an interrupted release.
             self._busy.release(holder)
             raise
         return written
 
-    def delete(self, wanted: Txn, until: float, counting: Sequence[Put] = ()) -> bool:
+    def delete(self, wanted: Txn, until: float, counting: Sequence[Operation] = ()) -> bool:
         """Like `write`, for a transaction that frees space. Return whether its conditions held.
 
         The transaction includes the writes in `counting`, unless the store is full.
@@ -180,7 +172,9 @@ class Writer:
         try:
             return self.write(Txn(wanted.when, [*wanted.then, *counting]), until) is not None
         except e.ResourceExhausted:
-            return self.delete_unmarked(wanted, until)
+            # A full store accepts only deletions, so send them once, without the marker.
+            call = txn.transaction(self._context.raw, wanted)
+            return (self._context.once(call, until)).succeeded
 
     def move(self, wanted: Txn, counting: Sequence[Put], until: float) -> Written | None:
         """Like `write`, for a transaction whose first two operations move a job.
@@ -191,21 +185,15 @@ class Writer:
         moving = Txn([], wanted.then[:2])  # Nesting saves an operation at a low `--max-txn-ops`.
         counted = Txn(wanted.when, [moving, *wanted.then[2:], *counting, self._headroom])
         try:
-            with self.optional("counters"):
-                return self.write(counted, until)
+            return self.write(counted, until)
         except e.ResourceExhausted as error:
             if written := self.write(wanted, until):
                 text = "cannot count a job in %r, so the number of expired jobs can be wrong: %s"
                 LOGGER.error(text, self._below, error)
             return written
 
-    def delete_unmarked(self, wanted: Txn, until: float) -> bool:
-        """Send `wanted` once, without the marker, because a full store accepts only deletions."""
-        call = txn.transaction(self._context.raw, wanted)
-        return (self._context.once(call, until)).succeeded
-
     def _write_with_retries(
-        self, wanted: Txn | Callable[[Lease], Txn], until: float
+        self, wanted: Txn | Callable[[Lease], Txn], until: float, send: Send
     ) -> Written | None:
         unknown_outcome: e.ClientError | None = None
         has_failed, backoff = False, Backoff(self._context.io)
@@ -216,7 +204,7 @@ class Writer:
                 raise unknown_outcome
             try:
                 once = wanted if isinstance(wanted, Txn) else wanted(lease)
-                result = self._send(self._call(once, lease), until)
+                result = send(self._marked(once, lease), until)
             except e.NotFound:  # A lease is missing, so this attempt was not applied.
                 self._lease = None
                 # After the first "lease not found" error, retry with a new lease for this writer. A
@@ -257,16 +245,17 @@ class Writer:
                         # An earlier attempt got no response and may still be in flight. Send an
                         # empty transaction to increment the marker key's version. If the earlier
                         # attempt arrives later, it then fails its version check.
-                        self._write_with_retries(Txn(), until)
+                        self._write_with_retries(Txn(), until, self.send)
                     except e.ClientError as error:
                         raise unknown_outcome from error
                 return written
 
-    def _send(self, call: Call[TransactionResult[bytes]], until: float) -> TransactionResult[bytes]:
-        self._sent_at = self._context.io.now()
-        result = self._context.once(call, until)
-        self.response_s = self._context.io.now() - self._sent_at
-        return result
+    def send(self, marked: Txn, until: float) -> TransactionResult[bytes]:
+        """Send one attempt of a write, which already includes the marker."""
+        call = txn.transaction(self._context.raw, marked)
+        if not any(isinstance(each, Get) for each in marked.then):
+            call = call._replace(decode=partial(_decode_outcome, call.decode))
+        return self._context.once(call, until)
 
     def _read_outcome(self, lease: Lease, until: float) -> Written | None:
         """Return the result of the current write if it was applied. etcd applies the write that
@@ -281,15 +270,12 @@ class Writer:
     def _marker(self, lease: Lease) -> str:
         return f"{self._below}{lease.id:x}{self._suffix}"
 
-    def _call(self, wanted: Txn, lease: Lease) -> Call[TransactionResult[bytes]]:
+    def _marked(self, wanted: Txn, lease: Lease) -> Txn:
         key = self._marker(lease)
         marker = Put(key, b"%d" % self._number, lease=lease)
         then = self._nested(wanted, marker) if self._must_nest(wanted) else [*wanted.then, marker]
-        once = Txn([Key(key).version == self._count, *wanted.when], then, [Get(key)])
-        call = txn.transaction(self._context.raw, once)
-        if any(isinstance(each, Get) for each in wanted.then):
-            return call
-        return call._replace(decode=partial(_decode_outcome, call.decode))
+        when = [Key(key).version == self._count, *wanted.when]
+        return Txn(when, then, [Get(key), *wanted.otherwise])
 
     def _must_nest(self, wanted: Txn) -> bool:
         return self.has_low_limit and any(each is self._headroom for each in wanted.then)
@@ -332,14 +318,9 @@ class Writer:
         return Written(marker.revision, [])
 
     @property
-    def has_session(self) -> bool:
-        """Whether the next write needs no new session lease."""
-        return (lease := self._lease) is not None and not lease.lost
-
-    def next_end(self, write_s: float) -> float:
-        """Return when a new write would end, if it and each write before it take `write_s`."""
-        free_at = max(self._context.io.now(), self._sent_at + write_s)
-        return free_at + (self._busy.waiters() + 1) * write_s
+    def has_marker(self) -> bool:
+        """Whether the marker key exists, so that the next write does not add it."""
+        return self._count > 0 and self._lease is not None
 
     def is_on(self, lease: Lease) -> bool:
         """Return whether `lease` is the current session lease and is not lost."""
@@ -369,41 +350,14 @@ class Writer:
     def new_name(self, lease: Lease) -> str:
         """Return an ID for the current write that is unique across all writers.
 
-        The server grants each writer a lease of its own, and a writer's number only increases.
+        No other writer has both this lease and this suffix, and a writer's number only increases.
         """
-        return f"{lease.id:x}-{self._number}"
+        return f"{lease.id:x}{self._suffix}-{self._number}"
 
     def headroom(self) -> Txn:
         """Return an operation that writes nothing, but needs the space of a worker's claim and
         marker. A tenant limit admits a transaction only if all of its branches fit."""
         return self._headroom
-
-    @contextmanager
-    def optional(self, kind: str, *, uses_writer: bool = True) -> Iterator[None]:
-        """Surround a write that the caller omits or reduces after ResourceExhausted.
-
-        At a tenant limit, a member delays frequent rejections. It exempts a connection whose other
-        writes succeed, but not before 0.6.0, and a rejected producer can share the connection.
-        After a delayed rejection, this method therefore raises the same error without a request,
-        for writes of the same `kind`. Each kind then waits for about a tenth of the time.
-        """
-        now, rejections = self._context.io.now, self._context.shared.slow_rejections
-        began, name = now(), self._context.raw.key(self._below + kind)
-        repeat_until, message = rejections.get(name, (began, ""))
-        if began < repeat_until:
-            raise e.ResourceExhausted(message)
-        try:
-            yield
-        except e.ResourceExhausted as error:
-            # Neither the wait for earlier writes nor the network's latency counts as a delay.
-            sent_at = max(began, self._sent_at) if uses_writer else began
-            delay_s = now() - sent_at - self.response_s
-            is_storage_limit = error.unprocessed and not isinstance(error, e.Overloaded)
-            if is_storage_limit and delay_s >= SLOW_REJECTION_S:
-                if len(rejections) >= PREFIXES_MAX:
-                    rejections.clear()
-                rejections[name] = now() + REPEATED_REJECTION_S, error.message
-            raise
 
     def write_expiring(
         self, build: Callable[[int, Lease], Txn], age_s: float, until: float
@@ -448,7 +402,7 @@ class _PooledWriter(Writer):
 
     def __init__(self, owner: Writer, name: str, index: int) -> None:
         super().__init__(owner._context, name, owner._ttl)
-        self._owner = owner
+        self._owner, self._headroom = owner, owner.headroom()
         self._suffix = f".{index}" if index else ""
         self._shared: Lease | None = None
 
@@ -461,13 +415,19 @@ class _PooledWriter(Writer):
 
 
 class WriterPool:
-    """Writers for concurrent transactions. They share the session lease of `owner`."""
+    """Writers for concurrent transactions. They share the session lease of `owner`, which must not
+    write itself. With `size=None`, the pool has as many writers as it has concurrent callers."""
 
-    def __init__(self, context: RecipeContext[Any], name: str, ttl: float) -> None:
+    def __init__(
+        self, context: RecipeContext[Any], name: str, ttl: float, size: int | None = POOL_WRITERS
+    ) -> None:
         self.owner = Writer(context, name, ttl)
         self._name = name
+        self._size = size
         self._writers: dict[int, Writer] = {}
         self._idle: dict[Writer, None] = {}
+        self._unused: dict[Writer, None] = {}
+        """The idle writers without a marker key, for which a tenant limit may have no room."""
         self._turns = count()
 
     @contextmanager
@@ -475,14 +435,33 @@ class WriterPool:
         """Yield an idle writer, or else a new one. A full pool yields its writers in turn, which
         is safe because each writer sends one transaction at a time."""
         try:
-            writer, _ = self._idle.popitem()
+            writer, _ = (self._idle or self._unused).popitem()
         except KeyError:
-            index = next(self._turns) % POOL_WRITERS
+            index = next(self._turns) if self._size is None else next(self._turns) % self._size
             writer = self._writers.setdefault(index, _PooledWriter(self.owner, self._name, index))
         try:
             yield writer
         finally:
-            self._idle[writer] = None
+            self.release(writer)
+
+    @property
+    def has_low_limit(self) -> bool:
+        """Whether the server has rejected a write for its number of operations."""
+        return any(writer.has_low_limit for writer in self._writers.copy().values())
+
+    def reserve(self, writer: Writer) -> None:
+        """Keep an idle writer from being borrowed until `release` is called."""
+        self._idle.pop(writer, None)
+        self._unused.pop(writer, None)
+
+    def release(self, writer: Writer) -> None:
+        """Let `borrow` yield `writer` again."""
+        (self._idle if writer.has_marker else self._unused)[writer] = None
+
+    def write(self, wanted: Txn, until: float) -> Written | None:
+        """Call `Writer.write` on a borrowed writer."""
+        with self.borrow() as writer:
+            return writer.write(wanted, until)
 
 
 def _let_expire(lease: Lease) -> None:
