@@ -2,7 +2,7 @@
 
 Most clients use the first record. Of N records, each comes first once in a round of N responses.
 Every round has a new random order: with a fixed order, a client that uses only every second
-response could miss half of the instances.
+response could miss half of the instances. A key change starts a new round.
 
 SRV and MX records are sorted by priority, so that truncation omits the backups first, and are
 rotated within each priority. SRV records with weight 0 count as a later priority: HAProxy sends
