@@ -25,7 +25,7 @@ from petcd.doctor.findings import (
 )
 from petcd.doctor.survey import LAG_ENTRIES_MAX, Survey, Surveyed, has_room_for_copy, volumes_of
 from petcd.doctor.texts import BACKUP_PROBLEMS, FINDINGS
-from petcd.storage.disk_space import reserve_bytes
+from petcd.storage.disk_space import margin_bytes
 from petcd.wire.doctor import CertificateExpiry, ConditionFacts, MemberFacts, Volume
 from petcd.wire.maintenance import AlarmType
 
@@ -158,9 +158,9 @@ def _check_disk(survey: Survey, _: Options) -> Results:
 
 
 def _space_severity(volume: Volume) -> str:
-    """Below the reserve, a member stops its snapshots and backups (`storage.disk_space`)."""
+    """Below the margin, a member stops its snapshots and backups (`storage.disk_space`)."""
     free, total = volume.free_bytes, volume.total_bytes
-    if free < reserve_bytes(total):
+    if free < margin_bytes(total):
         return CRITICAL
     is_low = free < min(SPACE_WARNING_BYTES_MAX, total * SPACE_WARNING_SHARE)
     return WARNING if is_low or 0 < volume.full_in_s < FULL_WARNING_S else ""

@@ -3,7 +3,7 @@
 The space goes to these uses, in order:
 
     use                               rule
-    a margin, for the next writes     `reserve_bytes`; no copy and no backup takes it
+    a margin, for the next writes     `margin_bytes`; no copy and no backup takes it
     the WAL                           `wal_bytes`
     the database                      `pages_bytes_max`, for early compaction
     one copy of the database          `DiskSpace`: defragmentation, catch-up, download, verification
@@ -27,9 +27,9 @@ NO_LIMIT: Final = sys.maxsize
 FULL_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT)
 DATA, WAL, BACKUP = "data", "WAL", "backup"
 
-# The reserve has the size of four WAL segments, or of a tenth of the disk if that is smaller.
-RESERVE_BYTES_MAX: Final = 256 << 20
-RESERVE_PART: Final = 10
+# The margin has the size of four WAL segments, or of a tenth of the disk if that is smaller.
+MARGIN_BYTES_MAX: Final = 256 << 20
+MARGIN_PART: Final = 10
 _WAL_SEGMENT_BYTES: Final = 64_000_000
 _WAL_SEGMENTS: Final = 5  # the default of --max-wals
 # These sizes are multiples of the size of the data. docs/reference/performance.md has measurements.
@@ -49,14 +49,14 @@ class Claim(NamedTuple):
     """The free space that a backup must leave for others.
 
     Attributes:
-        reserve_bytes: The backup never uses this space.
+        margin_bytes: The backup never uses this space.
         needed_bytes: The backup uses this space only for a snapshot that replaces older files.
         wanted_bytes: The backup uses this space only for the latest snapshot and its changes.
         download_bytes: Each snapshot needs this much more space while it is being written.
         copied_bytes: The member's temporary copies, which will return their space.
     """
 
-    reserve_bytes: int = 0
+    margin_bytes: int = 0
     needed_bytes: int = 0
     wanted_bytes: int = 0
     download_bytes: int = 0
@@ -101,9 +101,9 @@ def file_sizes(directory: str) -> dict[str, int]:
     return sizes
 
 
-def reserve_bytes(disk_bytes: int) -> int:
-    """Return the reserve of a disk of this size."""
-    return min(RESERVE_BYTES_MAX, disk_bytes // RESERVE_PART)
+def margin_bytes(disk_bytes: int) -> int:
+    """Return the margin of a disk of this size."""
+    return min(MARGIN_BYTES_MAX, disk_bytes // MARGIN_PART)
 
 
 def wal_bytes(segments: int = _WAL_SEGMENTS) -> int:
@@ -121,14 +121,14 @@ def pages_bytes_max(disk_bytes: int, *, has_holes: bool) -> int:
 
     The rule uses the disk's size and not its free space, so a temporary copy raises no alarm.
     """
-    other_bytes = min(wal_bytes() + RESERVE_BYTES_MAX, 2 * disk_bytes // RESERVE_PART)
+    other_bytes = min(wal_bytes() + MARGIN_BYTES_MAX, 2 * disk_bytes // MARGIN_PART)
     return (disk_bytes - other_bytes) // (1 + catch_up_copies(has_holes=has_holes))
 
 
 def disk_bytes_for(pages_bytes: int, *, has_holes: bool) -> int:
     """Return the size of a disk whose `pages_bytes_max` is `pages_bytes`."""
     copies_bytes = pages_bytes * (1 + catch_up_copies(has_holes=has_holes))
-    return copies_bytes + min(wal_bytes() + RESERVE_BYTES_MAX, copies_bytes // 4)
+    return copies_bytes + min(wal_bytes() + MARGIN_BYTES_MAX, copies_bytes // 4)
 
 
 def planned_bytes(
@@ -141,7 +141,7 @@ def planned_bytes(
     if WAL in uses:
         copies = (DATA in uses) * (1 + catch_up_copies(has_holes=has_holes))
         used_bytes = int(copies * _FILE_RATIO * quota_bytes) + wal_bytes(wal_segments)
-        size_bytes = max(size_bytes, used_bytes + reserve_bytes(used_bytes))
+        size_bytes = max(size_bytes, used_bytes + margin_bytes(used_bytes))
     return size_bytes + (BACKUP in uses) * _BACKUP_RATIO * quota_bytes
 
 
@@ -153,15 +153,15 @@ def member_claim(disk: Disk, usage: MemberUsage, backup_bytes: int, *, has_holes
     That wish is limited to half of the space that other programs leave. Otherwise, a small disk
     would hold no backup, even of a database that stays far below its quota.
     """
-    reserve, copies = reserve_bytes(disk.total_bytes), catch_up_copies(has_holes=has_holes)
-    own_bytes = disk.free_bytes + backup_bytes + usage.file_bytes + usage.copied_bytes - reserve
+    margin, copies = margin_bytes(disk.total_bytes), catch_up_copies(has_holes=has_holes)
+    own_bytes = disk.free_bytes + backup_bytes + usage.file_bytes + usage.copied_bytes - margin
     needed_bytes = copies * usage.packed_bytes
     full_bytes = max(needed_bytes, int(copies * PACKED_RATIO_MAX * usage.quota_bytes))
     wanted_bytes = max(needed_bytes, min(full_bytes + usage.wal_growth_bytes, own_bytes // 2))
     return Claim(
-        reserve_bytes=reserve,
-        needed_bytes=reserve + max(0, needed_bytes - usage.copied_bytes),
-        wanted_bytes=reserve + max(0, wanted_bytes - usage.copied_bytes),
+        margin_bytes=margin,
+        needed_bytes=margin + max(0, needed_bytes - usage.copied_bytes),
+        wanted_bytes=margin + max(0, wanted_bytes - usage.copied_bytes),
         copied_bytes=usage.copied_bytes,
     )
 
@@ -170,30 +170,30 @@ class DiskSpace:
     """Free-space checks for one copy of the database on the disk of `directory`::
 
         free space                           behavior
-        at least the copy plus the reserve   a snapshot file may be written
+        at least the copy plus the margin    a snapshot file may be written
         less than that                       the snapshot is streamed instead (`snapshots.stream`)
-        less than half of the reserve        the caller must abort its transfer
+        less than half of the margin         the caller must abort its transfer
 
     Create the object when the transfer starts, because the abort threshold depends on the free
     space at that time. The methods block.
     """
 
-    __slots__ = ("_directory", "_least_bytes", "_reserve_bytes")
+    __slots__ = ("_directory", "_least_bytes", "_margin_bytes")
 
     def __init__(self, directory: str) -> None:
         disk = measure(directory)
         self._directory = directory
-        self._reserve_bytes = reserve_bytes(disk.total_bytes)
-        # The transfer is aborted when free space falls below half of the reserve. If less than the
-        # reserve is free at the start, the threshold is half of that initial free space.
-        self._least_bytes = min(self._reserve_bytes, disk.free_bytes) // 2
+        self._margin_bytes = margin_bytes(disk.total_bytes)
+        # The transfer is aborted when free space falls below half of the margin. If less than the
+        # margin is free at the start, the threshold is half of that initial free space.
+        self._least_bytes = min(self._margin_bytes, disk.free_bytes) // 2
 
     def has_room(self, size_bytes: int) -> bool:
-        """Return whether writing `size_bytes` more would leave the whole reserve."""
-        return self._free_bytes() >= size_bytes + self._reserve_bytes
+        """Return whether writing `size_bytes` more would leave the whole margin."""
+        return self._free_bytes() >= size_bytes + self._margin_bytes
 
     def expect(self, size_bytes: int) -> None:
-        """Raise OSError (ENOSPC) if writing `size_bytes` more would use up part of the reserve."""
+        """Raise OSError (ENOSPC) if writing `size_bytes` more would use up part of the margin."""
         if not self.has_room(size_bytes):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self._directory)
 
@@ -207,9 +207,7 @@ class DiskSpace:
         free_bytes = self._free_bytes()
         if free_bytes < size_bytes + self._least_bytes:
             what = os.strerror(errno.ENOSPC)
-            text = (
-                f"{what}: {size_bytes} bytes needed plus a reserve for the WAL, {free_bytes} free"
-            )
+            text = f"{what}: {size_bytes} bytes needed plus a margin for the WAL, {free_bytes} free"
             raise OSError(errno.ENOSPC, text)
 
     def _free_bytes(self) -> int:

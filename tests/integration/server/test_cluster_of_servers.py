@@ -364,8 +364,8 @@ def test_v2_writes_do_not_wait_for_an_initial_member_that_starts_late(make):
 
 def test_a_leader_with_a_full_disk_sends_a_snapshot_to_a_new_member(make, monkeypatch):
     """If this needed a temporary file, a member that lost its disk could not be replaced."""
-    monkeypatch.setattr(disk_space, "RESERVE_BYTES_MAX", 1 << 60)
-    monkeypatch.setattr(disk_space, "RESERVE_PART", 1)
+    monkeypatch.setattr(disk_space, "MARGIN_BYTES_MAX", 1 << 60)
+    monkeypatch.setattr(disk_space, "MARGIN_PART", 1)
     opened = []
     plain = SnapshotStream.open
     monkeypatch.setattr(SnapshotStream, "open", lambda *of: opened.append(of) or plain(*of))

@@ -76,7 +76,7 @@ def test_a_catch_up_fits_beside_the_most_pages_that_a_disk_accepts(disk_mib, has
     total = disk_mib * MIB
     pages = disk_space.pages_bytes_max(total, has_holes=has_holes)
     wal = disk_space.wal_bytes() if disk_mib > 4000 else 0
-    assert pages * (2 if has_holes else 3) + wal + disk_space.reserve_bytes(total) <= total
+    assert pages * (2 if has_holes else 3) + wal + disk_space.margin_bytes(total) <= total
     assert disk_space.disk_bytes_for(pages, has_holes=has_holes) == pytest.approx(total, abs=9)
 
 

@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 from petcd.base.go_text.units import format_size
 from petcd.storage.backup.names import BackupFile, is_expired, parse_name
 from petcd.storage.backup.writing import TimelineWriter
-from petcd.storage.disk_space import RESERVE_BYTES_MAX, Claim, Disk, file_sizes, measure
+from petcd.storage.disk_space import MARGIN_BYTES_MAX, Claim, Disk, file_sizes, measure
 
 # The files are listed again after this time, or once the free space has changed by this part.
 LISTING_S: Final = 60.0
@@ -31,7 +31,7 @@ _LISTING_PART: Final = 32
 # The headers, markers and partly used blocks of a file, and the rows that count as no data.
 _OVERHEAD_BYTES: Final = 64 << 10
 # Old chains are removed this much too early, so that the writer continues during the removal.
-_SLACK_BYTES_MAX: Final = 2 * RESERVE_BYTES_MAX
+_SLACK_BYTES_MAX: Final = 2 * MARGIN_BYTES_MAX
 _SLACK_PART: Final = 6
 # On a disk that cannot hold a second snapshot, this part of the chain's size stays free. The backup
 # can then still continue after most keys have been deleted.
@@ -162,7 +162,7 @@ class Budget(NamedTuple):
         remove these files, and must be able to replace its own snapshot.
         """
         claim, slack_bytes = self.claim, min(_SLACK_BYTES_MAX, self._share_bytes // _SLACK_PART)
-        second_bytes = claim.reserve_bytes + self.next_bytes - claim.copied_bytes
+        second_bytes = claim.margin_bytes + self.next_bytes - claim.copied_bytes
         kept_bytes = max(claim.wanted_bytes, second_bytes)
         return self._open_bytes < kept_bytes + self.next_bytes + claim.download_bytes + slack_bytes
 
@@ -179,10 +179,10 @@ class Budget(NamedTuple):
 
     def fits_changes(self, size_bytes: int) -> bool:
         """Return whether an unfinished segment may grow to `size_bytes`."""
-        left_bytes, reserve_bytes = self._open_bytes - size_bytes, self.claim.reserve_bytes
-        if left_bytes < self.floor_bytes or self.free_bytes <= reserve_bytes:
+        left_bytes, margin_bytes = self._open_bytes - size_bytes, self.claim.margin_bytes
+        if left_bytes < self.floor_bytes or self.free_bytes <= margin_bytes:
             return False
-        spare_bytes, kept_bytes = self._spare_bytes - reserve_bytes, self.next_bytes * 9 // 8
+        spare_bytes, kept_bytes = self._spare_bytes - margin_bytes, self.next_bytes * 9 // 8
         # If the snapshot's space is gone already, stopping now would gain nothing.
         is_replaceable = spare_bytes >= min(self.next_bytes, self.files.snapshot_bytes)
         if not (is_replaceable and self._is_replacement_smaller):
@@ -201,7 +201,7 @@ class Budget(NamedTuple):
         repays = (
             self._is_replacement_smaller or left_bytes + self._replaced_bytes >= self.floor_bytes
         )
-        return may_borrow and repays and left_bytes >= self.claim.reserve_bytes
+        return may_borrow and repays and left_bytes >= self.claim.margin_bytes
 
     @property
     def may_try_snapshot(self) -> bool:
@@ -285,8 +285,8 @@ class BackupSpace:
 
     def check_reserve(self) -> None:
         """Raise NoRoom if a file that is being written must be abandoned."""
-        if (budget := self._estimate()).free_bytes < budget.claim.reserve_bytes:
-            raise NoRoom(self._writer.directory, budget.claim.reserve_bytes)
+        if (budget := self._estimate()).free_bytes < budget.claim.margin_bytes:
+            raise NoRoom(self._writer.directory, budget.claim.margin_bytes)
 
     def _estimate(self) -> Budget:
         """Return the budget from the current free space and a recent listing."""

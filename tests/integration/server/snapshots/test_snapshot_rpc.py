@@ -144,8 +144,8 @@ def test_the_temporary_file_is_released_when_the_call_ends(start: Any) -> None:
 @pytest.fixture
 def little_room(monkeypatch: pytest.MonkeyPatch) -> None:
     """All of the disk is to be left to the log and the database."""
-    monkeypatch.setattr(disk_space, "RESERVE_BYTES_MAX", 1 << 60)
-    monkeypatch.setattr(disk_space, "RESERVE_PART", 1)
+    monkeypatch.setattr(disk_space, "MARGIN_BYTES_MAX", 1 << 60)
+    monkeypatch.setattr(disk_space, "MARGIN_PART", 1)
 
 
 @lists_open_files

@@ -97,7 +97,7 @@ def test_a_copy_stops_before_it_uses_the_space_of_the_wal(backend, disk):
     fill(backend, 8 * MIB // PAGE, PAGE // 2 + 50)  # The data fits, but takes twice as many pages.
     rows, disk.total = rows_of(backend), backend.size() + 6 * MIB
     backend.begin_defragment()
-    with pytest.raises(CopyFailed, match="bytes needed plus a reserve for the WAL"):
+    with pytest.raises(CopyFailed, match="bytes needed plus a margin for the WAL"):
         backend.write_defragment()
     assert disk.least_free > disk.total // 20 - 10 * PAGE
     check_unharmed(backend, rows)
@@ -109,7 +109,7 @@ def test_a_copy_that_cannot_fit_does_not_start(backend, disk):
     fill(backend, 4000, 1000)
     disk.total = backend.size() + 3 * MIB
     backend.begin_defragment()
-    with pytest.raises(CopyFailed, match="bytes needed plus a reserve for the WAL"):
+    with pytest.raises(CopyFailed, match="bytes needed plus a margin for the WAL"):
         backend.write_defragment()
     assert disk.least_free == 3 * MIB - os.path.getsize(backend.path + "-lock")
 

@@ -227,7 +227,7 @@ def test_no_burst_leaves_a_chain_that_cannot_be_replaced(guarantee: Guarantee) -
             files = budget.files._replace(changes_bytes=budget.files.changes_bytes + batch)
             budget = budget._replace(free_bytes=budget.free_bytes - batch, files=files)
         assert budget.free_bytes >= claim.needed_bytes, budget
-        assert budget.must_replace_chain and budget.free_bytes - size >= claim.reserve_bytes, budget
+        assert budget.must_replace_chain and budget.free_bytes - size >= claim.margin_bytes, budget
 
 
 def test_the_default_retention_leaves_room_for_the_timeline_of_a_restored_cluster() -> None:
