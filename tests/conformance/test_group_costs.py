@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import time
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +16,7 @@ from petcd import errors
 from petcd.client.blocking.recipes import message_reader
 from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.blocking.recipes.message_reader import MessageReader
+from testkit.polling import wait_until
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600
@@ -82,6 +84,43 @@ def test_a_backlog_is_downloaded_to_copy_it_and_to_claim_it(
         values = [value for each in pool.map(consume, range(consumers)) for value in each]
     assert sorted(map(len, values)) == sizes
     assert 1.9 < (sent_bytes(endpoint) - before) / sum(sizes) < 3.3
+
+
+def test_a_waiting_consumer_gets_nothing_of_other_groups(client, endpoint: str) -> None:
+    with client.topic("t", ttl=LONG) as topic, topic.group("a") as idle, topic.group("b") as busy:
+        with ThreadPoolExecutor(1) as pool:
+            pulling = pool.submit(idle.pull, 60)
+            wait_until(lambda: idle.state == "running", timeout_s=60)
+            before = sent_bytes(endpoint)
+            for _ in range(40):
+                busy.push(100_000 * "x")
+            idle.push("own")
+            assert pulling.result().value == "own"
+        assert sent_bytes(endpoint) - before < 100_000
+
+
+@pytest.mark.parametrize("cause", ["publish", "push", "again", "revive"])
+def test_a_waiting_consumer_wakes_for_each_kind_of_work(client: petcd.Client, cause: str) -> None:
+    with (
+        client.topic("t", ttl=LONG) as topic,
+        topic.group("g", attempts=1) as strict,
+        topic.group("g") as other,
+        topic.group("g") as idle,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        topic.publish("revive"), topic.publish("again")
+        assert strict.pull(0).again(error="dead")
+        job, pulling = other.pull(0), pool.submit(idle.pull, 60)
+        wait_until(lambda: idle.state == "running", timeout_s=60)
+        time.sleep(0.5)  # The consumer searches once more before it waits for long.
+        causes = {
+            "publish": lambda: topic.publish(cause),
+            "push": lambda: other.push(cause),
+            "again": job.again,
+            "revive": other.revive,
+        }
+        causes[cause]()
+        assert pulling.result(20).value == cause
 
 
 def test_a_consumer_takes_over_an_abandoned_copy(client: petcd.Client) -> None:

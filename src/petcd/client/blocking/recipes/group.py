@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from logging import DEBUG
 from typing import Any, Protocol, Self, TypeVar
 
@@ -20,11 +21,10 @@ from petcd.client.blocking.recipes.copier import Copier
 from petcd.client.blocking.recipes.group_progress import GroupProgress, Progress
 from petcd.client.blocking.recipes.inventory import PAGE_KEYS
 from petcd.client.blocking.recipes.job_keys import PRIORITY
-from petcd.client.blocking.recipes.message_log import (
-    MessageLog,
-)
+from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.blocking.recipes.queue import Job, Queue
 from petcd.client.blocking.recipes.waiting import Wait
+from petcd.client.blocking.watches import Watch
 from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.logger import LOGGER
 from petcd.client.results import Event, Page
@@ -56,7 +56,6 @@ class Group(Queue[V]):
         self._copier = Copier(
             context, self._log, self._progress, self._keys, self.writer, self._age_s
         )
-        self._watched = (self._watched[0], self._log.prefix[:-1] + "0")
         self._signals.append(self._log.prefix)
         advice = "use it in a `with` statement, or pull from it"
         self._unused = Unused(self._progress.reader, advice, level=DEBUG)
@@ -125,7 +124,14 @@ class Group(Queue[V]):
                     break
         return retained + super()._purge(states)
 
+    def _watches(self, revision: int) -> list[Watch[Event[V]]]:
+        """One range would include other groups. The tallies show new jobs without their values."""
+        watch = partial(self._context.client.watch, revision=revision, compacted="relist")
+        return [
+            watch(prefix=self._log.prefix, only="put"),
+            watch(prefix=self._claims, only="delete"),
+            watch(prefix=self._keys.tallies, only="put"),
+        ]
+
     def _may_be_work(self, event: Event[Any]) -> bool:
-        if event.key.startswith(self._log.prefix):
-            return event.kind == "put"
-        return super()._may_be_work(event)
+        return not event.key.startswith(self._keys.tallies) or event.key.endswith("/timer")

@@ -48,7 +48,7 @@ class IdleWorker:
         self._has_watched = is_crowded
         self._can_join = True
 
-    def wait_for(self, watch: Watch[Event[Any]], wanted: Wanted, until: float) -> None:
+    def wait_for(self, watches: list[Watch[Event[Any]]], wanted: Wanted, until: float) -> None:
         """Wait for a change of the queue, at most until `until`. Raises WaitOver or ClientError."""
         wait, seat = self._wait, None if self._waiter is None else self._waiter.ownership
         wait.check()
@@ -56,9 +56,9 @@ class IdleWorker:
             self._has_watched = True
             is_short = wait.until <= self._context.until(SHORT_WAIT_S)
             until = until if is_short else min(until, self._context.until(IDLE_S))
-            wait.event(watch, wanted=wanted, until=until)
+            wait.event(*watches, wanted=wanted, until=until)
         elif not self._can_join or (seat is not None and not seat.lost):
-            wait.event(watch, wanted=wanted, until=until)
+            wait.event(*watches, wanted=wanted, until=until)
         else:
             self._take_seat()
 

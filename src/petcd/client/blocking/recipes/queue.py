@@ -56,6 +56,7 @@ from petcd.client.blocking.recipes.search import Search
 from petcd.client.blocking.recipes.tally import Tally
 from petcd.client.blocking.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.blocking.recipes.writer import WriterPool
+from petcd.client.blocking.watches import Watch
 from petcd.client.codecs import to_text
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.job_reports import JobCounts, JobInfo
@@ -114,8 +115,6 @@ class Queue(Stateful, Generic[V]):
         self._age_s = max_age
         self._keys = keys = job_keys.QueueKeys(name)
         self._jobs, self._claims, self._dead = keys.jobs, keys.claims, keys.dead
-        self._watched = (self._claims, self._jobs[:-1] + "0")
-        """The key range to watch for new jobs and released claims."""
         self._signals = [keys.later]
         """The prefixes whose new keys end a wait on the member."""
         # A waiting pull occupies its writer, so a bounded pool could block the acknowledgments.
@@ -352,12 +351,8 @@ class Queue(Stateful, Generic[V]):
                 idle.leave()
                 wait.check()
                 continue
-            start, end = self._watched
-            watch = context.client.watch(
-                start=start, end=end, revision=found.revision + 1, compacted="relist"
-            )
             due_at = context.until(found.due - context.wall_time())
-            idle.wait_for(watch, self._may_be_work, due_at)
+            idle.wait_for(self._watches(found.revision + 1), self._may_be_work, due_at)
 
     def _attempt(self, sent: Sent, wait: Wait, until: float) -> Job[V] | _Idle:
         """Claim a job. If there is none, return what the worker has to wait for."""
@@ -418,6 +413,11 @@ class Queue(Stateful, Generic[V]):
             error = context.send(kv.get(context.raw, self._keys.error(pair.key)), until)
             text = None if error is None else to_text(error.raw_value)
         return Job(self, context.with_codec(pair), claimed.lease, claimed.token, last_error=text)
+
+    def _watches(self, revision: int) -> list[Watch[Event[V]]]:
+        """Return the watches for new jobs and released claims."""
+        watch, end = self._context.client.watch, self._jobs[:-1] + "0"
+        return [watch(start=self._claims, end=end, revision=revision, compacted="relist")]
 
     def _may_be_work(self, event: Event[Any]) -> bool:
         if event.key.startswith(self._jobs):
