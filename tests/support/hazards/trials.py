@@ -158,7 +158,7 @@ class Trials:
                         "/jobs/",
                         "/last-errors/",
                         "/tally/",
-                        "/verified",
+                        "/writers/expiry/",
                         "/messages/",
                         "/partner",
                     )
