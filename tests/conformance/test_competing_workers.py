@@ -45,6 +45,13 @@ def test_searching_workers_rarely_collide(endpoint: str, workers: int, tasks: in
     assert measure(endpoint, Race(workers, 600, tasks=tasks))["requests"] < 4.5
 
 
+def test_workers_that_take_turns_keep_the_order(client: petcd.Client) -> None:
+    queues = [client.queue("q", ttl=600) for _ in range(3)]
+    for number in range(30):
+        queues[0].push(str(number))
+    assert [int(queue.pull(0).value) for queue in 10 * queues] == list(range(30))
+
+
 def test_no_job_overtakes_a_new_urgent_job(endpoint: str) -> None:
     race = Race(10, 200, handler_s=0.05, urgent=0.2, priorities=3)
     assert not measure(endpoint, race)["skipped_urgent"]

@@ -574,8 +574,10 @@ async def closing_or_resigning_ends_a_wait(ann: petcd.AsyncClient, bob: petcd.As
         await leader.campaign("bob")
         works = (campaign, work, listen, enter)
         jobs = [ann._recipe_context().io.spawn(each) for each in works]
-        for _ in range(4):  # The keys of two candidates, an idle worker and a participant.
+        for _ in range(3):  # The keys of two candidates and a participant.
             await anext(events)
+        while queue.state != "running":
+            await ann._recipe_context().io.sleep(0.01)
         ends = (election.resign, queue.close, topic.close, step.give_up)
         for job, end in zip(jobs, ends, strict=True):
             await end()

@@ -1,6 +1,9 @@
 """When a connection pings its server, and when it abandons the server."""
 
-from petcd.client.liveness import LATE_S, SILENCE_S, TIMEOUT_S, Liveness
+import pytest
+
+from petcd.client.errors import Cancelled
+from petcd.client.liveness import LATE_S, SILENCE_S, TIMEOUT_S, Liveness, LongPoll
 
 
 def abandoned_at(upload=lambda now: (0, 0), late_s: float = 0.0) -> tuple[float, list[float]]:
@@ -28,3 +31,13 @@ def test_new_requests_do_not_extend_the_timeout() -> None:
 
 def test_a_client_that_was_blocked_waits_once_more() -> None:
     assert abandoned_at(late_s=10)[0] == SILENCE_S + TIMEOUT_S + LATE_S + 30
+
+
+def test_a_long_poll_is_overdue_only_after_its_wait_and_ends_when_it_is_unwanted() -> None:
+    overdue_s, wanted = [], [True]
+    check = LongPoll(3, lambda: wanted[0]).around(overdue_s.append)
+    check(2), check(4)
+    assert overdue_s == [-1, 1]
+    wanted[0] = False
+    with pytest.raises(Cancelled):
+        check(2)

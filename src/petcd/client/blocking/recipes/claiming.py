@@ -144,7 +144,7 @@ class Claimer:
         claiming = Txn(self._conditions(candidate, pull), [Put(key, keep_lease=True), Get(key)])
         written = self._write(pull, self._keys.claim(key), claiming, None, pull.until)
         if written is None:
-            self._search.lost()
+            self._search.lost(candidate)
             return None
         pair = written.responses[1] if written.responses else None
         return self._claimed(pull.sent[0], written, pair, pull.until)

@@ -3,10 +3,10 @@
 """Finds a free job on etcd and on members before 0.7.0, which cannot choose one.
 
 One request reads all claims and the first jobs. The worker tries the free jobs in order, and
-searches again when a claim fails. After such a conflict, it shuffles the first jobs of the most
-urgent priority, so that competing workers try different jobs. The cost therefore grows with the
-number of running jobs, and the order is approximate. Only the claim's transaction decides who gets
-a job.
+searches again when a claim fails. If it loses even the first job of a new list, other workers are
+competing. It then shuffles the first jobs of the most urgent priority, until a list ends without a
+conflict. The cost therefore grows with the number of running jobs, and the order is approximate.
+Only the claim's transaction decides who gets a job.
 """
 
 from __future__ import annotations
@@ -35,6 +35,8 @@ class Candidate(NamedTuple):
 
     key: str
     when: list[Comparison]
+    shows_race: bool
+    """Whether a failed claim shows competition, and not only that the list is old."""
 
 
 class NoJob(NamedTuple):
@@ -53,8 +55,8 @@ class Search:
     def __init__(self, context: RecipeContext[Any], keys: QueueKeys) -> None:
         self._context = context
         self._keys = keys
-        self._listed: deque[tuple[KeyValue[bytes], int]] = deque()
-        """The free jobs, each with the revision of its search."""
+        self._listed: deque[tuple[KeyValue[bytes], int, bool]] = deque()
+        """The free jobs, each with the revision of its search and `Candidate.shows_race`."""
         self._listed_at = 0.0
         self._limit = LISTED_JOBS
         self._has_conflict = False
@@ -63,9 +65,9 @@ class Search:
         """Make the next pull search again."""
         self._listed.clear()
 
-    def lost(self) -> None:
+    def lost(self, candidate: Candidate) -> None:
         """Record that a claim has failed."""
-        self._has_conflict = True
+        self._has_conflict |= candidate.shows_race
         self.forget()
 
     def next(self, delayed: Get, until: float, *, stop_before: str) -> Candidate | NoJob:
@@ -81,12 +83,12 @@ class Search:
             if (none := self._search(delayed, stop_before, until)) is not None:
                 return none
 
-    def _candidate(self, job: KeyValue[bytes], revision: int) -> Candidate:
+    def _candidate(self, job: KeyValue[bytes], revision: int, shows_race: bool) -> Candidate:
         keys = self._keys
         when = [Key(job.key).version == job.version, Key(keys.claim(job.key)).lease == 0]
         if (end := _priority_prefix(job)) > keys.jobs:  # No more urgent job has been pushed.
             when.append(Key(start=keys.jobs, end=end).create_revision < revision + 1)
-        return Candidate(job.key, when)
+        return Candidate(job.key, when, shows_race)
 
     def _search(self, delayed: Get, stop_before: str, until: float) -> NoJob | None:
         """List the first free jobs. Return None unless the pull has to do something else."""
@@ -112,8 +114,9 @@ class Search:
             free = [job for job in free[:shuffled] if job.key.startswith(urgent)]
             free.sort(key=lambda _: context.io.random())
         if not self._listed:  # Otherwise a concurrent pull has already listed these jobs.
-            self._has_conflict, self._listed_at = False, context.io.now()
-            self._listed.extend([(job, read.revision) for job in free])
+            is_shuffled, self._has_conflict = self._has_conflict, False
+            self._listed_at = context.io.now()
+            self._listed.extend([(x, read.revision, is_shuffled or x is free[0]) for x in free])
         return None
 
 
