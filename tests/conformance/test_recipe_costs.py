@@ -186,6 +186,23 @@ def test_delayed_jobs_cost_a_pull_nothing(endpoint: str, cost: Cost) -> None:
     assert_flat(cost, measure)
 
 
+@pytest.mark.parametrize("endpoint", ["petcd"], indirect=True)
+def test_many_consumers_rarely_wait_for_a_copy(endpoint: str, cost: Cost) -> None:
+    async def consume(client: petcd.AsyncClient) -> None:
+        group = client.topic("crowded", ttl=600).group("g", after=0)
+        for _ in range(40):
+            assert await (await group.pull(60)).done()
+
+    async def main() -> None:
+        async with clients(endpoint, 40) as consumers:
+            await asyncio.gather(*map(consumers[0].topic("crowded").publish, ["x"] * 1600))
+            cost.clear()
+            await asyncio.gather(*map(consume, consumers))
+            assert cost["requests"] < 6 * 1600
+
+    asyncio.run(main())
+
+
 def test_concurrent_calls_of_a_client_share_transactions(endpoint: str, cost: Cost) -> None:
     async def main() -> None:
         async with clients(endpoint, 1) as (client,):

@@ -42,6 +42,8 @@ TAKEOVER_S = 1
 """How long a consumer waits for the copy that another consumer has announced."""
 DOWNLOAD_GROWTH = 8
 """A consumer first downloads one message, because it does not know the size of the messages."""
+SHARED_MESSAGES = 400
+"""The most messages per turn once a consumer has met others, which all wait for each turn."""
 
 
 class Copier:
@@ -66,6 +68,7 @@ class Copier:
         self._busy = context.io.lock()
         self._announced = 0
         """The revision of this consumer's last announcement."""
+        self._turn_max = BATCH_CALLS
         self._downloaded_max = 1
         self._copied_max = BATCH_CALLS
         """The most messages that one transaction copies."""
@@ -92,6 +95,8 @@ class Copier:
         if old.has_moved and old.revision > searched:
             return True
         is_taken = old.revision < old.announced != self._announced
+        if is_taken:
+            self._turn_max = SHARED_MESSAGES
         if is_taken and await self._wait_for_copy(published.revision, until):
             return True
         # With a counter that shows new messages, the other consumers do not even read their keys.
@@ -121,6 +126,8 @@ class Copier:
     async def _announce(self, old: Progress, until: float) -> bool:
         if not old.revision < old.announced == self._announced:
             self._announced = await self._progress.announce(old, until)
+        if not self._announced:
+            self._turn_max = SHARED_MESSAGES
         return bool(self._announced)
 
     async def _copy(self, old: Progress, published: Published, until: float) -> bool:
@@ -134,7 +141,7 @@ class Copier:
             if passed is None and published.messages is not None:
                 passed = await self._log.passed(old.position, self._progress.reader, until)
             keys, passed, skipped = await self._reader.keys(
-                old.position, passed, BATCH_CALLS, until, published
+                old.position, passed, self._turn_max, until, published
             )
             position = keys.revision if skipped and not keys else old.position
             new = old._replace(position=position, passed=passed, skipped=old.skipped + skipped)
@@ -147,8 +154,9 @@ class Copier:
                 return False
             await self._write(old, new, [], until)
         elif await self._announce(old, until):
-            wanted = list(keys)[: min(self._downloaded_max, self._fitting)]
-            await self._add(old, new, await self._download(wanted, keys.revision, until), until)
+            wanted = list(keys) if self._fitting == BATCH_CALLS else list(keys)[: self._fitting]
+            messages = await self._download_turn(wanted, keys.revision, until)
+            await self._add(old, new, messages, until)
         return True
 
     async def _copy_uncounted(self, old: Progress, span: Span, until: float) -> bool:
@@ -157,6 +165,21 @@ class Copier:
         rest = Span(late[0].create_revision, span.last) if late else None
         await self._write(old, old._replace(unscanned=rest), late, until)
         return True
+
+    async def _download_turn(
+        self, keys: list[KeyValue[bytes]], revision: int, until: float
+    ) -> list[KeyValue[bytes]]:
+        """Download the first messages. Among other consumers, continue while there is time."""
+        now, messages = self._context.io.now, list[KeyValue[bytes]]()
+        stop_at = now() + min(TAKEOVER_S, until - now()) / 4
+        while wanted := keys[: self._downloaded_max]:
+            if not (downloaded := await self._download(wanted, revision, until)):
+                break  # A message was deleted, and the position must not pass it uncounted.
+            messages += downloaded
+            keys, size = keys[len(wanted) :], sum(len(pair.raw_value) for pair in messages)
+            if self._turn_max == BATCH_CALLS or size >= BATCH_BYTES or now() > stop_at:
+                break
+        return messages
 
     async def _download(
         self, keys: list[KeyValue[bytes]], revision: int, until: float
