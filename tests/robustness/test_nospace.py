@@ -200,7 +200,7 @@ def _start(stack: ExitStack, tmp_path: Path, count: int, limit: str, is_secure: 
         member.spawn()
     asyncio.run(cluster.wait_healthy(120))
     for member in cluster.members[-2:] if limit == "disk with other files" else ():
-        fill(member.folder / "data", 4 << 20)
+        fill(member.folder / "data", 8 << 20)  # The member stops 5 MiB before the end.
     return cluster
 
 
@@ -236,7 +236,7 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
         wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"))
         is_lowered = min(each.dbSizeQuota for each in wait_until(statuses)) < QUOTA_BYTES[limit]
         print(f"{written} writes, the quota is lowered: {is_lowered}")
-        assert is_lowered == (limit != "quota")
+        assert is_lowered == (limit != "quota") and written >= 5
         if random.random() < 0.5:
             commands = site.alarm_commands()
             _delete(site, workload)

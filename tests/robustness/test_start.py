@@ -169,7 +169,7 @@ def test_a_corrupt_wal_prevents_startup_and_the_error_names_file_and_offset(tmp_
     started = Started(tmp_path / "d")
     started.end()
     directory = tmp_path / "d" / "member" / "wal"
-    segment = next(directory.iterdir())
+    segment = next(directory.glob("*.wal"))
     data = bytearray(segment.read_bytes())
     data[30] ^= 0xFF
     segment.write_bytes(data)
