@@ -112,6 +112,15 @@ def test_due_jobs_that_older_workers_hold_block_no_other(client, held: int) -> N
         assert drain(queue) == ["held"] * held
 
 
+def test_a_worker_waits_while_an_older_worker_holds_a_due_job(client, monkeypatch) -> None:
+    with client.queue("q", ttl=LONG) as queue:
+        queue.push("held", delay=0.001)
+        client.put(queue.claim_of(client.range(prefix="q/jobs/")[0].key), "worker", ttl=LONG)
+        once, calls = queue._context.once, []
+        monkeypatch.setattr(queue._context, "once", lambda *x: calls.append(x) or once(*x))
+        assert queue.pull(1) is None and len(calls) < 40
+
+
 @pytest.mark.parametrize("delay", [0, LONG])
 def test_a_retry_need_not_use_an_attempt(client: petcd.Client, delay: int) -> None:
     with client.queue("q", ttl=LONG, attempts=1) as queue:

@@ -22,7 +22,7 @@ from math import ceil
 from typing import Any
 
 from petcd.client.results import KeyValue
-from petcd.client.transactions import Put
+from petcd.client.transactions import Delete, Put
 
 PRIORITY, PRIORITY_MAX = 5, 999
 END = "\U0010ffff"
@@ -54,6 +54,13 @@ class QueueKeys:
         amounts = [1 << bit for bit in range(size.bit_length()) if size >> bit & 1]
         puts = [Put(f"{prefix}{sign}{amount}", b"") for amount in amounts]
         return [*puts, Put(f"{prefix}timer", b"", lease=lease)] if jobs > 0 else puts
+
+    def moving(self, job: KeyValue[Any], key: str, lease: int) -> list[Delete | Put]:
+        """Return the operations that move a job to `key`, and attach it to `lease`."""
+        moving: list[Delete | Put] = [Put(key, job.raw_value, lease=lease), Delete(job.key)]
+        if lease != job.lease:
+            moving += [*self.counting(job.lease, -1), *self.counting(lease, 1)]
+        return moving
 
     def place(self, key: str) -> str:
         """Return the place of a job or a dead job."""

@@ -79,6 +79,8 @@ class _Idle(NamedTuple):
 
     revision: int = 0
     due: float = inf
+    has_due_job: bool = False
+    """Whether a due job could not be moved, so that a claim that yields to it would never wait."""
 
 
 class Queue(Stateful, Generic[V]):
@@ -120,6 +122,7 @@ class Queue(Stateful, Generic[V]):
             context,
             name,
             writers=self.writer,
+            delays=self._delays,
             on_requeue=search.forget,
             attempts=attempts,
             retry_delay=retry_delay,
@@ -368,7 +371,9 @@ class Queue(Stateful, Generic[V]):
 
     async def _claim_any(self, sent: Sent, wait: Wait, until: float) -> Job[V] | _Idle:
         context, idle = self._context, self._idle
-        may_wait, yields_to_due, first_key = idle.revision > 0, True, None
+        may_wait, yields_to_due, first_key = idle.revision > 0, not idle.has_due_job, None
+        if idle.has_due_job:
+            self._idle = idle = idle._replace(has_due_job=False)
         while True:
             if idle.due <= context.wall_time():
                 self._idle = idle = idle._replace(due=await self._delays.release(until))
@@ -395,7 +400,8 @@ class Queue(Stateful, Generic[V]):
             if found.is_rejected:
                 yields_to_due = False
             elif idle.due > context.wall_time() and not await self._refill(found.revision, until):
-                self._idle = idle
+                has_due_job = first_key is not None and self._keys.due(first_key) <= now
+                self._idle = idle = _Idle(found.revision, idle.due, has_due_job)
                 return idle
 
     async def _refill(self, searched: int, until: float) -> bool:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from math import inf
 from typing import Any, NamedTuple
 
 from petcd.client import errors as e
@@ -27,6 +28,9 @@ from petcd.client.transactions import Comparison, Get, Key, Put, Txn
 
 UNIMPLEMENTED_S = 60
 """How long a client searches by itself before it tries the RPC again."""
+FULL_S = 5
+"""Likewise after a full store or a limit has rejected the RPC or its lease. A search needs neither
+a lease nor a write while no job is free."""
 
 
 class Pull(NamedTuple):
@@ -65,12 +69,13 @@ class Claimer:
         self._delays = delays
         self._has_low_limit = False
         """Whether `--max-txn-ops` is too low for the RPC, or for any optional condition."""
+        self._full_until = -inf
 
     @property
     def uses_rpc(self) -> bool:
         """Whether the member chooses the job, and waits for one."""
-        is_served = self._context.io.now() >= self._context.shared.take_unimplemented_until
-        return is_served and not self._has_low_limit
+        searches_until = max(self._context.shared.take_unimplemented_until, self._full_until)
+        return self._context.io.now() >= searches_until and not self._has_low_limit
 
     def claim(self, pull: Pull, signals: Sequence[str]) -> Claimed | NoJob:
         """Claim a job. The caller must undo `pull.sent` unless it delivers the job.
@@ -87,6 +92,8 @@ class Claimer:
                 if uses_rpc and isinstance(error, e.Unimplemented):
                     until = self._context.until(UNIMPLEMENTED_S)
                     self._context.shared.take_unimplemented_until = until
+                elif uses_rpc and isinstance(error, e.ResourceExhausted):
+                    self._full_until = self._context.until(FULL_S)
                 elif TOO_MANY_OPERATIONS in str(error) and not had_low_limit:
                     self._has_low_limit = True
                 else:

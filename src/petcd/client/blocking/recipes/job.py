@@ -21,6 +21,7 @@ from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes import job_keys
 from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.delays import Delays
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver
 from petcd.client.blocking.recipes.writer import Writer, WriterPool
 from petcd.client.codecs import to_bytes
@@ -238,6 +239,7 @@ class Claims:
         name: str,
         *,
         writers: WriterPool,
+        delays: Delays,
         on_requeue: Callable[[], None],
         attempts: int,
         retry_delay: float,
@@ -249,6 +251,7 @@ class Claims:
         """The first tally from which a job was removed, and which may no longer be needed."""
         self._context = context
         self.keys = job_keys.QueueKeys(name)
+        self._delays = delays
         self._on_requeue = on_requeue
         self._attempts_max = attempts
         self._retry_delay = retry_delay
@@ -450,11 +453,14 @@ class Claims:
 
     def _give_back(self, job: Job[V], retry: _Retry, until: float) -> bool:
         """Try once. If the store has no room, omit first the reason and then the move."""
-        pair, moving = job.pair, self._moving(job, retry, until)
+        pair, key = job.pair, self._new_key(job, retry, until)
+        moving = self.keys.moving(pair, key, pair.lease) if key else []
         if retry.reason is not None:
             reason = Put(self.keys.error(pair.key), retry.reason, lease=pair.lease)
             is_dead = retry.is_final or (retry.is_counted and job.attempts >= self._attempts_max)
-            failing = [*self._dead_lettering(job), *self._uncounting(job)] if is_dead else moving
+            failing = moving
+            if is_dead:
+                failing = [*self._dead_lettering(job, pair.lease), *self._uncounting(job)]
             try:
                 return self._requeue(job, [reason, *failing], until, adds_key=True)
             except _REJECTIONS as error:
@@ -464,16 +470,20 @@ class Claims:
                 return self.dead_letter(job, until)
         elif moving:
             try:
-                return self._requeue(job, moving, until, adds_key=False)
+                with suppress(e.PermissionDenied):  # See `delays`.
+                    return self._requeue(job, moving, until, adds_key=False)
+                lease = self._delays.substitute(pair.lease, until)
+                moving = self.keys.moving(pair, key, lease)
+                return self._requeue(job, moving, until, adds_key=True)
             except _REJECTIONS as error:
                 text = "requeueing job %r without a delay, and as a used attempt: %s"
                 LOGGER.warning(text, pair.key, error)
         return self.end(job, [], until)
 
-    def _moving(self, job: Job[V], retry: _Retry, until: float) -> list[Delete | Put]:
-        """Return the operations that delay a job or discount its delivery, if it needs either."""
+    def _new_key(self, job: Job[V], retry: _Retry, until: float) -> str:
+        """Return the key that delays a job or discounts its delivery, or "" if it needs neither."""
         if retry.delay <= 0 and retry.is_counted:
-            return []
+            return ""
         context, pair = self._context, job.pair
         key = self.keys.moved(pair, job.attempts if retry.is_counted else job.attempts - 1)
         if retry.delay > 0:
@@ -482,7 +492,7 @@ class Claims:
             if age is not None and age.remaining_s + 1 <= retry.delay:  # The server rounds down.
                 text = "job %r will not be delivered again: it reaches max_age during its delay"
                 LOGGER.error(text + " of %g s", pair.key, retry.delay)
-        return [Put(key, pair.raw_value, lease=pair.lease), Delete(pair.key)]
+        return key
 
     def _requeue(
         self, job: Job[V], then: list[Delete | Put], until: float, *, adds_key: bool
@@ -508,15 +518,21 @@ class Claims:
 
     def dead_letter(self, job: Job[V], until: float) -> bool:
         """Try once to move a claimed job to the dead-letter queue."""
-        moving = [*self._dead_lettering(job), Delete(self.claim_of(job.pair.key))]
+        with suppress(e.PermissionDenied):  # See `delays`.
+            return self._dead_letter(job, job.pair.lease, until)
+        lease = self._delays.substitute(job.pair.lease, until)
+        return self._dead_letter(job, lease, until)
+
+    def _dead_letter(self, job: Job[V], lease: int, until: float) -> bool:
+        moving = [*self._dead_lettering(job, lease), Delete(self.claim_of(job.pair.key))]
         with self.writers.borrow() as writer:
             written = writer.move(Txn([job.guard], moving), self._uncounting(job), until)
         return written is not None
 
-    def _dead_lettering(self, job: Job[V]) -> list[Delete | Put]:
+    def _dead_lettering(self, job: Job[V], lease: int) -> list[Delete | Put]:
         """Return the operations that move a job to the dead-letter queue."""
         pair = job.pair
-        dead = Put(self.keys.dead + self.keys.place(pair.key), pair.raw_value, lease=pair.lease)
+        dead = Put(self.keys.dead + self.keys.place(pair.key), pair.raw_value, lease=lease)
         return [Delete(pair.key), dead]
 
     def drop_claim(self, job: Job[V]) -> None:
