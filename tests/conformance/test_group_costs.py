@@ -20,7 +20,7 @@ from testkit.polling import wait_until
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600
-RETAINED = 3 * message_reader.NEWEST_KEYS
+RETAINED = 3 * message_reader.SMALL_TOPIC
 
 
 @pytest.fixture(scope="module", params=["petcd", "etcd"])
@@ -39,7 +39,7 @@ def client(endpoint: str, monkeypatch) -> Iterator[petcd.Client[str]]:
 
 @pytest.fixture
 def topic(client: petcd.Client, endpoint: str) -> Iterator[petcd.Topic]:
-    """A topic that is too large to be scanned for each message."""
+    """A topic that is too large to be scanned for each pull."""
 
     async def fill() -> None:
         async with petcd.AsyncClient(endpoint, timeout=60) as ann, ann.topic("t") as filled:
@@ -134,7 +134,7 @@ def test_a_consumer_takes_over_an_abandoned_copy(client: petcd.Client) -> None:
         assert drain(bob) == ["message"] and not drain(ann)
 
 
-def test_an_up_to_date_group_visits_only_the_newest_keys(topic: petcd.Topic) -> None:
+def test_a_group_scans_once_per_message_and_not_while_it_is_idle(topic: petcd.Topic) -> None:
     visited, page = [], MessageLog.page
 
     def recording(*given):
@@ -146,8 +146,8 @@ def test_an_up_to_date_group_visits_only_the_newest_keys(topic: petcd.Topic) -> 
         with patch.object(MessageLog, "page", recording):
             for number in range(20):
                 topic.publish(str(number))
-                assert drain(group) == [str(number)]
-    assert max(visited) < 5
+                assert drain(group) == [str(number)] and not drain(group)
+    assert sum(count >= RETAINED for count in visited) == 20
 
 
 def test_a_slow_counted_publish_is_delivered_in_order(client, topic: petcd.Topic) -> None:
@@ -159,38 +159,28 @@ def test_a_slow_counted_publish_is_delivered_in_order(client, topic: petcd.Topic
         assert drain(group) == ["slow", "fast"]
 
 
-@pytest.mark.parametrize("meanwhile", ["nothing", "compaction", "deletion", "older consumer"])
-def test_the_next_scan_copies_slow_uncounted_messages_once(
-    client: petcd.Client, topic: petcd.Topic, meanwhile: str
-) -> None:
-    with topic.group("g") as group:
-        assert not drain(group)
-        for number in range(2):
-            client.put(f"t/messages/{1:016x}-a-{number}", f"slow {number}")
-            with patch.object(message_reader, "MARGINS", [0]):
-                topic.publish("fast")
-                assert drain(group) == ["fast"]
-    if meanwhile == "compaction":
-        client.compact(client.put("other", "").revision)
-    elif meanwhile == "deletion":
-        client.delete(prefix="t/messages/")
-    elif meanwhile == "older consumer":
-        copied = client.put(f"t/messages/{1:016x}-a-2", "finished")
-        client.put("t/groups/g/position", str(copied.revision))
-    for expected in (["slow 0", "slow 1"], []):
-        with topic.group("g") as group:
-            assert drain(group) == expected
-
-
-def test_unscanned_messages_that_are_gone_are_reported(client, topic: petcd.Topic, caplog) -> None:
+def test_the_position_never_passes_a_slow_uncounted_message(client, topic: petcd.Topic) -> None:
+    """Consumers of every release continue after the position, so the message would be lost."""
     with topic.group("g") as group:
         assert not drain(group)
         client.put(f"t/messages/{1:016x}-a-1", "slow")
         topic.publish("fast")
-        assert drain(group) == ["fast"]
-    client.compact(client.delete(prefix="t/messages/").revision)
+        assert drain(group) == ["slow", "fast"]
+
+
+def test_a_prompt_uncounted_message_needs_no_periodic_scan(client, topic: petcd.Topic) -> None:
     with topic.group("g") as group:
-        assert not drain(group) and "may have skipped uncounted" in caplog.text
+        assert not drain(group)
+        client.put(f"t/messages/{client.put('other', '').revision:016x}-a-1", "prompt")
+        assert drain(group) == ["prompt"]
+
+
+def test_an_idle_group_finds_a_slow_uncounted_message(client, topic, monkeypatch) -> None:
+    monkeypatch.setattr(message_reader, "SCAN_S", 1)
+    with topic.group("g") as group:
+        assert not drain(group)
+        client.put(f"t/messages/{1:016x}-a-1", "slow")
+        wait_until(lambda: drain(group) == ["slow"], timeout_s=60)
 
 
 def test_uncounted_messages_are_not_taken_for_skipped_ones(client: petcd.Client) -> None:

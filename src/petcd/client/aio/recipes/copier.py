@@ -4,9 +4,6 @@ One transaction adds the jobs and advances the group's position, so each message
 Before it downloads messages, a consumer announces the copy, and the others wait. An announcement
 only saves downloads, so another consumer may take it over at any time.
 
-An up-to-date group reads only the newest keys (see `message_reader`), and records the positions
-that it has passed in this way. Its next scan copies the uncounted messages among them.
-
 The jobs of all consumers share their expiry leases. `GROUP/writers/expiry/TTL/LEASE` is attached to
 each of these leases.
 
@@ -25,13 +22,7 @@ from petcd.client.aio.recipes.batching import BATCH_BYTES, BATCH_CALLS
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.group_progress import GroupProgress, Progress
 from petcd.client.aio.recipes.job_keys import PRIORITY, QueueKeys
-from petcd.client.aio.recipes.message_log import (
-    MessageLog,
-    Published,
-    Span,
-    advanced,
-    report_skipped,
-)
+from petcd.client.aio.recipes.message_log import MessageLog, Published, advanced, report_skipped
 from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.writer import AGE_SHARE, NO_SPACE, WriterPool
 from petcd.client.requests import leases, txn
@@ -131,39 +122,24 @@ class Copier:
         return bool(self._announced)
 
     async def _copy(self, old: Progress, published: Published, until: float) -> bool:
-        span, keys, new = old.unscanned or Span(old.position, old.position), None, old
-        if span.last == old.position and not self._writers.has_low_limit:
-            keys = await self._reader.newest(old.position, old.passed, published, until)
-        if keys is None:
-            if old.unscanned:
-                return await self._copy_uncounted(old, old.unscanned, until)
-            passed = old.passed
-            if passed is None and published.messages is not None:
-                passed = await self._log.passed(old.position, self._progress.reader, until)
-            keys, passed, skipped = await self._reader.keys(
-                old.position, passed, self._turn_max, until, published
-            )
-            position = keys.revision if skipped and not keys else old.position
-            new = old._replace(position=position, passed=passed, skipped=old.skipped + skipped)
-        elif keys:
-            new = old._replace(unscanned=span)
+        passed = old.passed
+        if passed is None and published.messages is not None:
+            passed = await self._log.passed(old.position, self._progress.reader, until)
+        keys, passed, skipped = await self._reader.keys(
+            old.position, passed, self._turn_max, until, published
+        )
+        position = keys.revision if skipped and not keys else old.position
+        new = old._replace(position=position, passed=passed, skipped=old.skipped + skipped)
         if not keys:
             is_announced = old.announced > old.revision
-            has_recounted = old.passed is None and new.passed is not None
-            if not (is_announced or has_recounted or new.skipped > old.skipped):
+            has_recounted = old.passed is None and passed is not None
+            if not (is_announced or has_recounted or skipped):
                 return False
             await self._write(old, new, [], until)
         elif await self._announce(old, until):
             wanted = list(keys) if self._fitting == BATCH_CALLS else list(keys)[: self._fitting]
             messages = await self._download_turn(wanted, keys.revision, until)
             await self._add(old, new, messages, until)
-        return True
-
-    async def _copy_uncounted(self, old: Progress, span: Span, until: float) -> bool:
-        """Copy the first uncounted message in `span`, and shorten or remove the span."""
-        late = await self._reader.first_uncounted(span, self._progress.reader, until)
-        rest = Span(late[0].create_revision, span.last) if late else None
-        await self._write(old, old._replace(unscanned=rest), late, until)
         return True
 
     async def _download_turn(
@@ -201,19 +177,13 @@ class Copier:
             sizes = accumulate(len(pair.raw_value) for pair in messages[: self._copied_max])
             batch = messages[: sum(size <= BATCH_BYTES for size in sizes) or 1]
             position = batch[-1].create_revision
-            moved = new._replace(
-                position=position,
-                passed=advanced(new.passed, len(batch)),
-                unscanned=new.unscanned and Span(new.unscanned.after, position),
-            )
+            moved = new._replace(position=position, passed=advanced(new.passed, len(batch)))
             try:
                 revision = await self._write(old, moved, batch, until)
             except e.InvalidArgument:  # The server has lower limits than by default.
-                if len(batch) == 1 and not (moved.unscanned and self._writers.has_low_limit):
-                    raise
-                self._copied_max = len(batch) // 2 or 1
                 if len(batch) == 1:
-                    return  # After a scan, the transaction needs one operation less.
+                    raise
+                self._copied_max = len(batch) // 2
                 continue
             except e.ResourceExhausted as error:
                 if len(batch) == 1 or NO_SPACE in str(error):
@@ -236,10 +206,8 @@ class Copier:
         jobs = [
             Put(f"{prefix}{x.create_revision:016x}", x.raw_value, lease=lease) for x in messages
         ]
-        counting, changing = (
-            self._keys.counting(lease, len(jobs)),
-            self._progress.changing(old, new),
-        )
+        counting = self._keys.counting(lease, len(jobs))
+        changing = self._progress.changing(old, new)
         copying = Txn(
             changing.when, [*jobs, *counting, *changing.then, self._writers.owner.headroom()]
         )

@@ -5,7 +5,6 @@
     GROUP/position            the position of the last message copied to the queue
     GROUP/writers/progress    "POSITION PASSED SKIPPED": the numbers of messages that were published
                               up to POSITION, and that the group missed
-    GROUP/writers/unscanned   "AFTER LAST": the positions of which only counted messages were copied
 
 Every change rewrites `position`, and compares its revision. Releases before 0.6.0 advance only
 `position`, so PASSED is valid only if the two positions are equal. PASSED is `?` if the consumer's
@@ -20,13 +19,12 @@ from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext
-from petcd.client.blocking.recipes.message_log import MessageLog, Published, Span, Start
+from petcd.client.blocking.recipes.message_log import MessageLog, Published, Start
 from petcd.client.requests import txn
 from petcd.client.results import KeyValue, TransactionResult
-from petcd.client.transactions import Delete, Get, Key, Put, Txn
+from petcd.client.transactions import Get, Key, Put, Txn
 
 _PROGRESS = re.compile(rb"(\d+) (-?\d+|\?) (\d+)")
-_UNSCANNED = re.compile(rb"(\d+) (\d+)")
 
 
 class Progress(NamedTuple):
@@ -41,21 +39,14 @@ class Progress(NamedTuple):
     """Whether the position has been updated. Creating the group copies no messages."""
     announced: int = 0
     """The revision of `writers/progress`. It is above `revision` while a consumer is copying."""
-    unscanned: Span | None = None
 
 
-def _decode(
-    stored: KeyValue[bytes],
-    counted: KeyValue[bytes] | None,
-    unscanned: KeyValue[bytes] | None = None,
-) -> Progress:
+def _decode(stored: KeyValue[bytes], counted: KeyValue[bytes] | None) -> Progress:
     position, announced = max(int(stored.raw_value), 0), counted.revision if counted else 0
     progress = Progress(position, None, 0, stored.revision, stored.version > 1, announced)
     if found := counted and _PROGRESS.fullmatch(counted.raw_value):
         passed = int(found[2]) if int(found[1]) == position and found[2] != b"?" else None
         progress = progress._replace(passed=passed, skipped=int(found[3]))
-    if found := unscanned and _UNSCANNED.fullmatch(unscanned.raw_value):
-        progress = progress._replace(unscanned=Span(int(found[1]), int(found[2])))
     return progress
 
 
@@ -70,8 +61,7 @@ class GroupProgress:
         self._context = context
         self._log = log
         self._progress_key = f"{name}/writers/progress"
-        self._unscanned_key = f"{name}/writers/unscanned"
-        self._reads = [Get(self.position_key), Get(self._progress_key), Get(self._unscanned_key)]
+        self._reads = [Get(self.position_key), Get(self._progress_key)]
         self._start = Start(context, self.position_key, after)
 
     def join(self, until: float) -> tuple[Progress, Published]:
@@ -109,11 +99,7 @@ class GroupProgress:
 
     def changing(self, old: Progress, new: Progress) -> Txn:
         """Return the transaction that stores `new`, if the group's progress is still `old`."""
-        then: list[Put | Delete] = [Put(self.position_key, b"%d" % new.position), self._put(new)]
-        if new.unscanned:
-            then.append(Put(self._unscanned_key, b"%d %d" % new.unscanned))
-        elif old.unscanned:
-            then.append(Delete(self._unscanned_key))
+        then = [Put(self.position_key, b"%d" % new.position), self._put(new)]
         return Txn([Key(self.position_key).revision == old.revision], then)
 
     def announce(self, old: Progress, until: float) -> int:

@@ -31,13 +31,6 @@ class Published(NamedTuple):
     revision: int
 
 
-class Span(NamedTuple):
-    """The positions after `after`, up to and including `last`."""
-
-    after: int
-    last: int
-
-
 class Start:
     """The position after which a subscription or a new group starts.
 

@@ -11,8 +11,8 @@ That costs a second request, but etcd would load every retained value for a scan
 The counter of `message_log` omits the messages of such publishers, and a reader's role may not
 cover it. A reader whose position is no longer retained therefore also counts in the history.
 
-Between scans, a consumer group reads only the newest keys. The counter proves that they include all
-counted messages, and the group looks for uncounted ones later (see `copier`).
+A position advances only over keys from a scan. A consumer group omits scans that would probably
+find nothing, which can delay the message of such a publisher but cannot lose it.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext
-from petcd.client.blocking.recipes.message_log import ADVICE, MessageLog, Published, Span
+from petcd.client.blocking.recipes.message_log import ADVICE, MessageLog, Published
 from petcd.client.logger import LOGGER
 from petcd.client.requests import txn
 from petcd.client.results import KeyValue, Page
@@ -35,11 +35,9 @@ from petcd.client.transactions import Get, Txn
 SCAN_GROWTH, SCAN_KEYS_MAX = 4, 1000
 """A scan returns this multiple of the messages that the reader has downloaded since its last."""
 SCAN_S = 10
-"""How long after a scan a reader may read only the newest keys."""
-NEWEST_KEYS = 100
-"""The most keys that count as the newest. A topic with no more messages is always scanned."""
-MARGINS = 0, 64, 4096
-"""How many revisions before a position the newest keys may start. Concurrent publishes overlap."""
+"""How long after a scan a group that seems up to date omits further scans."""
+SMALL_TOPIC = 100
+"""A topic with at most this many messages is always scanned."""
 HISTORY_TIME_SHARE = 0.25
 """The share of the time left in which a count in the history has to end."""
 REPLAY_MAX = 1000
@@ -108,46 +106,19 @@ class MessageReader:
         if index and (keys := self._ahead[index : index + limit]):
             return Unread(Page(keys, revision=0, count=0, more=True), passed, 0)
         known = known if known and known.revision >= position else None
+        if known and self._seems_up_to_date(position, passed, known, until):
+            return Unread(Page([], revision=known.revision, count=0, more=False), passed, 0)
         return self._scan(position, passed, limit, until, known)
 
-    def newest(
-        self, position: int, passed: int | None, known: Published, until: float
-    ) -> Page[bytes] | None:
-        """Return the keys of all counted messages after `position`, or None if a scan is needed."""
-        if passed is None or not known.messages or self._context.io.now() >= self._scan_at:
-            return None
-        log, unread = self._log, known.messages - passed
-        if not 0 <= unread <= NEWEST_KEYS or position > known.revision:
-            return None
-        with suppress(e.Compacted):
-            # Beside publishers before 0.6.0, `passed` is only an estimate.
-            if unread:
-                counter = log.page(Get(log.counter, revision=position or 1), until)
-                if sum(pair.version for pair in counter) != passed:
-                    return None
-            for margin in MARGINS:
-                start, end = f"{log.prefix}{max(position - margin, 0):016x}", log.prefix[:-1] + "0"
-                wanted = replace(log.following(position, unread + 1), prefix=None, keys_only=True)
-                wanted = replace(wanted, start=start, end=end, revision=known.revision)
-                keys = list(log.page(wanted, until))
-                if not all(map(_is_counted, keys)):
-                    break
-                if len(keys) == unread:
-                    return Page(keys, revision=known.revision, count=0, more=False)
-        return None
-
-    def first_uncounted(self, span: Span, reader: str, until: float) -> list[KeyValue[bytes]]:
-        """Return the first uncounted message in `span`, if there is one. Raises Compacted."""
-        log, revision = self._log, span.last
-        wanted = replace(log.following(span.after, 0), keys_only=True)
-        try:
-            keys = log.page(replace(wanted, revision=revision), until)
-        except e.Compacted:
-            keys = log.page(replace(wanted, max_create_revision=span.last), until)
-            if not self._retains(span.after, revision := keys.revision, until):
-                LOGGER.error(_UNCOUNTED, log.name, span.after, ADVICE)
-        late = [pair for pair in keys if not _is_counted(pair)][:1]
-        return list(self.values(late, revision, until)) if late else []
+    def _seems_up_to_date(
+        self, position: int, passed: int | None, known: Published, until: float | None
+    ) -> bool:
+        """Return whether neither the counter nor the newest keys show an unread message."""
+        if passed is None or passed != known.messages or self._context.io.now() >= self._scan_at:
+            return False
+        start, end = f"{self._log.prefix}{position:016x}", self._log.prefix[:-1] + "0"
+        newest = Get(start=start, end=end, min_create_revision=position + 1, keys_only=True)
+        return not self._log.page(replace(newest, limit=1), until)
 
     def _scan(
         self,
@@ -182,7 +153,7 @@ class MessageReader:
                 LOGGER.error(_UNCOUNTED, log.name, position, ADVICE)
         # The key beyond `size` would later make a page of its own.
         self._ahead = keys[:size] if scan.more else keys
-        needs_scans = scan.count <= NEWEST_KEYS or not all(map(_is_counted, scan))
+        needs_scans = scan.count <= SMALL_TOPIC or not all(map(_is_counted, scan))
         self._scan_at = -inf if needs_scans else self._context.io.now() + SCAN_S
         more = scan.more or len(keys) > limit
         page = Page(keys[:limit], revision=scan.revision, count=scan.count, more=more)
