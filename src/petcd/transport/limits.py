@@ -54,7 +54,7 @@ INPUT_QUEUE_BYTES: Final = 64 << 10
 INPUT_PIECE_BYTES: Final = 256 << 10
 """The most bytes that are passed to an HTTP/2 engine or a peer's connection at once. An HTTP/2
 engine stops by itself between two frames or messages when the step's time is over."""
-HTTP1_PIECE_BYTES: Final = 8 << 10
+HTTP1_PIECE_BYTES: Final = 6 << 10
 """The most bytes that are passed to a client's HTTP/1.1 engine at once. The size bounds the number
 of body chunks or WebSocket frames per step."""
 TLS_PIECE_BYTES: Final = 32 << 10
