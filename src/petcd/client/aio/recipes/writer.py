@@ -444,11 +444,6 @@ class WriterPool:
         finally:
             self.release(writer)
 
-    @property
-    def has_low_limit(self) -> bool:
-        """Whether the server has rejected a write for its number of operations."""
-        return any(writer.has_low_limit for writer in self._writers.copy().values())
-
     def reserve(self, writer: Writer) -> None:
         """Keep an idle writer from being borrowed until `release` is called."""
         self._idle.pop(writer, None)
