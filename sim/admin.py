@@ -61,6 +61,7 @@ class Admin:
         self._gone: set[int] = set()  # ids of removed members, which never come back
         self._joiners: list[Joiner] = []
         self._dead: set[int] = set()  # IDs of the members that the leader has to remove
+        self._removal_ends_s = 0.0  # when the last removal request times out
         self._poll()
 
     # -- operations ---------------------------------------------------------------------------
@@ -123,8 +124,21 @@ class Admin:
 
     def can_spare_a_disk(self) -> bool:
         """Whether a quorum remains if any one member loses its disk."""
-        slots = self._sim.slots
-        return len(slots) >= MEMBERS_MIN and not self._changing() and self._all_vote_alike()
+        if len(self._sim.slots) < MEMBERS_MIN or self._changing() or not self._all_vote_alike():
+            return False
+        return len(self._sim.slots) > MEMBERS_MIN or not self._may_still_remove()
+
+    def _may_still_remove(self) -> bool:
+        """Whether a removal is on its way, or a log has a membership change that is not applied."""
+        if self._sim.schedule.now_s < self._removal_ends_s:
+            return True
+        for slot in self._sim.slots:
+            assert slot.engine is not None, slot
+            member = slot.engine.member
+            start, end = member.applied_index + 1, member.node.raft.log.last_index() + 1
+            if start < end and member.node.raft.log.has_conf_change(start, end):
+                return True
+        return False
 
     def lose_a_disk(self) -> bool:
         """Destroy a member's disk. The member is later removed and replaced."""
@@ -245,6 +259,7 @@ class Admin:
 
     def _ask_to_remove(self, slot: Slot, at: Slot | None = None) -> None:
         body = MemberRemoveRequest(ID=slot.id).encode()
+        self._removal_ends_s = self._sim.schedule.now_s + TIMEOUT_S
         if at is None:
             self._call_any_member(b"MemberRemove", body)
         else:
