@@ -76,7 +76,7 @@ def test_the_reserve_is_looked_at_regularly_and_after_a_burst(in_memory_cluster,
     cluster.run(2.0)
     backend, reserves = cluster["a"].engine.opened.backend, cluster["a"].engine.storage.reserves
     backend.reserve.size_bytes = backend.reserve.wanted_bytes = size_bytes = 1 << 20
-    monkeypatch.setattr(type(backend), "keep_reserve", lambda _, wanted: kept.append(wanted))
+    monkeypatch.setattr(type(backend), "keep_reserve", lambda _, size, margin: kept.append(size))
     monkeypatch.setattr(type(backend), "reserve_bytes", lambda *_, **__: size_bytes)
     cluster.run(11.0)
     assert kept == [1 << 20]
