@@ -126,7 +126,7 @@ class Admin:
         """Whether a quorum remains if any one member loses its disk."""
         if len(self._sim.slots) < MEMBERS_MIN or self._changing() or not self._all_vote_alike():
             return False
-        return len(self._sim.slots) > MEMBERS_MIN or not self._may_still_remove()
+        return not self._may_still_remove()
 
     def _may_still_remove(self) -> bool:
         """Whether a removal is on its way, or a log has a membership change that is not applied."""
@@ -135,8 +135,9 @@ class Admin:
         for slot in self._sim.slots:
             assert slot.engine is not None, slot
             member = slot.engine.member
-            start, end = member.applied_index + 1, member.node.raft.log.last_index() + 1
-            if start < end and member.node.raft.log.has_conf_change(start, end):
+            log = member.node.raft.log
+            start, end = max(member.applied_index + 1, log.first_index()), log.last_index() + 1
+            if start < end and log.has_conf_change(start, end):
                 return True
         return False
 
