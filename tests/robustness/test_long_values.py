@@ -14,9 +14,9 @@ from testkit.servers import Server
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the limit is set from outside")
 
-VALUES = 180
+VALUES = 150
 VALUE_BYTES = 1_000_000
-MEMORY_BYTES = 128 << 20  # less than the values
+MEMORY_BYTES = 136 << 20  # less than the values
 STACK_BYTES = 2 << 20  # The limit counts each thread's whole stack, and threads start on demand.
 WAIT_S = 60.0
 

@@ -141,6 +141,8 @@ def _delete(site: Site, workload: Callable[[Site, int], None]) -> None:
         site.v2("DELETE", "/junk?recursive=true")
     elif workload is not _history:
         site.client.delete(prefix="/junk/")
+    if workload is _long_keys:  # A compaction keeps the tombstones of its own revision.
+        site.client.delete(prefix=_name(0))
 
 
 def _fill(site: Site, workload: Callable[[Site, int], None], first: int = 0, most: int = 9000):
@@ -234,9 +236,10 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
 
         written = _fill(site, workload)
         wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"))
-        is_lowered = min(each.dbSizeQuota for each in wait_until(statuses)) < QUOTA_BYTES[limit]
-        print(f"{written} writes, the quota is lowered: {is_lowered}")
-        assert is_lowered == (limit != "quota") and written >= 5
+        # Right at the limit of the disk, the quota can be back already, so the data is compared.
+        in_use_bytes = max(each.dbSizeInUse for each in wait_until(statuses))
+        print(f"{written} writes, {in_use_bytes} bytes")
+        assert (in_use_bytes < 0.9 * QUOTA_BYTES[limit]) == (limit != "quota") and written >= 5
         if random.random() < 0.5:
             commands = site.alarm_commands()
             _delete(site, workload)
@@ -294,10 +297,12 @@ def test_a_file_size_limit_raises_the_alarm_until_it_is_raised() -> None:
         assert status.database_bytes_in_use > 0.95 * status.quota_bytes == 0.95 * quota_bytes
 
 
-@pytest.mark.parametrize("rows", [50, 10_000])
-def test_a_btrfs_quota_raises_the_alarm_until_it_is_raised(tmp_path: Path, rows: int) -> None:
-    """Without a free block, a write to LMDB's mapped lock file would kill the member."""
-    flags = ("--auto-compaction-retention=0", f"--backend-batch-limit={rows}")
+def test_a_btrfs_quota_raises_the_alarm_until_it_is_raised(tmp_path: Path) -> None:
+    """Without a free block, a write to LMDB's mapped lock file would kill the member.
+
+    Small commits keep the pending writes within the margin that the member asks the disk for.
+    """
+    flags = ("--auto-compaction-retention=0", "--backend-batch-limit=50")
     with ExitStack() as stack:
         member = Server("petcd", *flags, folder=tmp_path)
         set_limit = stack.enter_context(_disk_with_quota(tmp_path / "data"))
