@@ -3,12 +3,14 @@
 import asyncio
 import os
 import sys
+from functools import partial
 
 import pytest
 
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
-from testkit.connection import Connection
+from testkit.connection import Connection, GrpcError
+from testkit.polling import async_wait_until
 from testkit.requests import COMPACT, PUT, RANGE, WATCH, compact, revision_of
 from testkit.servers import Server
 
@@ -21,10 +23,21 @@ STACK_BYTES = 2 << 20  # The limit counts each thread's whole stack, and threads
 WAIT_S = 60.0
 
 
+async def is_stored(connection: Connection, request: PutRequest) -> bool:
+    """While the disk is slow, uncommitted values can make the member reject a put for a moment."""
+    try:
+        await connection.call(PUT, request.encode())
+    except GrpcError as error:
+        assert "almost out of memory" in str(error), error
+        return False
+    return True
+
+
 async def write(connection: Connection) -> None:
     for number in range(VALUES):
         value = os.urandom(100).ljust(VALUE_BYTES, b"-")
-        await connection.call(PUT, PutRequest(key=b"%03d" % number, value=value).encode())
+        request = PutRequest(key=b"%03d" % number, value=value)
+        await async_wait_until(partial(is_stored, connection, request), timeout_s=WAIT_S)
 
 
 async def watched(connection: Connection) -> list[bytes]:
