@@ -122,6 +122,8 @@ class Invariants:
         self.appended: list[Entry] = []
         """Every entry that any log has had, in the order of appearance."""
         self.committed: list[Entry] = []
+        self.first_indexes: dict[bytes, int] = {}
+        """The data of a committed entry -> the index at which it was first committed."""
         self._committed: dict[int, tuple[int, int]] = {}
         """index -> (term of the entry, term in which it was first seen committed)."""
         self.last_committed = 0
@@ -361,6 +363,7 @@ class Invariants:
                 if self._lease_ends is not None:
                     self._lease_ends.committed(index, term)
                 self.committed.append(self._entries[index, term][1])
+                self.first_indexes.setdefault(self.committed[-1].data, index)
                 if self.committed[-1].type != EntryType.NORMAL:
                     insort(self._conf_indexes, index)
             elif known[0] != term:

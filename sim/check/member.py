@@ -64,7 +64,6 @@ class MemberChecks:
         self._confirmations = confirmations
         self._durable = invariants.durable(member.id)
         self._applied = member.applied_index
-        self._indexes: dict[bytes, int] = {}  # of the applied entries, by their data
         self._config: GroupConfig | None = None  # at the last check
         self._due: list[Callable[[], None]] = []
         self._delivered_indexes: set[int] = set()  # the entries whose results clients received
@@ -202,7 +201,7 @@ class MemberChecks:
             self.report("an entry was applied before it is on disk", detail)
         for each in range(max(before + 1, self._raft.log.first_index()), index + 1):
             entry = self._invariants.committed_entry(each)
-            if entry and entry.data and self._indexes.setdefault(entry.data, each) != each:
+            if entry and entry.data and self._invariants.first_indexes[entry.data] != each:
                 self.report("a proposal was applied twice", f"{entry}")
             if entry and entry.type != EntryType.NORMAL:
                 self._check_change(entry, before)

@@ -22,6 +22,7 @@ from sim.check.history import Note
 from sim.cluster import Slot
 from sim.faults import links, machines, sequences, staged
 from sim.faults.injector import Injector
+from sim.faults.old_messages import OldMessages
 from sim.network import HEALTHY
 from sim.state import SimulationState
 
@@ -126,6 +127,8 @@ class Nemesis:
         sim.leases.rate_max = 1 + self.drift
         for slot in sim.slots:
             self.prepare(slot)
+        if sim.features.has("old-messages"):
+            OldMessages(self._faults, Random(f"old messages {options.seed}"))
         self._schedule_next()
 
     def prepare(self, slot: Slot) -> None:

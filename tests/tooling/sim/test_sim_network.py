@@ -10,7 +10,7 @@ from petcd.core.raft.types import Entry, EntryType, Message, MessageType
 from petcd.server.peers.rafthttp.stream_kind import MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S
 from sim.loop import Process, Schedule
-from sim.network import LinkQuality, Port, Wires, is_refused
+from sim.network import Delivery, LinkQuality, Port, Wires, is_refused
 
 pytestmark = pytest.mark.slow
 
@@ -209,3 +209,55 @@ def test_a_reader_may_reject_a_corrupt_message_but_not_fail_otherwise(
     monkeypatch.setattr("sim.network.MESSAGE", replace(MESSAGE, reader=Careless))
     with pytest.raises(IndexError):
         is_refused(heartbeat, Random(1))
+
+
+def keep_everything(pair: Pair) -> list[Delivery]:
+    kept: list[Delivery] = []
+    pair.wires.keep = lambda kind, receiver_id, deliver: kept.append(deliver) is None
+    return kept
+
+
+def restart(pair: Pair, number: int) -> Port:
+    pair.ports[number].process.end()
+    port = pair.ports[number] = Port(pair.wires, number, Process(pair.schedule, number))
+    port.events = pair.inboxes[number]
+    return port
+
+
+def test_a_kept_message_and_snapshot_survive_restarts_of_both_members(pair: Pair) -> None:
+    kept = keep_everything(pair)
+    pair.ports[1].send_snapshot(Message(MessageType.SNAP, 2, 1), "rows", 1)
+    assert pair.send(1) == [] and pair.inboxes[2].snapshots == []
+    restart(pair, 1)
+    receiver = restart(pair, 2)
+    for deliver in 2 * kept:
+        deliver(receiver)
+    assert len(pair.inboxes[2].messages) == 2 and pair.inboxes[2].snapshots == ["rows", "rows"]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_kept_response_reaches_only_its_own_request_once(pair: Pair, restarts: bool) -> None:
+    kept, responses = keep_everything(pair), []
+    pair.ports[2].answer = lambda target, body, respond: respond(200, body)
+    pair.ports[1].ask(2, "/leases", b"7", 1.0, lambda *response: responses.append(response))
+    kept.pop()(pair.ports[2])
+    caller = restart(pair, 1) if restarts else pair.ports[1]
+    for deliver in 2 * kept:
+        deliver(caller)
+    assert responses == ([] if restarts else [(200, b"7")])
+
+
+def test_only_the_duplicate_proposals_that_a_member_cannot_detect_are_dropped(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("petcd.server.cycle.mailbox.FORWARDED_MAX", 2)
+
+    def arriving(port: Port, *payloads: bytes) -> list[bytes]:
+        pair.inboxes[2].messages.clear()
+        for data in payloads:
+            port.deliver(Message(MessageType.PROP, 2, 1, entries=[Entry(data=data)]))
+        return [message.entries[0].data for message in pair.inboxes[2].messages]
+
+    assert arriving(pair.ports[2], b"a", b"b", b"a") == [b"a", b"b", b"a"]
+    assert arriving(pair.ports[2], b"c", b"a", b"b") == [b"c", b"b"]
+    assert arriving(restart(pair, 2), b"c", b"d") == [b"d"]
