@@ -27,6 +27,7 @@ from sim.faults import Nemesis
 from sim.faults.injector import RESTART_S
 from sim.leadership import DegradingDisks
 from sim.lease_holders import HOLDERS, TTLS_S, LeaseHolder
+from sim.lease_volleys import LeaseVolleys
 from sim.loop import Process
 from sim.old_credentials import OldCredentialsClient
 from sim.options import Options
@@ -67,7 +68,7 @@ class Simulation(SimulationState):
     def __init__(self, options: Options) -> None:
         super().__init__(options)
         self.clients: list[Client] = []
-        self.holders: list[LeaseHolder] = []
+        self.holders: list[LeaseHolder | LeaseVolleys] = []
         self.quota_operator: QuotaOperator | None = None
         self._data_sizes = DataSizes()
         self.auth_admin: AuthAdmin | None = None
@@ -142,6 +143,7 @@ class Simulation(SimulationState):
         if self.features.has("shared-leases"):
             randoms = [Random(f"holder {number} {options.seed}") for number in range(HOLDERS)]
             self.holders = [LeaseHolder(self, random) for random in randoms]
+            self.holders.append(LeaseVolleys(self, Random(f"volleys {options.seed}")))
         if self.features.quota_bytes:
             self.quota_operator = QuotaOperator(
                 self, options.clients + 1, Random(f"keeper {options.seed}")
@@ -358,7 +360,7 @@ class Simulation(SimulationState):
             if any(other != rows[0] for other in rows):
                 raise Failed(f"bucket {bucket.decode()} differs: {rows}")
 
-    def _all_clients(self) -> list[Client | LeaseHolder]:
+    def _all_clients(self) -> list[Client | LeaseHolder | LeaseVolleys]:
         others = (self.quota_operator, self.auth_admin, self.old_credentials)
         return [*self.clients, *self.holders, *(client for client in others if client is not None)]
 

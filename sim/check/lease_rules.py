@@ -2,6 +2,7 @@
 
     renewals   a response to a renewal or a TTL query needs a quorum's confirmation that began after
                its arrival, and agrees with every grant and revocation that any member had applied
+    forwarding a member responds with a result that a leader found for that lease after the arrival
     expiries   only a leader appends an expiry, to its own log, once per lease, and with a quorum's
                confirmation that began after the lease's deadline
     v2 keys    only a leader appends a SYNC entry, with a quorum's confirmation that began after the
@@ -18,7 +19,7 @@ requests. `leases` checks what the clients saw, including that leases do expire.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import Any
 
@@ -68,6 +69,7 @@ class LeaseRecord:
         promised_s: For each lease, the latest arrival of a renewal that was acknowledged.
         last_changes: For each lease, the highest index of a grant or revocation in any log.
         requested: The payloads that clients proposed. Every other revocation is an expiry.
+        results_s: For each lease and result, the latest arrival at a leader that had the result.
     """
 
     def __init__(self, invariants: Invariants, members: Callable[[], list[Member]]) -> None:
@@ -78,6 +80,7 @@ class LeaseRecord:
         self.last_changes: dict[int, int] = {}
         self.checkpointed: set[int] = set()
         self.requested: set[bytes] = set()
+        self.results_s: dict[Hashable, float] = {}
         self.changes: dict[tuple[int, int], _Change] = {}  # by index and term
         self.checkpoints: dict[tuple[int, int], dict[int, float]] = {}  # when each lease would end
         self.recent: list[int] = []  # the leases in new entries, until a workload takes them
@@ -181,6 +184,13 @@ class LeaseChecks:
         leases: Any = engine.requests.leases
         self._renew, self._query = leases.renew_as_leader, leases.time_to_live_as_leader
         leases.renew_as_leader, leases.time_to_live_as_leader = self._renewing, self._querying
+        renew, query = leases.renew, leases.time_to_live
+        leases.renew = lambda lease_id, finish, *rest: renew(
+            lease_id, self._checking_result(lease_id, finish), *rest
+        )
+        leases.time_to_live = lambda lease_id, keys, finish, context: query(
+            lease_id, keys, self._checking_result(lease_id, finish), context
+        )
 
     def observe(self) -> None:
         """Check the step that the member has just taken. Raises InvariantViolation."""
@@ -280,7 +290,7 @@ class LeaseChecks:
                     self._check_renewed(lease_id, outcome)
             finish(context, outcome)
 
-        self._renew(lease_id, ended, context, caller)
+        self._renew(lease_id, self._recording_result(lease_id, ended), context, caller)
 
     def _check_renewed(self, lease_id: int, ttl_s: int) -> None:
         """Check that nothing in the leader's state or log contradicts an acknowledged renewal."""
@@ -313,7 +323,30 @@ class LeaseChecks:
                 self._checks.check_read(arrival)
             finish(context, outcome)
 
-        self._query(lease_id, keys, ended, context)
+        self._query(lease_id, keys, self._recording_result(lease_id, ended), context)
+
+    def _recording_result(self, lease_id: int, finish: Finish) -> Finish:
+        """Wrap the callback of a renewal or TTL query that arrives at this member as the leader."""
+        arrived_s, results_s = self._process.schedule.now_s, self._record.results_s
+
+        def ended(context: Any, outcome: object) -> None:
+            if result := _result(lease_id, outcome):
+                results_s[result] = max(arrived_s, results_s.get(result, 0.0))
+            finish(context, outcome)
+
+        return ended
+
+    def _checking_result(self, lease_id: int, finish: Finish) -> Finish:
+        """Wrap the callback of a client's renewal or TTL query, which this member may forward."""
+        arrived_s = self._process.schedule.now_s
+
+        def ended(context: Any, outcome: object) -> None:
+            result = _result(lease_id, outcome)
+            if result and self._record.results_s.get(result, -1.0) < arrived_s:
+                self._checks.report("a response to another lease request", f"{result}")
+            finish(context, outcome)
+
+        return ended
 
     def _response_check(self, lease_id: int) -> Callable[[bool], None]:
         """Return the check of a response that says whether the lease exists."""
@@ -334,3 +367,13 @@ class LeaseChecks:
                 checks.report("a stale lease response", f"{lease_id} exists: {exists}, {arrival}")
 
         return check
+
+
+def _result(lease_id: int, outcome: object) -> tuple[Hashable, ...]:
+    """Return a lease's ID and what a renewal or a TTL query found, or nothing if it failed."""
+    if isinstance(outcome, tuple):
+        left, keys = outcome
+        return lease_id, left, *keys
+    if isinstance(outcome, LeaseNotFound):
+        return lease_id, None
+    return (lease_id, outcome) if isinstance(outcome, int) else ()
