@@ -31,6 +31,8 @@ RAISED_TTL_S = 3
 PAUSES_S = ((0.0, 1.0), (2.0, 2.3))
 # A volley's requests are sent together, or spread over one or several round trips.
 SPREADS_S = (0.0, 0.0, 0.004, 0.02)
+# The renewals in a volley. A rare volley exceeds even production's limit on requests in flight.
+RENEWALS = (*[8] * 15, 80)
 
 
 class LeaseVolleys:
@@ -62,7 +64,7 @@ class LeaseVolleys:
         random, ids = self._random, list(TTLS_S)
         requests: list[object] = [h.Grant(each, TTLS_S[each]) for each in sorted(self._missing)]
         self._missing.clear()
-        requests += [h.KeepAlive(each) for each in random.choices(ids, k=len(ids) + 2)]
+        requests += [h.KeepAlive(each) for each in random.choices(ids, k=random.choice(RENEWALS))]
         requests += [h.TimeToLive(each) for each in random.sample(ids, 2)]
         requests.append(h.Range(random.choice(KEYS)))
         if random.random() < 0.3:
