@@ -23,6 +23,7 @@ from petcd.server.config.settings import default_config
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES
 from petcd.wire import kv, lease
 from petcd.wire.codec import Message
+from sim.bounds import at_production, with_bounds
 from sim.check.invariants import InvariantViolation
 from sim.cluster import Run, Slot, leader_of
 from sim.options import Options
@@ -35,6 +36,9 @@ LEASES = (REVOKE_RATE + 100, 1_200, 1_200, 1_200)  # by seed
 TTL_S = 12
 POLL_S, RECOVERY_S = 0.25, 60.0
 FAULTS = ("kill", "power cut", "isolation", "slow disk")
+# With tiny values, most requests of a burst would be rejected, or its leases would take minutes to
+# expire.
+BURST_NEEDS = at_production("pending_requests.PENDING_MAX", "timers.REVOKES_MAX")
 _CONFIG = default_config("/", auto_compaction_mode="periodic", auto_compaction_retention="5s")
 
 
@@ -190,6 +194,7 @@ def _revision(response: kv.PutResponse | kv.RangeResponse) -> int:
     return 0 if response.header is None else response.header.revision
 
 
+@with_bounds(lambda seed: BURST_NEEDS)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Send the seed's bursts to a cluster of three members."""
     bursts = Bursts(options.seed)

@@ -47,6 +47,7 @@ from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.router import Router
 from petcd.wire.internal import Metadata
 from sim.backup import BackupRecord, start_backup
+from sim.bounds import SETTINGS, with_bound_flags
 from sim.check.alarms import AlarmRecord
 from sim.check.durable import RecordingWal
 from sim.check.invariants import Invariants
@@ -66,8 +67,6 @@ from sim.wal_thread import WalThread
 EPOCH_S = 1_700_000_000
 # The maximum duration of a backend commit.
 COMMIT_S = 0.02
-# Each run of a member chooses one of these limits on the entries that one step applies.
-ENTRIES_PER_STEP = (1, 3, 1_000)
 # A simulated client sends one request at a time. Connections are therefore grouped into this many
 # shares, so that requests queue behind other requests of the same share.
 SHARES = 2
@@ -75,7 +74,6 @@ SHARES = 2
 APPLY_STEP_S = 0.002
 # The duration of a Raft cycle while applying is suspended.
 SUSPENDED_STEP_S = 0.03
-CHECKPOINT_INTERVAL_S = 1.0
 # Uptimes of a machine: just booted, and shortly before 31 and 32 bits of milliseconds overflow.
 RARE_UPTIMES_S = (0.0, 2**31 / 1000 - 5, 2**32 / 1000 - 5)
 # The duration of a password check.
@@ -186,7 +184,7 @@ class Run:
             passwords=SeededHashing(process, slot.random),
         )
         self._install_checks(engine, self.port)
-        self._lower_limits(engine)
+        engine.watches.hub.fragment_bytes = SETTINGS.fragment_bytes
         engine.cycles.hooks.append(self._spend_step)
         process.shares = [engine.scheduler.new_share() for _ in range(SHARES)]
         self.port.events, self.port.timeline = (
@@ -215,18 +213,6 @@ class Run:
             start_backup(engine, environment, slot.backups, slot.random)
         engine.start(self._published, slot.hosts)
         self._prepare_segment()
-
-    def _lower_limits(self, engine: Engine) -> None:
-        """Make a small load reach the limits that only a large load reaches in production."""
-        slot, member = self.slot, engine.member
-        member.entries_per_step = slot.random.choice(ENTRIES_PER_STEP)
-        member.lessor._checkpoint_interval_s = CHECKPOINT_INTERVAL_S
-        if slot.fragment_bytes:
-            engine.watches.hub.fragment_bytes = slot.fragment_bytes
-        if slot.has_commit_backlog:
-            engine.storage.committer.backlog_bytes_max = 0
-        if slot.has_small_appends:
-            member.node.raft.max_msg_size = 0
 
     def _install_checks(self, engine: Engine, port: Port) -> None:
         slot, process = self.slot, self.process
@@ -437,7 +423,6 @@ class Slot:
         cluster: int,
         initial_members: tuple[MemberInfo, ...],
         config: ServerConfig,
-        segment_bytes: int,
         invariants: Invariants,
     ) -> None:
         self.invariants = invariants
@@ -451,18 +436,15 @@ class Slot:
         self.hosts: tuple[MemberInfo, ...] = ()
         self.is_lost = False  # its disk is lost or corrupt, so the member will be replaced
         self.is_retired = False
-        self.config = config
-        self.segment_bytes = segment_bytes
+        self.config = with_bound_flags(config)
+        self.segment_bytes = SETTINGS.segment_bytes
         self.disk = Disk(random)
-        # Larger watch responses are fragmented. 0 keeps the production limit, which no run reaches.
-        self.fragment_bytes = 0
         # The record of users and their permissions; None in runs without authentication.
         self.users: UsersRecord | None = None
         self.leases: LeaseRecord | None = None
         # Whether the member requests the other members' versions, or assumes that all run 3.5.
         self.asks_versions = False
-        self.has_same_ids = self.draws_boundaries = self.has_small_appends = False
-        self.has_commit_backlog = False
+        self.has_same_ids = self.draws_boundaries = False
         self.exit_delay_s = 0.0  # how long the member still serves after it has applied its removal
         self.epoch_s = EPOCH_S
         self.applies_from_s = 0.0  # until this time, committed entries stay in the apply queue

@@ -6,6 +6,7 @@ import gc
 import traceback
 from pathlib import Path
 
+from sim.bounds import with_bounds
 from sim.faults import FAULTS, STAGED_FAULTS
 from sim.options import Options
 from sim.outcome import Outcome
@@ -18,6 +19,7 @@ NOTES = 6
 KINDS = (*FAULTS, *STAGED_FAULTS)
 
 
+@with_bounds()
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Simulate one cluster, and write its history if a path is given."""
     gc.collect()  # frees the previous run

@@ -10,6 +10,7 @@ from functools import partial
 from importlib import import_module
 from itertools import islice, takewhile
 
+from sim.bounds import draw_bounds
 from sim.campaign import Run, ci_runs, execute, map_unordered, prepare_process, with_seeds_from
 from sim.campaign_log import AnotherCampaign, CampaignLog, simulated_commit
 from sim.campaign_report import Reporter
@@ -65,6 +66,7 @@ def _options(arguments: Namespace) -> Options:
         options = options._replace(duration_s=arguments.hours * 3600 / (arguments.seeds or 1))
     try:
         features_of(options)
+        draw_bounds(options)
         setups_of(options)
         if options.kinds:
             _check_kinds(arguments.suite, options.kinds)

@@ -16,6 +16,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import default_config
 from petcd.storage.disk_space import NO_LIMIT
 from petcd.wire import kv
+from sim.bounds import with_bounds
 from sim.check.invariants import InvariantViolation
 from sim.cluster import Slot
 from sim.options import Options
@@ -27,13 +28,12 @@ ROOMY, SHORT, FULL = NO_LIMIT, 1, 0  # the unused bytes of a disk
 STOPPED = "a minority's disks stop the writes"
 LOST = "an acknowledged write is lost"
 NOT_STOPPED = "writes continue although no quorum has room"
-# Rare timers keep the run short. A member that was down needs a snapshot.
+# Rare timers keep the run short.
 _CONFIG = default_config(
     "/",
     heartbeat_ms=500,
     election_ms=2500,
     backend_batch_interval_s=1.0,
-    snapshot_catchup_entries=2,
 )
 
 
@@ -117,6 +117,9 @@ class Disks(StaticCluster):
                 raise InvariantViolation(NOT_STOPPED, detail)
 
 
+@with_bounds(
+    lambda seed: "snapshot_catchup_entries=tiny"
+)  # a member that was down needs a snapshot
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Change the disks of a cluster several times."""
     disks = Disks(options.seed)

@@ -1,8 +1,7 @@
 """Optional features of a simulation run, chosen by the seed or by the options.
 
     backup          members that capture a continuous backup
-    checkpoints     leaders that checkpoint the remaining TTLs of leases every second
-    commit-backlog  members that pause their proposal queue during most database commits
+    checkpoints     leaders that checkpoint the remaining TTLs of leases
     conditions      the latency, client links and clock step of the test kit
     mixed-timeouts  members with different election timeouts, and so different minimum TTLs
     no-pre-vote     members that run with `--pre-vote=false`
@@ -18,8 +17,7 @@
     same-ids        members that use the same request IDs at the same time, also after a restart
     shared-leases   clients that use each other's leases, and reuse lease IDs
     slow-watchers   watch clients that temporarily stop reading
-    small-limits    appends of one entry, and snapshots after a few entries
-    small-steps     members that apply entries in tiny steps, and requests for many keys
+    small-steps     requests for many keys, and time that passes between the steps of an entry
     users           clients with changing permissions, and anonymous clients
     v2              v2 API clients that use conditional writes, TTLs and watches
     versions        an operator who raises and lowers the cluster version
@@ -41,8 +39,7 @@ from testkit.conditions import Conditions, draw_conditions
 # The share of runs that have each feature, if the seed chooses.
 CHANCES = {
     "backup": 0.1,
-    "checkpoints": 0.3,
-    "commit-backlog": 0.1,
+    "checkpoints": 0.5,
     "conditions": 0.5,
     "mixed-timeouts": 0.2,
     "no-pre-vote": 0.15,
@@ -58,8 +55,7 @@ CHANCES = {
     "same-ids": 0.5,
     "shared-leases": 0.6,
     "slow-watchers": 0.4,
-    "small-limits": 0.6,
-    "small-steps": 0.4,
+    "small-steps": 0.6,
     "users": 0.2,
     "v2": 0.4,
     "versions": 0.1,

@@ -16,6 +16,7 @@ from petcd.server.config.settings import default_config
 from petcd.server.engine import Engine
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest
+from sim.bounds import with_bounds
 from sim.check.invariants import InvariantViolation
 from sim.cluster import Slot
 from sim.loop import Process
@@ -28,7 +29,7 @@ FAULTS_S, CONVERGENCE_S = 3.0, 60.0
 # The auth revision after the bootstrap entries and the entry that sets the password.
 UNLOCKED_REVISION = 5
 OPERATOR_HASH = b"set by the operator"
-_DEFAULTS = default_config("/", heartbeat_ms=50, election_ms=250, snapshot_catchup_entries=1)
+_DEFAULTS = default_config("/", heartbeat_ms=50, election_ms=250)
 
 
 class Formation(StaticCluster):
@@ -46,7 +47,6 @@ class Formation(StaticCluster):
                 _DEFAULTS,
                 name=member.name,
                 initial_advertise_peer_urls=member.peer_urls,
-                snapshot_count=self.random.choice((2, 1000)),
             )
             self.create(config, member, cluster_id, members)
         self._first_hash = b""
@@ -138,6 +138,7 @@ def _has_operator_change(slot: Slot) -> bool:
     return engine is not None and engine.member.applier.users.revision > UNLOCKED_REVISION
 
 
+@with_bounds()
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Form one cluster under faults."""
     formation = Formation(options.seed)

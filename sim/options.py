@@ -16,12 +16,10 @@ class Options(NamedTuple):
     clients: int = 10
     watchers: int = 3
     faults: bool = True
-    snapshot_count: int = 300
-    catchup_entries: int = 100
-    segment_bytes: int = 64 * 1024
     kinds: str = ""
     interval_s: float = 0.0
     features: str = ""
+    bounds: str = ""
     setups: str = ""
     search_factor: int = 1
 
@@ -60,12 +58,10 @@ HELP = {
     "operations_per_s": "target number of requests per simulated second",
     "clients": "number of clients, each with one request in flight",
     "watchers": "number of watches on all keys",
-    "snapshot_count": "number of applied entries between Raft log compactions",
-    "catchup_entries": "number of entries retained for slow followers",
-    "segment_bytes": "size of a WAL segment in bytes",
     "kinds": "fault types, such as power-cut,split; if empty, the seed chooses",
     "interval_s": "average seconds between faults; 0 lets the seed choose",
     "features": "optional features, such as quota,v2, or none; if empty, the seed chooses",
+    "bounds": "pinned bounds, such as production,snapshot_count=10; the seed chooses the others",
     "setups": "changes that make a rare situation frequent, such as slow-links,slow-steps",
     "search_factor": "multiplier for the checker's search limit",
 }

@@ -1,7 +1,7 @@
 """The `overload` suite: a member reaches one of its limits, and must degrade as documented.
 
-The limits have their production values, except in `SMALL_SCENARIOS`. Consecutive seeds run the
-scenarios in rotation, and each run ends with the checks of `sim.bursts`.
+The loads exceed production's limits, except where `NEEDS` pins a lower limit. Consecutive seeds run
+the scenarios in rotation, and each run ends with the checks of `sim.bursts`.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ from petcd.server.cycle import pending_requests
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES, PAUSED_BYTES
 from petcd.server.durability.committer import BACKLOG_BYTES
 from petcd.server.membership.conf_changes import HEALTH_INTERVAL_S
-from petcd.server.snapshots import catch_up_window
 from petcd.wire import cluster, kv, lease
 from petcd.wire.codec import Message
-from sim.bursts import TTL_S, Bursts
+from sim.bounds import at_production, with_bounds
+from sim.bursts import BURST_NEEDS, TTL_S, Bursts
 from sim.calls import Connection
 from sim.check.invariants import InvariantViolation
-from sim.cluster import CHECKPOINT_INTERVAL_S, Slot, leader_of
+from sim.cluster import Slot, leader_of
 from sim.network import HEALTHY
 from sim.options import Options
 from sim.outcome import Outcome
-from sim.small_sizes import SERVER_SIZES, small_sizes
 
 TXN_OPERATIONS, NESTED_OPERATIONS = 100, 32
 LARGE_BYTES = 1 << 20
 LONG_TTL_S = 30
+CHECKPOINT_INTERVAL_S = 1
 # Timeouts are checked once per tick, and their responses take a few steps.
 TOLERANCE_S = 0.5
 
@@ -201,7 +201,6 @@ class Overload(Bursts):
         assert slot.run is not None and slot.engine is not None
         worker, queue = slot.run.backend_worker, slot.engine.requests.proposals.pending.queue
         normal, worker._duration_s = worker._duration_s, lambda: 3 * slot.config.request_timeout_s
-        slot.engine.storage.committer.backlog_bytes_max = 0
         while not queue.is_paused:
             self._call(slot, methods.PUT, kv.PutRequest(key=b"a"))
         worker._duration_s = normal
@@ -319,8 +318,7 @@ class Overload(Bursts):
     def unfinished_snapshots(self, leader: Slot, follower: Slot) -> None:
         """A follower that installs nothing costs a bounded log, and catches up afterwards."""
         assert leader.engine is not None
-        limits, log = leader.engine.replication.wal_truncation, leader.engine.member.raft_storage
-        limits._config = replace(leader.config, snapshot_count=10, snapshot_catchup_entries=1)
+        log = leader.engine.member.raft_storage
         follower.end(power_lost=False)
         self._put(leader, 30)
         self._pause(1.0)
@@ -331,20 +329,17 @@ class Overload(Bursts):
         normal, worker._duration_s = worker._duration_s, lambda: 4 * HEALTH_INTERVAL_S
         self._wait("a follower gets no snapshot", lambda: receiver.is_busy)
         worker._duration_s = normal
-        with small_sizes(0, {(catch_up_window, "BASE_BYTES"): (0,)}):
-            for _ in range(20):
-                self._put(leader, 30)
-                self._pause(0.5)
-            held = log.last_index() - log.first_index()
-            _require(held < 400, "a follower fills the leader's memory", f"{held} entries")
-            member, index = follower.engine.member, log.last_index()
-            self._wait("a follower does not catch up", lambda: member.applied_index >= index)
+        for _ in range(20):
+            self._put(leader, 30)
+            self._pause(0.5)
+        held = log.last_index() - log.first_index()
+        _require(held < 400, "a follower fills the leader's memory", f"{held} entries")
+        member, index = follower.engine.member, log.last_index()
+        self._wait("a follower does not catch up", lambda: member.applied_index >= index)
 
     def slow_snapshot(self, leader: Slot, follower: Slot) -> None:
         """A silent follower falls behind, and then loads a snapshot until the sender's removal."""
-        assert leader.engine is not None
-        limits, observe = leader.engine.replication.wal_truncation, self.wires.observe
-        limits._config = replace(leader.config, snapshot_count=10, snapshot_catchup_entries=1)
+        observe = self.wires.observe
 
         def forbid_snapshots(sender: int, message: raft.Message) -> None:
             _require(message.snapshot is None, "a silent member gets a snapshot", message.to)
@@ -448,20 +443,47 @@ def _require(holds: object, invariant: str, detail: object) -> None:
         raise InvariantViolation(invariant, str(detail))
 
 
-SMALL_SCENARIOS = (Overload.request_flood, Overload.many_checkpoints)
 SCENARIOS = (
     *(Overload.hung_disk, Overload.memory_shortage, Overload.shutdown, Overload.many_leases),
     *(Overload.large_lease, Overload.apply_backlog, Overload.stalled_replication),
     *(Overload.slow_commits, Overload.hung_commit, Overload.large_transactions),
     *(Overload.leader_shutdown, Overload.stalled_checkpoints, Overload.shutdown_during_renewals),
-    *(Overload.slow_snapshot, *SMALL_SCENARIOS, Overload.unfinished_snapshots),
+    *(Overload.slow_snapshot, Overload.request_flood, Overload.many_checkpoints),
+    Overload.unfinished_snapshots,
 )
+_SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=1"
+_FLOOD = "pending_requests.PENDING_MAX=tiny,mailbox.FORWARDED_MAX=tiny"
+_CHECKPOINTS = f"lessor.CHECKPOINT_INTERVAL_S={CHECKPOINT_INTERVAL_S}"
+# With these bounds, a thousand simultaneous writes are replicated without a delay or a loss.
+_THROUGHPUT = at_production(
+    *("proposal_queue.GUARANTEED_BYTES", "proposal_queue.WINDOW_BYTES_MAX", "mailbox.INBOX_MAX"),
+    *("opening.MESSAGE_BYTES_MAX", "opening.INFLIGHT_MESSAGES_MAX", "opening.COMMITTED_BYTES_MAX"),
+    *("committer.BACKLOG_BYTES", "steps.STEP_ITEMS"),
+)
+# The bounds that a scenario depends on.
+NEEDS = {
+    Overload.many_leases: _THROUGHPUT,
+    Overload.apply_backlog: _THROUGHPUT,
+    Overload.stalled_replication: _THROUGHPUT,
+    Overload.large_transactions: _THROUGHPUT,
+    Overload.hung_commit: "committer.BACKLOG_BYTES=0",
+    Overload.stalled_checkpoints: _CHECKPOINTS,
+    Overload.shutdown_during_renewals: _CHECKPOINTS,
+    Overload.slow_snapshot: f"{_THROUGHPUT},{_SHORT_LOG}",
+    Overload.request_flood: f"{_THROUGHPUT},{_FLOOD}",
+    Overload.many_checkpoints: f"{_CHECKPOINTS},lessor.EXAMINED_MAX=tiny,timers.CHECKPOINTS_MAX=20",
+    Overload.unfinished_snapshots: f"{_SHORT_LOG},catch_up_window.BASE_BYTES=0",
+}
 
 
+def _needs(seed: int) -> str:
+    return f"{BURST_NEEDS},{NEEDS.get(SCENARIOS[seed % len(SCENARIOS)], '')}"
+
+
+@with_bounds(_needs)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Run the seed's scenario on a cluster of three members."""
     scenario = SCENARIOS[options.seed % len(SCENARIOS)]
-    with small_sizes(options.seed, SERVER_SIZES if scenario in SMALL_SCENARIOS else {}):
-        overload = Overload(options.seed)
-        overload.run_scenario(scenario)
+    overload = Overload(options.seed)
+    overload.run_scenario(scenario)
     return Outcome(options, counts=overload.counts)

@@ -19,6 +19,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.server.config.settings import default_config
 from petcd.server.durability.auto_compaction import FLOOR_S, URGENT_FLOOR_S
 from petcd.wire import kv
+from sim.bounds import with_bounds
 from sim.check.invariants import InvariantViolation
 from sim.cluster import Slot
 from sim.options import Options
@@ -104,6 +105,7 @@ class History(StaticCluster):
                 raise InvariantViolation(TOO_YOUNG, f"revision {compacted} after {age_s:.1f} s")
 
 
+@with_bounds()
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Write to a cluster of three members for some minutes."""
     history = History(options.seed)

@@ -1,8 +1,8 @@
-"""Makes members apply ordinary entries in several steps, as they apply huge entries in production.
+"""Lets time pass between the steps of an entry.
 
-The step size is so small that a transaction, a delete or a revocation of a few keys takes several
-steps. Each of these steps takes simulated time, so reads, messages, snapshots and faults arrive
-while an entry is partly applied.
+With a tiny `STEP_ROWS` (see `sim.bounds`), a transaction, a delete or a revocation of a few keys
+takes several steps. Reads, messages, snapshots and faults then arrive while an entry is partly
+applied.
 """
 
 from __future__ import annotations
@@ -15,13 +15,12 @@ from petcd.core.member.apply import Applier, Outcome
 from sim.cluster import Slot
 from sim.loop import Process
 
-STEP_WORK = (1, 1, 2, 3)
 # The longest simulated duration of one step.
 STEP_S_MAX = 0.004
 
 
 class SmallSteps:
-    """Sets each member's step size, and lets time pass between the steps of an entry.
+    """Lets time pass between the steps of an entry.
 
     `pauses` counts how often a member was seen with a partly written revision. `when_paused` maps a
     member's number to a function that is called once, the next time that happens.
@@ -34,6 +33,7 @@ class SmallSteps:
         self.pauses = self.pauses_while_sending = self.pauses_while_receiving = 0
         self.when_paused: dict[int, Callable[[], None]] = {}
         self._random = random
+        self._hooked: set[Process] = set()
 
     def observe(self, slot: Slot) -> None:
         """Call this after each event of the member in `slot`."""
@@ -41,8 +41,8 @@ class SmallSteps:
         if run is None or run.engine is None:
             return
         applier = run.engine.member.applier
-        if applier.step_work not in STEP_WORK and not applier.is_unfinished:  # a new process
-            applier.step_work = self._random.choice(STEP_WORK)
+        if run.process not in self._hooked:
+            self._hooked.add(run.process)
             run.engine.cycles.hooks.append(partial(self._take_time, run.process, applier))
         if applier.store.is_writing:
             self.pauses += 1

@@ -38,12 +38,8 @@ BEATS_S = (0.0, 0.05, 0.1, 0.2)
 PROGRESS_S = 5.0
 REMOVED_RUNS_S = 3.0
 ELECTION_TIMEOUTS_MS = (600, 1000, 2000)
-# The snapshot count, and the entries retained for followers, with the feature `small-limits`.
-SMALL_LOG = (10, 2)
 # Short enough for tokens to expire during a run.
 TOKEN_TTL_S = 20.0
-# The size limit of a fragmented watch response: one or two events.
-FRAGMENT_BYTES = 120
 
 
 class ClientState:
@@ -124,15 +120,11 @@ class SimulationState:
     ) -> Slot:
         """Create the slot of a member that has never run."""
         options = self.options
-        is_small = self.features.has("small-limits")
-        count, kept = SMALL_LOG if is_small else (options.snapshot_count, options.catchup_entries)
         config = default_config(
             "/",
             name=info.name,
             initial_advertise_peer_urls=info.peer_urls,
             advertise_client_urls=(f"http://{info.name}:2379",),
-            snapshot_count=count,
-            snapshot_catchup_entries=kept,
             backend_batch_interval_s=0.0 if self.features.has("rare-commits") else 0.1,
             watch_progress_interval_s=PROGRESS_S,
             auto_compaction_retention="0",
@@ -149,7 +141,7 @@ class SimulationState:
             config = replace(config, election_ms=random.choice(ELECTION_TIMEOUTS_MS))
         slot = Slot(
             number, self.schedule, self.wires, random, info, cluster, initial_members, config,
-            options.segment_bytes, self.invariants,
+            self.invariants,
         )  # fmt: skip
         slot.users = None if self.users is None else self.users.record
         slot.leases = self.leases
@@ -157,11 +149,8 @@ class SimulationState:
         slot.asks_versions = self.features.has("versions")
         slot.has_same_ids = self.features.has("same-ids")
         slot.draws_boundaries = self.features.has("rare-values")
-        slot.has_small_appends = is_small and number % 3 > 0
-        slot.has_commit_backlog = self.features.has("commit-backlog")
         slot.exit_delay_s = random.choice((0.0, 1.0))
         slot.epoch_s = self.origin.epoch_s
-        slot.fragment_bytes = FRAGMENT_BYTES if self.features.has("slow-watchers") else 0
         return slot
 
     def members(self) -> list[Member]:

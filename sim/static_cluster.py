@@ -16,8 +16,6 @@ from sim.cluster import Run, Slot
 from sim.loop import Process, Schedule
 from sim.network import Wires
 
-SEGMENT_BYTES = 16 * 1024
-
 
 class StaticCluster:
     """The clock, the network and the members, with the invariants that hold at all times."""
@@ -50,7 +48,7 @@ class StaticCluster:
         """Create the data of one of the initial `members`."""
         slot = Slot(
             len(self.slots) + 1, self.schedule, self.wires, self.random, own, cluster_id,
-            members, config, SEGMENT_BYTES, self.invariants,
+            members, config, self.invariants,
         )  # fmt: skip
         self.slots.append(slot)
         return slot

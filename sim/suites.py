@@ -45,26 +45,31 @@ def seeds(count: int, first: int = 1, **options: Any) -> list[Options]:
     return [Options(seed=seed, **options) for seed in range(first, first + count)]
 
 
-def _staged(first: int, kind: str, members: int, features: str, count: int = 4) -> list[Options]:
+def _staged(
+    first: int, kind: str, members: int, features: str, count: int = 4, bounds: str = ""
+) -> list[Options]:
     """Return short runs with one kind of fault, usually from `sim.faults.staged`."""
     load = {"duration_s": 14.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 2.0}
-    return seeds(count, first, kinds=kind, members=members, features=features, **load)
+    return seeds(
+        count, first, kinds=kind, members=members, features=features, bounds=bounds, **load
+    )
 
 
+_SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=2"
 SUITES = {
     "cluster": Suite(
         "sim.cluster_suite",
         "clients and faults on a cluster, with invariants and history checks",
         ci=(
             *seeds(100, duration_s=30.0, operations_per_s=20.0),
-            *_staged(101, "snapshot-with-entries", 3, "small-limits"),
+            *_staged(101, "snapshot-with-entries", 3, "none", bounds=_SHORT_LOG),
             *_staged(105, "replaced-while-writing", 5, "none"),
             *_staged(109, "reelected-after-long-tail", 3, "shared-leases", count=1),
             *_staged(113, "outdated-member-change", 4, "none", count=2),
             *_staged(117, "deposed-during-expiry", 3, "v2", count=3),
             *_staged(121, "one-of-two-removed", 2, "none", count=2),
             *_staged(125, "one-of-two-removed", 2, "refused-ports", count=1),
-            *_staged(129, "split", 3, "old-credentials,small-limits,users", count=2),
+            *_staged(129, "split", 3, "old-credentials,users", count=2, bounds=_SHORT_LOG),
             *_staged(133, "outdated-change-on-leader", 4, "none", count=2),
         ),
         options=(*Options._fields, "history"),
@@ -73,36 +78,38 @@ SUITES = {
         "sim.convergence.suite",
         "whole servers bootstrap, join and replace members without an operator",
         ci=seeds(9),  # the staged scenarios, and two random runs
-        options=("history",),
+        options=("bounds", "history"),
     ),
     "startup": Suite(
         "sim.startup.suite",
         "whole servers on real files check their identity and repair their data",
         ci=seeds(24),
-        options=("history",),
+        options=("bounds", "history"),
     ),
     "operations": Suite(
         "sim.startup.operations",
         "whole servers reject an operator's mistakes and unsafe repairs",
         # The last two runs truncate the logs after a few entries.
         ci=(*seeds(30), *seeds(1, 1798838184), *seeds(1, 1798891794)),
-        options=("history",),
+        options=("bounds", "history"),
     ),
     "recovery": Suite(
         "sim.startup.recovery",
         "whole servers keep a survivor's writes, and never merge two histories",
         ci=seeds(8),
-        options=("history",),
+        options=("bounds", "history"),
     ),
     "initial-auth": Suite(
         "sim.initial_auth",
         "a cluster with an initial root password always requires authentication",
         ci=seeds(20),
+        options=("bounds",),
     ),
     "permissions": Suite(
         "sim.permissions.suite",
         "every kind of request is allowed exactly if a model of the permissions allows it",
         ci=seeds(2),
+        options=("bounds",),
     ),
     "backups": Suite(
         "sim.backups.suite",
@@ -119,37 +126,43 @@ SUITES = {
         "sim.apply.suite",
         "replicas apply a log of every kind of entry with identical results",
         ci=seeds(20),
+        options=("bounds",),
     ),
     "store": Suite(
         "sim.store.suite",
         "reads, watches and hashes of a store with many index blocks match a model",
         ci=seeds(24),
+        options=("bounds",),
     ),
     "bursts": Suite(
         "sim.bursts",
         "thousands of simultaneous requests and leases during a fault",
         ci=seeds(4),
+        options=("bounds",),
     ),
     "overload": Suite(
         "sim.overload",
         "a member with a hung disk, too little memory or a long backlog degrades safely",
         ci=seeds(17),
+        options=("bounds",),
     ),
     "retention": Suite(
         "sim.retention",
         "automatic compaction keeps its history and the quota through crashes and clock steps",
         ci=seeds(3),
+        options=("bounds",),
     ),
     "disks": Suite(
         "sim.disks",
         "a NOSPACE alarm is raised only while no quorum has room on its disks, and clears itself",
         ci=seeds(3),
+        options=("bounds",),
     ),
     "recipes": Suite(
         "sim.recipes.suite",
         "the Python client's recipes under faults",
         ci=seeds(2, first=3, duration_s=15.0),
-        options=("duration_s",),
+        options=("bounds", "duration_s"),
     ),
     "bit-rot": Suite(
         "sim.bit_rot.suite",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from itertools import chain
 from random import Random
 from typing import NamedTuple
@@ -19,10 +19,10 @@ from petcd.wire.kv import KeyValue
 from sim.apply.entries import Entries
 from sim.apply.replica import TERM, Copy, Replica, Seen
 from sim.apply.v2_checks import check_access, check_listings, check_polls, check_stream
+from sim.bounds import with_bounds
 from sim.check.invariants import InvariantViolation
 from sim.options import Options
 from sim.outcome import Outcome
-from sim.small_sizes import small_sizes
 
 ENTRIES = 400
 STEP_WORK = (1, 3, 20, STEP_ITEMS)
@@ -40,16 +40,16 @@ class _Record(NamedTuple):
     copies: dict[int, Copy]
 
 
+@with_bounds()
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Generate a log on one replica, and compare a second replica with it."""
     counts = Counter[str]()
-    with small_sizes(options.seed) if options.seed % 2 else nullcontext():
-        random, reference = Random(options.seed), Replica(1, MemoryStore(), STEP_ITEMS)
-        record = _generate(reference, random, counts)
-        replica = _replay(record, random, counts)
-        _check_leases(replica.member)
-        if different := reference.rows() ^ replica.rows():
-            raise InvariantViolation("replicas store different rows", str(sorted(different)[:4]))
+    random, reference = Random(options.seed), Replica(1, MemoryStore(), STEP_ITEMS)
+    record = _generate(reference, random, counts)
+    replica = _replay(record, random, counts)
+    _check_leases(replica.member)
+    if different := reference.rows() ^ replica.rows():
+        raise InvariantViolation("replicas store different rows", str(sorted(different)[:4]))
     return Outcome(options, counts=counts)
 
 

@@ -28,6 +28,7 @@ from petcd.client import methods
 from petcd.core.raft.kinds import ConfChangeType, EntryType, MessageType
 from petcd.core.raft.tracking.tracker import GroupConfig
 from petcd.core.raft.types import Entry, Message
+from petcd.server.cycle import mailbox
 from petcd.server.cycle.proposal_queue import DONE
 from petcd.server.engine import Engine
 from petcd.wire.cluster import MemberRemoveRequest
@@ -167,7 +168,9 @@ class MemberChecks:
                 self.report("a vote request before it is on disk", f"{message}")
 
     def received(self, message: Message) -> None:
-        """Record a message that has reached the member's inbox."""
+        """Record a message that is about to enter the member's inbox, unless that is full."""
+        if len(self._engine.replication.mailbox._inbox) >= mailbox.INBOX_MAX:
+            return
         if message.type == MessageType.PROP and message.entries[0].type == EntryType.NORMAL:
             data = message.entries[0].data
             if data not in self._ever_forwarded and self._must_accept(self._raft.term, message):

@@ -68,8 +68,6 @@ class ElasticCluster(Cluster):
             backend_batch_interval_s=1.0,
             max_learners=choose((1, 1, 2)),
             quota_backend_bytes=choose((0, -1, 1 << 24)),
-            snapshot_count=choose((10, 1000)),
-            snapshot_catchup_entries=choose((3, 100)),
             strict_reconfig_check=choose((True, True, False)),
             lease_checkpoint=choose((True, False)),
             remove_dead_members_after_s=choose((7.5, 10.0)) if self.removes_dead else 0.0,

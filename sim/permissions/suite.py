@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from itertools import combinations, pairwise
 
+from sim.bounds import with_bounds
 from sim.check import history as h
 from sim.check.invariants import broken
 from sim.check.permissions import WATCH_ENDS_S
@@ -224,6 +225,7 @@ def _allows(users: Users, user: str, case: Case) -> bool:
     return users.allow(user, case.needs)
 
 
+@with_bounds()
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run."""
     run = PermissionRun(options.seed)

@@ -17,6 +17,7 @@ from petcd.server.config.settings import ServerConfig, default_config
 from petcd.server.start.join_steps import open_channel
 from petcd.wire.codec import Message
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
+from sim.bounds import truncates_early, with_bound_flags
 from sim.check.invariants import InvariantViolation
 from sim.cluster import RunLog
 from sim.startup.evidence import Evidence
@@ -52,13 +53,11 @@ class Cluster:
         self.log = RunLog("run", network.schedule)
         self._client = SocketLoop(network, CLIENT)
         names = [f"m{number + 1}" for number in range(size)]
-        sends_snapshots = self.sends_snapshots = random.random() < 0.4
+        self.sends_snapshots = truncates_early()
         self._flags = replace(
-            _DEFAULTS,
+            with_bound_flags(_DEFAULTS),
             join=replace(_DEFAULTS.join, urls=tuple(f"http://{name}:2379" for name in names)),
             bootstrap_expect=0 if is_static else size,
-            snapshot_count=4 if sends_snapshots else 1000,
-            snapshot_catchup_entries=random.choice((1, 1, 100)),
             pre_vote=random.random() < 0.8,
             min_cluster_size=size,
             remove_dead_members_after_s=6 * ELECTION_S,

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from petcd.core.member import Member
 from petcd.core.raft.core import Raft
 from petcd.tools.recover.directory import locked_survivor
+from sim.bounds import WHOLE_LOG_NEEDS, with_bounds
 from sim.check.invariants import broken
 from sim.options import Options
 from sim.outcome import Outcome
@@ -211,6 +212,9 @@ INCIDENTS: tuple[tuple[Callable[[Recoveries], None], int], ...] = (
 )
 
 
+# A follower answers a probe below its commit index with that index. It therefore acknowledges
+# another history if the probe is too short to include a write, and notices only the next append.
+@with_bounds(lambda seed: f"{WHOLE_LOG_NEEDS},opening.MESSAGE_BYTES_MAX=production")
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run, and write its server logs if a path is given."""
     incident, size = INCIDENTS[options.seed % len(INCIDENTS)]

@@ -30,13 +30,12 @@ from petcd.storage.old_data import begin_setting_aside
 from petcd.storage.wal.log import Wal
 from petcd.storage.wal.reader import Replay
 from petcd.transport.name_lookups import HostAddress
+from sim.bounds import SETTINGS
 from sim.cluster import EPOCH_S
 from sim.loop import Schedule
 from sim.startup.event_loop import UPTIME_S, ThreadPool
 from sim.startup.host import ServerProcess
 from sim.startup.tcp import BoundSocket
-
-SEGMENT_BYTES = 64 * 1024
 
 
 @contextmanager
@@ -68,7 +67,7 @@ def simulated_system(schedule: Schedule, random: Random) -> Iterator[None]:
         "petcd.transport.dialing.Dialer.dial": lambda _, host, port: _process().dial(host, port),
         "petcd.server.start.bootstrap.Wal": SimpleNamespace(
             exists=Wal.exists,
-            create=partial(Wal.create, segment_bytes=SEGMENT_BYTES, background=False),
+            create=partial(Wal.create, segment_bytes=SETTINGS.segment_bytes, background=False),
             open=_open_wal,
         ),
     }
@@ -126,7 +125,7 @@ def _look_up(name: str) -> asyncio.Future[list[HostAddress]]:
 
 def _open_wal(directory: str, start: tuple[int, int], **options: Any) -> tuple[Wal, Replay]:
     wal, found = Wal.open(
-        directory, start, segment_bytes=SEGMENT_BYTES, background=False, **options
+        directory, start, segment_bytes=SETTINGS.segment_bytes, background=False, **options
     )
     _process().replay = start, found
     return wal, found

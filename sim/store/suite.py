@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 from petcd.api.tenants.usage import BYTES, KEYS, METADATA_BYTES, Usage
-from petcd.base.steps import STEP_ROWS, StepBudget
+from petcd.base.steps import StepBudget
 from petcd.core.lease import Lessor
 from petcd.core.mvcc.errors import Compacted, StoreReplaced
 from petcd.core.mvcc.revision import LargeRevision, split_at_large
@@ -18,13 +18,13 @@ from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.wire import kv
 from petcd.wire.header import ResponseHeader
+from sim.bounds import PRODUCTION, with_bounds
 from sim.check import history as h
 from sim.check.invariants import InvariantViolation
 from sim.check.model import Model
 from sim.options import Options
 from sim.outcome import Outcome
 from sim.requests import answer, encoded, key_value
-from sim.small_sizes import SIZES, WHOLE_SAMPLE, small_sizes
 from sim.store.requests import LEASES, Requests, expected_range
 from sim.store.streams import Stream, abridged
 
@@ -59,7 +59,6 @@ class StoreRun:
         ]
         self._replays = Random(f"replays {seed}")
         self._streams.append(Stream(self._replays, self._model, self._events, self.counts))
-        self._step_work = random.choice((3, 20, STEP_ROWS) if key_count < 200 else (20, STEP_ROWS))
         self._hashes: dict[int, int] = {}  # HashKV just before a compaction, by its revision
         self._disk = MemoryStore()
         self._start()
@@ -107,7 +106,6 @@ class StoreRun:
         self._lessor.load()
         self._store = Store(self._backend, self._lessor)
         list(self._store.load())
-        self._store.step_work = self._step_work
         self._hub = WatchHub(self._store, _header, lambda: None)
         self._usage = Usage(self._store, PREFIXES)
         self._reads: list[Steps] = []
@@ -304,10 +302,13 @@ def _compare(subject: str, request: object, found: object, expected: object) -> 
         raise InvariantViolation(f"{subject} differs from the model", detail)
 
 
+def _needs(seed: int) -> str:
+    return PRODUCTION if SHAPES[seed % len(SHAPES)][0] > SMALL_KEYS_MAX else ""
+
+
+@with_bounds(_needs)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Compare one store with the model."""
-    is_small = SHAPES[options.seed % len(SHAPES)][0] <= SMALL_KEYS_MAX
-    with small_sizes(options.seed, SIZES if is_small else WHOLE_SAMPLE):
-        run = StoreRun(options.seed)
-        run.run()
+    run = StoreRun(options.seed)
+    run.run()
     return Outcome(options, counts=run.counts)

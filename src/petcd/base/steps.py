@@ -7,6 +7,8 @@ also checks the scheduler's clock (`Scheduler.is_step_over`).
 
 Write a long operation as a generator that yields between steps, or as a `..._step` method that
 returns whether work remains. A test finds such functions and measures their steps.
+
+The simulator varies the step sizes, so read them as `steps.STEP_ROWS`, and not on import.
 """
 
 from __future__ import annotations
@@ -15,15 +17,15 @@ from collections.abc import Generator, Iterator
 from heapq import merge
 from typing import Any, Final, TypeVar
 
-STEP_ITEMS: Final = 1024
+STEP_ITEMS = 1024
 """For items of about a microsecond each, such as the fields of a message."""
 STEP_KEYS = 350
 """For items of 2 to 3 microseconds each, such as keys that are read or hashed."""
 STEP_ROWS = 200
 """For items of about 5 microseconds each, such as rows that are decoded, written or deleted."""
-STEP_REQUESTS: Final = 128
+STEP_REQUESTS = 128
 """For items of 10 microseconds or more, such as requests that are served or failed."""
-STEP_BYTES: Final = 512 << 10
+STEP_BYTES = 512 << 10
 """The bytes that a step reads or copies, which also bounds its memory. A step includes the row that
 reaches this limit, so an operation makes progress even if one row is larger."""
 
@@ -40,9 +42,10 @@ class StepBudget:
 
     __slots__ = ("_left", "step_work")
 
-    def __init__(self, step_work: int = STEP_ITEMS) -> None:
-        self.step_work = step_work
-        self._left = step_work
+    def __init__(self, step_work: int = 0) -> None:
+        """`step_work` is the work of one step, by default `STEP_ITEMS`."""
+        self.step_work = step_work or STEP_ITEMS
+        self._left = self.step_work
 
     def spend(self, units: int = 1) -> bool:
         """Count `units` of work as done, and return whether the caller must yield now."""

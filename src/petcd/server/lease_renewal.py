@@ -39,8 +39,8 @@ from collections.abc import Callable, Generator
 from typing import Any, Generic, NamedTuple, TypeAlias
 
 from petcd.api.service_host import Applied, ContextT, Done, LeaseStatus, ResultT
+from petcd.base import steps
 from petcd.base.scheduler import URGENT, Scheduler
-from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
 from petcd.base.steps import finish as finish_steps
 from petcd.core.lease import LeaseError, LeaseNotFound, NotPrimary, TimeToLive
 from petcd.core.member import Member
@@ -300,11 +300,11 @@ class Leases:
     ) -> Generator[None, None, LeaseStatus]:
         """Return the outcome of a TTL query, without the keys that v3 clients do not see."""
         shown: list[bytes] = []
-        for start in range(0, len(keys), STEP_ITEMS):
+        for start in range(0, len(keys), steps.STEP_ITEMS):
             if start:
                 yield
             hides = self._member.store.hides
-            shown += [key for key in keys[start : start + STEP_ITEMS] if not hides(key)]
+            shown += [key for key in keys[start : start + steps.STEP_ITEMS] if not hides(key)]
         return left, shown
 
     # -- forwarding to the leader ------------------------------------------------------------------
@@ -363,7 +363,7 @@ class Leases:
     def _retry_steps(self, retries: list[_LeaderRequest[Any]]) -> Generator[None, None, None]:
         for number, pending in enumerate(retries, 1):
             self._dispatch(pending)
-            if number % STEP_REQUESTS == 0 or self._scheduler.is_step_over():
+            if number % steps.STEP_REQUESTS == 0 or self._scheduler.is_step_over():
                 yield
 
 

@@ -47,7 +47,7 @@ from petcd.wire.retention import HistoryReport
 # alarm to disarm.
 ALARM_PAUSE_S: Final = 10.0
 # On a short disk, this much new data makes the member ask its peers before the next check.
-POLL_BYTES: Final = 256 << 10
+POLL_BYTES = 256 << 10
 WARNING_INTERVAL_S: Final = 600.0
 _LOWERED: Final = "lowered the space quota, because the disk has little room for the database file"
 _OUTGROWN: Final = "the database is outgrowing this member's disk; the other members have more room"

@@ -24,8 +24,8 @@ from collections.abc import Callable
 from itertools import islice
 from typing import NamedTuple
 
+from petcd.base import steps
 from petcd.base.prometheus import LATENCY_BOUNDS_S, Histogram
-from petcd.base.steps import STEP_ROWS
 from petcd.core.cluster import kinds
 from petcd.core.member.apply import LEASE_CHECKPOINT, LEASE_REVOKE, TXN, V2
 from petcd.core.mvcc.watch.hub import WatchHub
@@ -281,7 +281,7 @@ class Timers:
         if not unapplied.examine_log():
             self._handles["examine log"] = self._loop.call_later(0, self._expire_leases, cutoff_s)
             return
-        expired = lessor.expired(cutoff_s, min(STEP_ROWS, self._revokes_left))
+        expired = lessor.expired(cutoff_s, min(steps.STEP_ROWS, self._revokes_left))
         revoked = [lease_id for lease_id in expired if not unapplied.may_be_revoked(lease_id)]
         self._revokes_left -= len(expired)
         self.leases_expired += len(revoked)
@@ -298,7 +298,7 @@ class Timers:
                 payloads.append(self._request(LEASE_CHECKPOINT, request))
         if payloads:
             self._propose_as_leader(payloads)
-        if lessor.unfinished or len(expired) == STEP_ROWS:
+        if lessor.unfinished or len(expired) == steps.STEP_ROWS:
             self._handles["leases again"] = self._loop.call_later(0, self._begin_expiry)
 
     def _request(self, field_number: int, request: Message) -> bytes:

@@ -19,8 +19,9 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from petcd.base import steps
 from petcd.base.buckets import RowRun
-from petcd.base.steps import STEP_BYTES, take_rows
+from petcd.base.steps import take_rows
 
 Row = tuple[bytes, bytes]
 # One step of a range scan: (rows read, key at which the next step starts). The key is None if the
@@ -124,7 +125,7 @@ class Overlay:
         first = bisect_left(keys, start)
         last = len(keys) if end is None else bisect_left(keys, end, first)
         rows = [(key, puts[key]) for key in keys[first : min(last, first + limit)]]
-        if self.row_bytes > STEP_BYTES:
+        if self.row_bytes > steps.STEP_BYTES:
             rows, _ = take_rows(iter(rows), limit)
         return rows, keys[first + len(rows)] if first + len(rows) < last else None
 

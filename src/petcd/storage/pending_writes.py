@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from petcd.base import steps
 from petcd.base.buckets import CHUNK_ROWS, Row, RowRun
-from petcd.base.steps import STEP_BYTES
 from petcd.storage.backend import BUCKETS, KEY, SETTINGS, Batch
 from petcd.storage.checksums import Verifier
 from petcd.storage.data_size import counted_bytes
@@ -93,7 +93,7 @@ class PendingWrites:
         if len(unbuffered) == len(keys):
             return stored
         values: list[bytes] = []
-        left, n = STEP_BYTES, 0
+        left, n = steps.STEP_BYTES, 0
         for key in keys:
             if n < len(stored) and key is unbuffered[n]:
                 value: bytes | None = stored[n]

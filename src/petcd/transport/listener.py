@@ -17,9 +17,9 @@ import socket
 from collections.abc import Callable
 from typing import Any, cast
 
+from petcd.base import steps
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import CLIENT, Job, Scheduler
-from petcd.base.steps import STEP_ROWS
 from petcd.transport.event_loop import finish_accepts, stop_accepting
 from petcd.transport.http import HttpHandler
 from petcd.transport.options import TransportLimits
@@ -214,8 +214,8 @@ class Listener(ConnectionGroup):
             self._sweeping.start()
 
     def _sweep_step(self) -> bool:
-        now, batch = self.loop.time(), self._unswept[-STEP_ROWS:]
-        del self._unswept[-STEP_ROWS:]
+        now, batch = self.loop.time(), self._unswept[-steps.STEP_ROWS :]
+        del self._unswept[-steps.STEP_ROWS :]
         for connection in batch:
             if connection in self.connections:
                 connection.sweep(now)

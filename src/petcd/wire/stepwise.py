@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any, Final, TypeVar
 
-from petcd.base.steps import ITEM_BYTES, STEP_ITEMS, StepBudget
+from petcd.base.steps import ITEM_BYTES, StepBudget
 from petcd.wire import walking
 from petcd.wire.codec import Message
 from petcd.wire.varint import DecodeError, read_varint, uvarint
@@ -34,8 +34,9 @@ from petcd.wire.walking import (
 
 M = TypeVar("M", bound=Message)
 
-# A field has at least two bytes, so a message of this length has at most STEP_ITEMS fields.
-LIGHT_BYTES: Final = 2 * STEP_ITEMS
+# A message with fewer fields is decoded in one step. A field has at least two bytes.
+LIGHT_FIELDS: Final = 1024
+LIGHT_BYTES: Final = 2 * LIGHT_FIELDS
 # The decoder passes runs of fields of about this length to `walking.merge`.
 _RUN_BYTES: Final = 256
 
@@ -48,7 +49,7 @@ def is_light(kind: type[Message], data: bytes) -> bool:
     if len(data) <= LIGHT_BYTES:
         return True
     try:
-        return _items_left(kind.tables(), data, 0, len(data), STEP_ITEMS) > 0
+        return _items_left(kind.tables(), data, 0, len(data), LIGHT_FIELDS) > 0
     except (DecodeError, IndexError):
         return False
 

@@ -14,6 +14,7 @@ import pytest
 
 from petcd.core.lease import Lessor
 from petcd.server.durability.wal_writer import WRITING
+from sim.bounds import applied_bounds
 from sim.campaign_report import Reporter, command_of, failure_lines
 from sim.cluster import running
 from sim.cluster_suite import run_seed, saved_regressions
@@ -27,6 +28,7 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[3]
 SHORT = Options(duration_s=15.0)
+SMALL = "production,steps.STEP_ROWS=1,snapshot_count=10,snapshot_catchup_entries=2"
 
 
 @pytest.fixture(autouse=True)
@@ -41,6 +43,13 @@ def _rare_garbage_collections() -> Iterator[None]:
 @pytest.fixture(scope="module")
 def outcome() -> Outcome:
     return run_seed(SHORT._replace(seed=7))
+
+
+def finished(options: Options) -> Simulation:
+    with applied_bounds(options):
+        sim = Simulation(options)
+        sim.run()
+    return sim
 
 
 def digest_of(hash_seed: str, seed: int, *more: str) -> str:
@@ -96,8 +105,7 @@ def test_clusters_may_have_other_sizes(members: int) -> None:
 
 def test_members_pause_and_crash_in_the_middle_of_entries() -> None:
     options = SHORT._replace(features="small-steps", kinds="crash-while-applying", interval_s=1.0)
-    sim = Simulation(options)
-    sim.run()
+    sim = finished(options._replace(bounds=SMALL))
     assert sim.small_steps.pauses > 100
     assert any(slot.run is not None and slot.run.number > 1 for slot in sim.slots)
 
@@ -109,12 +117,10 @@ def test_backups_match_the_cluster_across_crashes_and_snapshots(clients: str) ->
         features=f"backup,small-steps,{clients}",
         kinds="crash-while-applying,isolated-while-applying,power-cut",
         interval_s=3.0,
-        snapshot_count=10,
-        catchup_entries=2,
+        bounds=SMALL,
         duration_s=20.0,
     )
-    sim = Simulation(options)
-    sim.run()
+    sim = finished(options)
     assert sim.backups is not None and sim.backups.snapshots > 5
     assert any(slot.runs > 1 for slot in sim.slots)
 
@@ -136,14 +142,12 @@ def test_snapshots_are_sent_and_received_in_the_middle_of_entries() -> None:
         features="small-steps",
         kinds="isolated-while-applying",
         interval_s=4.0,
-        snapshot_count=10,
-        catchup_entries=2,
+        bounds=SMALL,
         duration_s=30.0,
     )
     sending = receiving = 0
     for seed in range(1, 11):  # not every seed reaches both cases
-        sim = Simulation(options._replace(seed=seed))
-        sim.run()
+        sim = finished(options._replace(seed=seed))
         sending += sim.small_steps.pauses_while_sending
         receiving += sim.small_steps.pauses_while_receiving
         if sending and receiving:
@@ -230,7 +234,7 @@ def test_a_run_without_traffic_is_invalid() -> None:
 
 def test_options_round_trip_through_their_text_form() -> None:
     options = Options(
-        seed=9, members=5, faults=False, duration_s=1.5, kinds="split,power-cut", snapshot_count=7
+        seed=9, members=5, faults=False, duration_s=1.5, kinds="split,power-cut", bounds="tiny"
     )
     assert Options.parse(options.text().split()) == options
     assert Options(seed=3).text() == "--seed 3"

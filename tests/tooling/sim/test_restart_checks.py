@@ -14,7 +14,7 @@ from sim.simulation import Simulation
 
 
 def started(members: int = 1) -> Simulation:
-    sim = Simulation(Options(members=members, faults=False, features="small-limits", clients=3))
+    sim = Simulation(Options(members=members, faults=False, features="none", clients=3))
     sim._start()
     sim.schedule.run(2.0)
     return sim

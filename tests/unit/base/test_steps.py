@@ -67,7 +67,8 @@ from petcd.wire.kv import (
 )
 from petcd.wire.v2request import Request
 from petcd.wire.watch import FilterType, WatchCreateRequest
-from sim.small_sizes import WHOLE_SAMPLE, small_sizes
+from sim.bounds import applied_bounds
+from sim.options import Options
 from tests.support.large_entries import ENTRIES, entry_steps
 
 SOURCE = Path(petcd.__file__).parent
@@ -565,7 +566,8 @@ def measured(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str, int], M
         meter = Meter()
         world = World(path, meter)
         if work != "start":
-            with small_sizes(0, WHOLE_SAMPLE):  # Otherwise, the steps depend on the hash seed.
+            # With the default pins, the steps do not depend on the hash seed.
+            with applied_bounds(Options(bounds="production")):
                 for _ in world.load():
                     pass
         meter.run(WORK[work](world))

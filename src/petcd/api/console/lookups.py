@@ -16,7 +16,8 @@ from petcd.api.errors import CallError
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.unary import authorize, run_steps
-from petcd.base.steps import STEP_BYTES, STEP_KEYS, STEP_ROWS, StepBudget
+from petcd.base import steps
+from petcd.base.steps import StepBudget
 from petcd.core.auth import Identity
 from petcd.transport.grpc_status import CANCELLED
 from petcd.transport.http2.call import CancellableCall
@@ -93,7 +94,7 @@ class Lookups:
                 result = self._store.range(wanted)
                 kvs = [KeyValue.decode(kv) for kv in result.kvs]
                 wanted = walk.send(Read(kvs, result.count))
-                if count % (STEP_ROWS // 4) == 0:
+                if count % max(1, steps.STEP_ROWS // 4) == 0:
                     yield
         except StopIteration as end:
             response: ChildrenResponse = end.value
@@ -158,9 +159,9 @@ class Lookups:
         return [(hit, b"") for hit in self._hits(search, keys)], len(keys), next_key
 
     def _values(self, search: Search, key: bytes, end: bytes) -> Batch:
-        store, pairs, left = self._store, [], STEP_BYTES
-        keys = store.keys_from(key, end, STEP_KEYS)
-        next_key = keys[-1] + b"\0" if len(keys) == STEP_KEYS else b""
+        store, pairs, left = self._store, [], steps.STEP_BYTES
+        keys = store.keys_from(key, end, steps.STEP_KEYS)
+        next_key = keys[-1] + b"\0" if len(keys) == steps.STEP_KEYS else b""
         looked_at = len(keys)
         for count, each in enumerate(keys, 1):
             pair = None if store.hides(each) else store.get(each)

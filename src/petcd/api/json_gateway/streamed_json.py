@@ -12,7 +12,7 @@ from typing import Final
 
 from petcd.api.json_gateway.shapes import Row, Shape
 from petcd.api.json_gateway.writing import write_steps
-from petcd.base.steps import STEP_ROWS
+from petcd.base import steps
 from petcd.transport.streamed_body import PORTION_BYTES, StreamedBody
 from petcd.wire.codec import Message
 from petcd.wire.varint import read_varint
@@ -83,7 +83,7 @@ class _Converter:
         data, start = self._data, self._pos
         end = min(len(data), start + self._left_bytes() - end_left_bytes)
         pos = start
-        for _ in range(STEP_ROWS - 1):
+        for _ in range(steps.STEP_ROWS - 1):
             next_tag, after_tag = read_varint(data, pos)
             if next_tag != tag:
                 break
@@ -95,10 +95,10 @@ class _Converter:
         self._pos = pos
         only_row = Shape(Message, shape.is_plain)
         only_row.by_tag = {tag: row}
-        steps = write_steps(only_row, data, start, pos)
+        writing = write_steps(only_row, data, start, pos)
         while True:
             try:
-                next(steps)
+                next(writing)
             except StopIteration as done:
                 return b"".join(done.value)[1:-1]
             yield b""

@@ -20,8 +20,8 @@ from typing import Final
 
 from petcd.api.json_gateway.plain_text import write_plain
 from petcd.api.json_gateway.shapes import Row, Shape, shape_of
+from petcd.base import steps
 from petcd.base.go_text.json_strings import end_of_chunk, quote_json
-from petcd.base.steps import STEP_BYTES, STEP_ROWS
 from petcd.wire.fast.hot import decode_kv, header_prefix
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import KeyValue
@@ -42,7 +42,7 @@ _TWO_64: Final = 1 << 64
 # `write_message` may convert a message of this length: it has at most about 2,000 fields.
 AT_ONCE_BYTES: Final = 4 << 10
 # A step converts at most this many bytes, because converting costs more than copying.
-CONVERTED_BYTES: Final = STEP_BYTES // 4
+CONVERTED_BYTES: Final = 128 << 10
 # Wire tags of ResponseHeader fields.
 REVISION_TAG: Final = 0x18
 TERM_TAG: Final = 0x20
@@ -162,14 +162,14 @@ def write_steps(
             if inner is not None and number > (CONVERTED_BYTES if inner.is_pair else AT_ONCE_BYTES):
                 field.join()
                 field.parts += yield from write_steps(inner, data, start, pos)
-                field.joined, count = len(field.parts), STEP_ROWS
+                field.joined, count = len(field.parts), steps.STEP_ROWS
             elif number > CONVERTED_BYTES and row.kind >= BYTES:
                 field.parts += yield from _long_text(row, data, start, pos)
             else:
                 field.parts.append(_text(row, data, start, pos))
                 count += 0 if inner is None or inner.is_pair else number // 8
         count += 1
-        if count >= STEP_ROWS or pos >= full_at:
+        if count >= steps.STEP_ROWS or pos >= full_at:
             count, full_at = 0, pos + CONVERTED_BYTES
             field.join()
             yield

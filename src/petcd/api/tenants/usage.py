@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from petcd.base.steps import ROW_BYTES, STEP_ROWS, StepBudget
+from petcd.base import steps
+from petcd.base.steps import ROW_BYTES, StepBudget
 from petcd.core.mvcc.revision import PUT
 from petcd.core.mvcc.store import Store
 from petcd.wire.fast.hot import kv_value
@@ -113,7 +114,7 @@ class Usage:
 
     def _follow(self) -> bool:
         """Count some changes. Return whether all changes are counted."""
-        store, budget = self._store, StepBudget(STEP_ROWS)
+        store, budget = self._store, StepBudget(steps.STEP_ROWS)
         for change in store.history(self._revision, store.revision + 1, True, self._sub):
             key, row, old = change.key, change.prev_revision, 0
             if not change.sub:
@@ -135,8 +136,8 @@ class Usage:
 
     def _scan(self, usage: PrefixUsage, start: bytes) -> bytes | None:
         """Count some keys from `start` on. Return where to continue, or None after the last key."""
-        budget = StepBudget(STEP_ROWS)
-        for key in self._store.keys_from(start, b"", STEP_ROWS):
+        budget = StepBudget(steps.STEP_ROWS)
+        for key in self._store.keys_from(start, b"", steps.STEP_ROWS):
             if not key.startswith(usage.prefix):
                 break
             size = size_of(key, self._store.get(key))

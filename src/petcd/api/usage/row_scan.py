@@ -18,8 +18,8 @@ from operator import itemgetter
 from typing import Final
 
 from petcd.api.usage.tally import Tally
+from petcd.base import steps
 from petcd.base.buckets import Buckets, Row
-from petcd.base.steps import STEP_ROWS
 from petcd.core.mvcc.revision import KEY_BUCKET, ROW_BYTES, main_bound, unpack_row
 from petcd.core.mvcc.store import Store
 from petcd.wire.fast.hot import decode_kv_key_meta
@@ -52,9 +52,9 @@ def _read(
             start = main_bound(low + size * segment // segments)
             stop = main_bound(low + size * (segment + 1) // segments)
             if start < stop:
-                for rows in backend.scan_chunks(KEY_BUCKET, start, stop, STEP_ROWS):
+                for rows in backend.scan_chunks(KEY_BUCKET, start, stop, steps.STEP_ROWS):
                     yield count, rows
-        if count % STEP_ROWS == STEP_ROWS - 1 or count == segments - 1:
+        if count % steps.STEP_ROWS == steps.STEP_ROWS - 1 or count == segments - 1:
             yield count + 1, []  # ends the step, however many segments are empty
 
 

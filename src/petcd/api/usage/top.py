@@ -18,8 +18,8 @@ from petcd.api.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, NAME_BYTES_MAX, boun
 from petcd.api.usage.traffic import merge_steps, slow_requests, traffic_steps
 from petcd.api.v3.header import header_message
 from petcd.api.v3.unary import unary_handler
+from petcd.base import steps
 from petcd.base.scheduler import Wakeup
-from petcd.base.steps import STEP_KEYS
 from petcd.core.auth import Identity
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.core.mvcc.watch.stream import WatchStream
@@ -167,7 +167,7 @@ def lagging_steps(
                 if lag > behind:
                     behind, key = lag, watcher.key[:NAME_BYTES_MAX]
             count += 1
-            if count % STEP_KEYS == 0:
+            if count % steps.STEP_KEYS == 0:
                 yield
         if call is not None and is_shown and (behind > 0 or call.queued_bytes >= UNSENT_BYTES_MIN):
             row = LaggingWatcher(client=call.peer, user=user, key=key)

@@ -10,7 +10,7 @@ from collections.abc import Generator, Iterable
 from typing import Final
 
 from petcd.api.usage.tally import DEPTH_MAX, LIMIT_MAX, bounded, prefix_of
-from petcd.base.steps import STEP_REQUESTS
+from petcd.base import steps
 from petcd.transport.call_meter import Sample
 from petcd.wire.usage import SlowRequest, TopRequest, TopResponse, Traffic
 
@@ -64,7 +64,7 @@ class _Row:
             loads: dict[Name, float] = {}
             for count, (names, load) in enumerate(self._loads.items(), 1):
                 loads[names[column]] = loads.get(names[column], 0.0) + load
-                if count % (10 * STEP_REQUESTS) == 0:
+                if count % (10 * steps.STEP_REQUESTS) == 0:
                     yield
             if loads:
                 setattr(row, field, max(loads, key=loads.__getitem__))
@@ -92,7 +92,7 @@ def traffic_steps(
                 client = sample.client if name == "connections" else host
                 row = table.get(group) or table.setdefault(group, _Row())
                 row.add((client, sample.user, prefix, sample.method), counts)
-        if count % STEP_REQUESTS == 0:
+        if count % steps.STEP_REQUESTS == 0:
             yield
     response.total = yield from total.message_steps()
     for name, table in tables.items():

@@ -29,7 +29,7 @@ from typing import Any, Final
 
 from petcd.api.v2.go_json import closing_of, leaf_of, opening_of, text_at
 from petcd.api.v2.listing_chunks import CLOSE, LEAF, OPEN, Fragments, close_order, order_of
-from petcd.base.steps import STEP_BYTES, STEP_ROWS
+from petcd.base import steps
 from petcd.core.member.v2 import paths
 from petcd.core.member.v2.nodes import Node
 from petcd.core.member.v2.view import V2View
@@ -133,9 +133,9 @@ class Listing:
 
     def step(self) -> bool:
         """Update the listing for a millisecond or two. Returns False once it is up to date."""
-        budget = STEP_ROWS + min(self._arrived, ARRIVED_KEYS_MAX)
+        budget = steps.STEP_ROWS + min(self._arrived, ARRIVED_KEYS_MAX)
         self._arrived = 0
-        self._full_at_bytes = self._fragments.memory_bytes + STEP_BYTES
+        self._full_at_bytes = self._fragments.memory_bytes + steps.STEP_BYTES
         due = self._due
         while due and budget > 0:
             key = heappop(due)

@@ -23,7 +23,7 @@ from petcd.api.v2.errors import keys_error
 from petcd.api.v2.go_json import event_json
 from petcd.api.v2.keys_request import KeysRequest
 from petcd.api.v2.responses import Responses
-from petcd.base.steps import STEP_ROWS
+from petcd.base import steps
 from petcd.core.auth import Identity
 from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.errors import HistoryCleared
@@ -100,7 +100,7 @@ class Watching:
         for count, watch in enumerate(self._watchers.open(), 1):
             if not self._access.may_watch_now(watch.who, watch.path, watch.recursive):
                 self._watchers.end(watch)
-            if count % STEP_ROWS == 0:
+            if count % steps.STEP_ROWS == 0:
                 yield
 
     def _begin(self, parsed: KeysRequest) -> tuple[int, int]:

@@ -46,8 +46,8 @@ from petcd.api.v3.take_transactions import (
     unclaimed_response,
 )
 from petcd.api.v3.unary import authorize, run_steps, unary_handler
+from petcd.base import steps
 from petcd.base.memory_budget import holder_of
-from petcd.base.steps import STEP_REQUESTS
 from petcd.core.auth import Identity
 from petcd.core.member.errors import RequestTooLarge, Stopped
 from petcd.core.mvcc.errors import EmptyKey, TooManyOperations
@@ -120,7 +120,7 @@ class TakeService:
     def _recheck_steps(self) -> Generator[None, None, None]:
         for number, take in enumerate(list(self._calls), 1):
             take.end_if_denied()
-            if number % STEP_REQUESTS == 0:
+            if number % steps.STEP_REQUESTS == 0:
                 yield
 
 

@@ -28,8 +28,8 @@ from sortedcontainers import SortedDict
 
 from petcd.api.service_host import Host
 from petcd.api.tasks import Promise
+from petcd.base import steps
 from petcd.base.scheduler import CLIENT
-from petcd.base.steps import STEP_ITEMS, STEP_KEYS
 from petcd.core.mvcc.revision import PUT, Change, LargeRevision
 from petcd.core.mvcc.watch.ranges import RangeIndex
 
@@ -49,7 +49,7 @@ CALL_KEYS: Final = 16
 IDLE_S: Final = 60.0
 IDLE_MAX: Final = 1024
 # The most updates of sources for one batch of changes. Beyond that, all sources start over.
-UPDATES_MAX = 4 * STEP_ITEMS
+UPDATES_MAX = 4_096
 
 
 class Ranges(NamedTuple):
@@ -355,7 +355,7 @@ class Sources:
         self._job.start()
 
     def _serve(self) -> bool:
-        left = STEP_KEYS
+        left = steps.STEP_KEYS
         while self._due and self.is_current:
             if left <= 0:
                 return True

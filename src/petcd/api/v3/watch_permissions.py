@@ -14,7 +14,7 @@ from collections.abc import Generator
 from petcd.api.errors import status_of
 from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host
-from petcd.base.steps import STEP_ROWS
+from petcd.base import steps
 from petcd.core.auth import AuthError, Identity
 from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.transport.http2.call import Call
@@ -46,7 +46,7 @@ class WatchPermissions:
                 if reason:
                     stream.cancel(watch_id, reason)
                 checked += 1
-                if checked % STEP_ROWS == 0:
+                if checked % steps.STEP_ROWS == 0:
                     yield
 
     def _cancel_reason(self, call: Call, key: bytes, end: bytes) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Generator
 from typing import TypeVar
 
-from petcd.base.steps import STEP_ROWS
+from petcd.base import steps
 from petcd.core.auth.store import ROLES, USERS, AuthStore
 from petcd.wire.auth import Role, User
 from petcd.wire.codec import Message
@@ -37,9 +37,9 @@ def names_steps(users: AuthStore, bucket: bytes) -> Generator[None, None, list[s
     names: list[str] = []
     start = b""
     while True:
-        found = users.names_from(bucket, start, STEP_ROWS)
+        found = users.names_from(bucket, start, steps.STEP_ROWS)
         names += map(bytes_text, found)
-        if len(found) < STEP_ROWS:
+        if len(found) < steps.STEP_ROWS:
             return names
         start = found[-1] + b"\0"
         yield

@@ -118,7 +118,7 @@ REJECTIONS: Final = (MvccError, LeaseError, V2Rejected, AuthError, NoSpace, Clus
 # REMEMBERED_BYTES_MAX is the cache's size limit, which is larger than one batch of proposals. The
 # constant after it is a fixed overhead that each cached transaction is charged in addition to its
 # own size.
-REMEMBERED_BYTES_MAX: Final = 16 << 20
+REMEMBERED_BYTES_MAX = 16 << 20
 REMEMBERED_OVERHEAD_BYTES: Final = 2_000
 
 

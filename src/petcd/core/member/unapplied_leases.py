@@ -20,8 +20,8 @@ from petcd.wire.fast.hot import parse_internal
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 
 # Limits on the entries that one call examines.
-ENTRIES_MAX: Final = 2_048
-BYTES_MAX: Final = 8 << 20
+ENTRIES_MAX = 2_048
+BYTES_MAX = 8 << 20
 # A longer request is padded with unknown fields, and is not decoded here.
 REQUEST_BYTES_MAX: Final = 256
 # Stands for all leases. No lease has the ID 0.

@@ -45,9 +45,9 @@ older and newer etcd versions.
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import Final
 
-from petcd.base.steps import STEP_KEYS, StepBudget
+from petcd.base import steps
+from petcd.base.steps import StepBudget
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.index import Record
@@ -66,7 +66,7 @@ from petcd.core.mvcc.walk import walk
 # The maximum number of rows of a single key that compaction deletes before it checks `STEP_KEYS`.
 KEY_ROWS_MAX = 64
 # The number of compaction hashes to retain, as in etcd.
-HASHES_MAX: Final = 10
+HASHES_MAX = 10
 
 
 class Compactor:
@@ -138,7 +138,7 @@ class Compactor:
         if self._space.sub:
             return True  # The backend cannot commit now, so deletes would only fill its buffer.
         space = self._space
-        self._rows_max = self.rows_dropped + min(space.backend.deletes_left(), STEP_KEYS)
+        self._rows_max = self.rows_dropped + min(space.backend.deletes_left(), steps.STEP_KEYS)
         if self._rows_max <= self.rows_dropped:
             return True
         if self._steps is None:
@@ -178,7 +178,7 @@ class Compactor:
 
     def _trim_steps(self, revision: int) -> Generator[None, None, None]:
         """Delete the rows up to ``revision``, in passes that go as far as readers allow."""
-        budget = StepBudget(STEP_KEYS)
+        budget = StepBudget(steps.STEP_KEYS)
         while self._trimmed < revision:
             yield
             until = min(revision, self._space.trim_revision())

@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from petcd.base.steps import ROW_BYTES, STEP_BYTES, STEP_KEYS, StepBudget
+from petcd.base import steps
+from petcd.base.steps import ROW_BYTES, StepBudget
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.range import open_end
 
@@ -23,7 +24,7 @@ def delete_steps(
     ``key`` and ``range_end`` have the same meaning as in a request, and select nothing if both are
     empty. Returns the number of deleted keys that were visible to v3 clients.
     """
-    limit = budget.step_work
+    limit, bytes_max = budget.step_work, steps.STEP_BYTES
     shown = 0
     while True:
         # Deleting a key removes it from both sources, so each chunk starts at their beginning.
@@ -35,7 +36,7 @@ def delete_steps(
         is_last = len(keys) < limit
         size = 0
         for count, each in enumerate(keys):
-            if size >= STEP_BYTES:
+            if size >= bytes_max:
                 keys, is_last = keys[:count], False
                 break
             size += len(each)
@@ -62,8 +63,8 @@ def read_prev_kvs(
     Returns None if there are more than STEP_KEYS keys, or if ``bytes_max`` bytes have been read
     before the last key.
     """
-    keys = first_keys(space, key, range_end, STEP_KEYS + 1)
-    if len(keys) > STEP_KEYS:
+    keys = first_keys(space, key, range_end, steps.STEP_KEYS + 1)
+    if len(keys) > steps.STEP_KEYS:
         return None
     pairs: list[bytes] = []
     for each in space.shown(keys):

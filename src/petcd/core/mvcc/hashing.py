@@ -25,9 +25,9 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
+from petcd.base import steps
 from petcd.base.buckets import Rows
 from petcd.base.crc import extend_crc
-from petcd.base.steps import STEP_KEYS
 from petcd.core.mvcc.revision import KEY_BUCKET, ROW_BYTES, main_bound
 from petcd.wire.fast.hot import decode_kv_key_meta
 
@@ -75,13 +75,13 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
     rewritten: list[set[bytes]] = [set() for _ in range(_SETS)]
     any_rewritten = False
     if compacted > 0 and job.keeps_any:
-        for rows in view.scan_chunks(KEY_BUCKET, middle, high, STEP_KEYS):
+        for rows in view.scan_chunks(KEY_BUCKET, middle, high, steps.STEP_KEYS):
             for key in _rewritten(rows, compacted):
                 rewritten[hash(key) % _SETS].add(key)
                 any_rewritten = True
             yield
     tombstone_at_compacted = main_bound(compacted)
-    for rows in view.scan_chunks(KEY_BUCKET, b"", min(middle, high), STEP_KEYS):
+    for rows in view.scan_chunks(KEY_BUCKET, b"", min(middle, high), steps.STEP_KEYS):
         parts: list[bytes] = []
         for row, kv in rows:
             if len(row) > ROW_BYTES and (job.keeps_any or row[:8] == tombstone_at_compacted):
@@ -93,7 +93,7 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
             parts += (row, kv)
         crc = extend_crc(crc, parts)
         yield
-    for rows in view.scan_chunks(KEY_BUCKET, middle, high, STEP_KEYS):
+    for rows in view.scan_chunks(KEY_BUCKET, middle, high, steps.STEP_KEYS):
         del rewritten[-1:]  # free the keys a little at a time
         crc = extend_crc(crc, [part for row in rows for part in row])
         yield

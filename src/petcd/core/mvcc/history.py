@@ -13,7 +13,8 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from typing import Final
 
-from petcd.base.steps import STEP_KEYS, STEP_ROWS, StepBudget
+from petcd.base import steps
+from petcd.base.steps import StepBudget
 from petcd.core.mvcc.index import Record
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.revision import (
@@ -29,8 +30,8 @@ from petcd.core.mvcc.revision import (
 )
 from petcd.wire.fast.hot import decode_kv_key_meta
 
-# Rows per backend read: more than a step handles, so that a step reads the backend only once.
-CHUNK_ROWS: Final = STEP_ROWS + 50
+# A read returns this many rows more than a step handles, so that a step reads the backend once.
+EXTRA_ROWS = 50
 # The most changes that a search in the index returns, which bounds its memory.
 FOUND_MAX = 1024
 # Reading a row costs as much as looking up this many keys in the index.
@@ -42,7 +43,7 @@ def read_history(
 ) -> Iterator[Change]:
     """Yield the changes of completed revisions from (start, start_sub) to before ``end``."""
     low, high = row_key(max(start, 0), start_sub), main_bound(min(end, space.revision + 1))
-    for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, CHUNK_ROWS):
+    for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, steps.STEP_ROWS + EXTRA_ROWS):
         for row, kv in rows:
             if kv:  # skip the empty row that `snapshot restore --bump-revision` writes
                 yield _change(space, row, kv, with_prev)
@@ -57,14 +58,14 @@ def search_steps(
     the first step. It returns None if finding and reading the changes takes more than ``work`` key
     lookups. Until ``first`` is compacted, a changed key stays among the index's known keys.
     """
-    index, last, budget = space.index, space.revision, StepBudget(STEP_KEYS)
+    index, last, budget = space.index, space.revision, StepBudget(steps.STEP_KEYS)
     found: list[Record] = []
     while True:
         keys, stop = [start], end
         if end is not None:
             run, stop = index.ordered.run_at(start, end)
-            keys = index.known_keys(start, stop, STEP_KEYS) if run.changed >= first else []
-            if len(keys) == STEP_KEYS:
+            keys = index.known_keys(start, stop, steps.STEP_KEYS) if run.changed >= first else []
+            if len(keys) == steps.STEP_KEYS:
                 stop = keys[-1] + b"\0"
         work -= 1 + len(keys)
         if work < 0:

@@ -37,9 +37,10 @@ from collections.abc import Generator, Iterator
 from struct import Struct
 from typing import Final
 
-from petcd.base.steps import STEP_ITEMS
+from petcd.base import steps
+from petcd.core.mvcc import key_map
 from petcd.core.mvcc.entry import Entry, Packed, pack_entry, unpack_entry, unpack_revision
-from petcd.core.mvcc.key_map import SAMPLE_SHARDS, SAMPLE_SHARE, SHARDS, KeyMap
+from petcd.core.mvcc.key_map import SHARDS, KeyMap
 from petcd.core.mvcc.key_queue import KeyQueue
 from petcd.core.mvcc.revision import SUB_END
 from petcd.core.mvcc.sorted_keys import SortedKeys
@@ -138,13 +139,13 @@ class KeyIndex:
 
     def finish_load_steps(self) -> Generator[None, None, None]:
         """Build the sorted lists of live and deleted keys after all rows are loaded, in steps."""
-        sample = self.live.chunks(STEP_ITEMS, SAMPLE_SHARDS)
-        yield from _fill_steps(self.ordered, self.live.chunks(STEP_ITEMS), sample)
-        sample = self._dead_chunks(SAMPLE_SHARDS)
+        sample = self.live.chunks(steps.STEP_ITEMS, key_map.SAMPLE_SHARDS)
+        yield from _fill_steps(self.ordered, self.live.chunks(steps.STEP_ITEMS), sample)
+        sample = self._dead_chunks(key_map.SAMPLE_SHARDS)
         yield from _fill_steps(self.dead, self._dead_chunks(SHARDS), sample)
 
     def _dead_chunks(self, shards: int) -> Iterator[list[bytes]]:
-        for keys in self.history.chunks(STEP_ITEMS, shards):
+        for keys in self.history.chunks(steps.STEP_ITEMS, shards):
             yield [key for key in keys if key not in self.live]
 
     # ------------------------------------------------------------ reading
@@ -319,7 +320,7 @@ def _fill_steps(
             yield
         for key in chunk:
             sample.add(key)
-    yield from keys.fill_steps(chunks, sample, SAMPLE_SHARE)
+    yield from keys.fill_steps(chunks, sample, key_map.SAMPLE_SHARE)
 
 
 def _unpack_records(records: bytearray, low: int, high: int) -> list[Record]:

@@ -30,8 +30,8 @@ from collections.abc import Callable, Iterator
 from heapq import merge
 from typing import Final
 
+from petcd.base import steps
 from petcd.base.buckets import Buckets
-from petcd.base.steps import STEP_ROWS
 from petcd.core.mvcc.entry import Entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.hidden_rows import HiddenRows
 from petcd.core.mvcc.index import KeyIndex
@@ -149,7 +149,7 @@ class KeySpace:
         self.retained = -1  # the last result of `advance_retained`
         self.counts = Counts()
         # The work units per step of a large write (see `petcd.base.steps`).
-        self.step_work = STEP_ROWS
+        self.step_work = steps.STEP_ROWS
         self.sub = 0  # the number of changes in the revision that is being written
         self._encoder = PairEncoder()
         # While a revision is being written: the number of keys at `revision`, and which of these

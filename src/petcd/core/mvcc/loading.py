@@ -33,7 +33,7 @@ SCHEDULED_COMPACT: Final = b"scheduledCompactRev"
 FINISHED_COMPACT: Final = b"finishedCompactRev"
 
 # The number of rows that `load_steps` reads between two yields. Reading them takes 1 to 3 ms.
-CHUNK_ROWS: Final = 350
+CHUNK_ROWS = 350
 
 
 def read_mark(backend: Buckets, name: bytes) -> int:
@@ -62,8 +62,9 @@ def load_steps(space: KeySpace) -> Generator[int, None, None]:
 
 def attach_steps(space: KeySpace) -> Generator[None, None, None]:
     """Attach the loaded keys to their leases, in steps."""
+    chunk_rows = CHUNK_ROWS
     for count, key in enumerate(space.lease_of, 1):
-        if count % CHUNK_ROWS == 0:
+        if count % chunk_rows == 0:
             yield
         lease = space.lease_of[key]
         if space.leases.exists(lease):

@@ -43,7 +43,8 @@ from itertools import islice
 from operator import itemgetter
 from typing import Final
 
-from petcd.base.steps import STEP_BYTES, STEP_KEYS, finish
+from petcd.base import steps
+from petcd.base.steps import finish
 from petcd.base.untracked import untracked
 from petcd.core.mvcc.entry import Entry
 from petcd.core.mvcc.errors import Compacted, FutureRevision
@@ -53,7 +54,6 @@ from petcd.core.mvcc.turnover import CreatedAndDeleted
 from petcd.core.mvcc.validation import has_filters
 from petcd.core.mvcc.value_order import sort_by_value
 from petcd.core.mvcc.walk import (
-    FEW_KEYS,
     current_rows,
     entries_at,
     next_keys,
@@ -66,6 +66,8 @@ from petcd.wire.varint import uvarint
 
 # The memory that sorting or filtering holds for each selected key.
 _PICKED_BYTES: Final = 20
+# A range with at most this many keys is sorted or filtered without skipping any blocks.
+FEW_KEYS = 32
 # The protobuf tag of RangeResponse.kvs.
 RANGE_KVS: Final = b"\x12"
 
@@ -255,7 +257,9 @@ class _Reader:
             return (yield from self._by_walk())
         wanted = min(request.limit, count) if request.limit > 0 else count
         is_ascending = request.sort_order != SortOrder.DESCEND
-        is_page = wanted + self._hidden <= STEP_KEYS and (changed is not None or self._is_newest())
+        is_page = wanted + self._hidden <= steps.STEP_KEYS and (
+            changed is not None or self._is_newest()
+        )
         if is_page and not (is_ascending and self._needs_only_current_rows()):
             yield from self._emit(self._page(wanted, changed))
         elif is_ascending:
@@ -276,7 +280,10 @@ class _Reader:
     def _has_many_keys(self) -> bool:
         """Whether a walk needs more than one step, and so more than a scan of the turnover."""
         index, start, end = self._space.index, self._request.key, open_end(self._request.range_end)
-        return index.count(start, end) + len(index.dead.first(start, end, STEP_KEYS)) >= STEP_KEYS
+        return (
+            index.count(start, end) + len(index.dead.first(start, end, steps.STEP_KEYS))
+            >= steps.STEP_KEYS
+        )
 
     def _count_by_turnover(self) -> CreatedAndDeleted | None:
         """Count the range at a recent revision, and return its keys created and deleted since.
@@ -351,12 +358,12 @@ class _Reader:
             if start != self._request.key:
                 yield
             if self._needs_only_current_rows():
-                rows, last_key = current_rows(space.index, start, min(left, STEP_KEYS))
+                rows, last_key = current_rows(space.index, start, min(left, steps.STEP_KEYS))
                 yield from self._emit_rows(rows)
             else:
                 keys = next_keys(space, start, end, self._revision, self._sub_end)
                 yield from self._emit(self._shown(self._entries(keys))[:left])
-                if len(keys) < STEP_KEYS:
+                if len(keys) < steps.STEP_KEYS:
                     return
                 last_key = keys[-1]
             start = last_key + b"\0"
@@ -383,7 +390,7 @@ class _Reader:
         if not request.count_only:
             keys = yield from self._sort(picked, ranks)
             wanted = islice(keys, limit or None)
-            while chunk := list(islice(wanted, STEP_KEYS)):
+            while chunk := list(islice(wanted, steps.STEP_KEYS)):
                 if self._read:
                     yield
                 yield from self._emit(self._entries(chunk))
@@ -441,12 +448,12 @@ class _Reader:
         from the value's row in the backend.
         """
         completed: list[Entry] = []
-        left = STEP_BYTES
+        left = steps.STEP_BYTES
         for entry in entries:
             if not entry[1]:
                 if left <= 0:
                     yield
-                    left = STEP_BYTES
+                    left = steps.STEP_BYTES
                 kv = self._space.row(entry[2], entry[3])
                 left -= len(kv)
                 entry = _completed(entry, kv)
@@ -482,10 +489,10 @@ class _Reader:
             return iter((yield from sort_by_value(keys, self._value_of, limit, descending)))
         rank = ranks.__getitem__
         runs: list[array[int]] = []  # positions in `keys`
-        for i in range(0, len(keys), STEP_KEYS):
+        for i in range(0, len(keys), steps.STEP_KEYS):
             if i:
                 yield
-            positions = range(i, min(i + STEP_KEYS, len(keys)))
+            positions = range(i, min(i + steps.STEP_KEYS, len(keys)))
             runs.append(array("I", sorted(positions, key=rank, reverse=descending)))
         merged = runs[0] if len(runs) == 1 else merge(*runs, key=rank, reverse=descending)
         return map(keys.__getitem__, merged)
@@ -494,7 +501,9 @@ class _Reader:
         entry = self._entries([key])[0]
         value = kv_value(self._space.row(entry[2], entry[3]))
         # The sort retains one value for each `STEP_BYTES` of values that it reads.
-        self._space.counts.read_bytes += len(value) * min(len(value), STEP_BYTES) // STEP_BYTES
+        self._space.counts.read_bytes += (
+            len(value) * min(len(value), steps.STEP_BYTES) // steps.STEP_BYTES
+        )
         return value
 
     def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
@@ -517,12 +526,12 @@ class _Reader:
         """Append each entry's KeyValue without its value. Only past versions need a row."""
         space = self._space
         kvs: list[bytes] = []
-        left = STEP_BYTES
+        left = steps.STEP_BYTES
         for entry in entries:
             if left <= 0:
                 self._append(kvs)
                 yield
-                kvs, left = [], STEP_BYTES
+                kvs, left = [], steps.STEP_BYTES
             kv = kv_from_memory(space, entry)
             if not kv:
                 kv = space.row(entry[2], entry[3])

@@ -12,7 +12,7 @@ are not supported.
 
 from __future__ import annotations
 
-from petcd.base.steps import STEP_BYTES, STEP_KEYS
+from petcd.base import steps
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.range import RANGE_KVS, kv_from_memory, open_end, resolve_revision
 from petcd.core.mvcc.revision import SUB_END
@@ -52,7 +52,7 @@ def read_chunk(
     keys = next_keys(space, start, end, revision, SUB_END)
     hidden = space.hidden
     parts: list[bytes] = []
-    left, count, last_key = STEP_BYTES, 0, b""
+    left, count, last_key = steps.STEP_BYTES, 0, b""
     for entry in entries_at(space, keys, revision):
         if hidden.revisions and hidden.has(entry[4], entry[2]):
             continue
@@ -66,4 +66,4 @@ def read_chunk(
                 kv = kv_without_value(kv)
         parts += (RANGE_KVS, uvarint(len(kv)), kv)
         count, last_key = count + 1, entry[4]
-    return RangeChunk(b"".join(parts), count, keys[-1] if len(keys) == STEP_KEYS else b"")
+    return RangeChunk(b"".join(parts), count, keys[-1] if len(keys) == steps.STEP_KEYS else b"")

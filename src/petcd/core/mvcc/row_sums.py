@@ -21,8 +21,9 @@ from typing import Final
 
 import google_crc32c
 
+from petcd.base import steps
 from petcd.base.buckets import Rows
-from petcd.base.steps import ROW_BYTES, STEP_KEYS, StepBudget
+from petcd.base.steps import ROW_BYTES, StepBudget
 from petcd.base.untracked import untracked
 from petcd.core.mvcc.revision import KEY_BUCKET
 
@@ -80,7 +81,7 @@ class RowSums:
         """Return the sum of the rows in [low, high). No row may be deleted between the steps."""
         first = self._split(low) if low else 0
         stop = self._split(high)
-        blocks, budget = RowSums(), StepBudget(STEP_KEYS)
+        blocks, budget = RowSums(), StepBudget(steps.STEP_KEYS)
         total = _EMPTY
         for n in range(first, stop):
             known, end = self._sums[n], self._ends[n]

@@ -37,8 +37,9 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import islice
 from typing import TypeVar
 
+from petcd.base import steps
 from petcd.base.buckets import Buckets
-from petcd.base.steps import STEP_BYTES, StepBudget, finish
+from petcd.base.steps import StepBudget, finish
 from petcd.core.mvcc import txn
 from petcd.core.mvcc.compaction import Compactor, exists_any_steps
 from petcd.core.mvcc.delete import delete_steps, read_prev_kvs
@@ -456,7 +457,7 @@ class Store:
         """Apply a delete in steps. The revision does not advance if no key matches."""
         space, key, range_end = self._space, request.key, request.range_end
         assert not space.sub, "delete while another revision is being written"
-        prevs = read_prev_kvs(space, key, range_end, STEP_BYTES) if request.prev_kv else []
+        prevs = read_prev_kvs(space, key, range_end, steps.STEP_BYTES) if request.prev_kv else []
         outcome = DeleteOutcome(0, 0, prevs or [])
         if prevs is None:
             outcome.unread = Unread(

@@ -39,7 +39,8 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
-from petcd.base.steps import ROW_BYTES, STEP_BYTES, STEP_KEYS, StepBudget
+from petcd.base import steps
+from petcd.base.steps import ROW_BYTES, StepBudget
 from petcd.core.mvcc.delete import delete_steps, read_prev_kvs
 from petcd.core.mvcc.errors import LeaseNotFound
 from petcd.core.mvcc.keyspace import KeySpace
@@ -151,7 +152,7 @@ def read_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None, Tx
             for each, revision in zip(ranges, pinned, strict=True)
         ]
         for reader in readers:
-            if read >= STEP_KEYS:
+            if read >= steps.STEP_KEYS:
                 read = 0
                 yield
             found = yield from reader
@@ -188,8 +189,8 @@ class _Run:
         self._budget = budget
         self._main = space.revision + 1
         self.oldest_read = space.revision
-        self._read_bytes = STEP_BYTES
-        self._read_keys = STEP_KEYS
+        self._read_bytes = steps.STEP_BYTES
+        self._read_keys = steps.STEP_KEYS
         # All puts of this transaction get an identical PutResponse, unless they return a previous
         # value. Encode that response only once.
         response = put_response(_HEADER_REVISION + uvarint(self._main), None)

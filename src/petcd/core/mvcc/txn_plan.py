@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
-from petcd.base.steps import ROW_BYTES, STEP_KEYS, StepBudget
+from petcd.base import steps
+from petcd.base.steps import ROW_BYTES, StepBudget
 from petcd.core.mvcc.entry import Entry
 from petcd.core.mvcc.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from petcd.core.mvcc.keyspace import KeySpace
@@ -77,7 +78,7 @@ class Planner:
         end = open_end(compare.range_end)
         for number, entries in enumerate(walk(self._space, compare.key, end, self._revision)):
             # A chunk may be empty although many deleted keys were looked up for it.
-            if budget.spend(STEP_KEYS // 4 if number else 1 + len(entries) // 4):
+            if budget.spend(steps.STEP_KEYS // 4 if number else 1 + len(entries) // 4):
                 yield
             for entry in entries:
                 is_empty = False

@@ -39,7 +39,7 @@ PUT_RESPONSE: Final = b"\x12"
 DELETE_RESPONSE: Final = b"\x1a"
 # The parts of an embedded message of up to this size are concatenated, so that a response to many
 # operations does not consist of very many tiny parts.
-_JOINED_BYTES_MAX: Final = 32 << 10
+JOINED_BYTES_MAX = 32 << 10
 
 
 class Unread:
@@ -141,7 +141,7 @@ def _embedded(tag: bytes, parts: list[bytes]) -> list[bytes]:
     """Return the parts of a length-delimited field that contains `parts`."""
     size = sum(map(len, parts))
     parts = [tag + uvarint(size), *parts]
-    return [b"".join(parts)] if size <= _JOINED_BYTES_MAX else parts
+    return [b"".join(parts)] if size <= JOINED_BYTES_MAX else parts
 
 
 def _parts_steps(piece: Piece) -> Generator[None, None, list[bytes]]:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Generator
 from heapq import heappop, heappush, heapreplace
 from operator import itemgetter
 
-from petcd.base.steps import STEP_BYTES, STEP_ROWS
+from petcd.base import steps
 
 ValueOf = Callable[[bytes], bytes]
 # A sorted batch of keys, stored in reverse so that pop() returns the next key to merge.
@@ -57,12 +57,12 @@ def _ascending(
         runs.append([key for _, key in reversed(kept)])
         read.clear()
 
-    left = STEP_BYTES
+    left = steps.STEP_BYTES
     for key in keys:
-        if left <= 0 or len(read) == STEP_ROWS:
+        if left <= 0 or len(read) == steps.STEP_ROWS:
             end_run()
             yield
-            left = STEP_BYTES
+            left = steps.STEP_BYTES
         value = value_of(key)
         read.append((value, key))
         left -= len(value)
@@ -79,9 +79,9 @@ def _merge(
     ordered: list[bytes] = []
     left = 0
     while firsts:
-        if left <= 0 or len(ordered) % STEP_ROWS == 0:
+        if left <= 0 or len(ordered) % steps.STEP_ROWS == 0:
             yield
-            left = STEP_BYTES
+            left = steps.STEP_BYTES
         value, number = firsts[0]
         run = runs[number]
         ordered.append(run.pop())

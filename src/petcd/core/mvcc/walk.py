@@ -16,7 +16,8 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 
-from petcd.base.steps import STEP_KEYS, StepBudget
+from petcd.base import steps
+from petcd.base.steps import StepBudget
 from petcd.base.untracked import untracked
 from petcd.core.mvcc.entry import (
     Entry,
@@ -47,7 +48,7 @@ def walk(
     while True:
         keys = next_keys(space, start, end, revision, sub_end)
         yield entries_at(space, keys, revision, sub_end)
-        if len(keys) < STEP_KEYS:
+        if len(keys) < steps.STEP_KEYS:
             return
         start = keys[-1] + b"\0"
 
@@ -107,8 +108,8 @@ def next_keys(
 ) -> list[bytes]:
     """Return the first ``STEP_KEYS`` keys in [start, end) that may exist at ``revision``."""
     if space.is_newest(revision, sub_end):
-        return space.index.ordered.first(start, end, STEP_KEYS)
-    return space.index.known_keys(start, end, STEP_KEYS)
+        return space.index.ordered.first(start, end, steps.STEP_KEYS)
+    return space.index.known_keys(start, end, steps.STEP_KEYS)
 
 
 def walk_candidates(
@@ -118,7 +119,7 @@ def walk_candidates(
 
     ``hidden`` is the number of keys in the range that the caller will omit.
     """
-    index, start, budget = space.index, request.key, StepBudget(STEP_KEYS)
+    index, start, budget = space.index, request.key, StepBudget(steps.STEP_KEYS)
     changed_min = max(request.min_mod_revision, request.min_create_revision)
     wants_few = _wants_few_by_age(request) and not hidden
     entries: list[Entry] = []
@@ -129,7 +130,7 @@ def walk_candidates(
             is_current = run.changed < revision or space.is_newest(revision, sub_end)
             if wants_few and is_current and len(keys) > FEW_KEYS:
                 keys = _first_by_age(index, run, request, start, stop, budget)
-            elif len(keys) == STEP_KEYS:
+            elif len(keys) == steps.STEP_KEYS:
                 stop = keys[-1] + b"\0"
             entries += entries_at(space, keys, revision, sub_end)
             budget.charge(len(keys))

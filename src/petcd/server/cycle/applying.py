@@ -29,7 +29,7 @@ STEP_S: Final = 0.003
 UNBATCHED_REQUESTS_MAX: Final = 2
 # Applying pauses for watchers only while at most this many committed entries wait. A follower
 # cannot slow the leader down, so without a limit the follower's linearizable reads could time out.
-PAUSED_MAX: Final = 1_000
+PAUSED_MAX = 1_000
 
 
 class Watchers(Protocol):

@@ -10,8 +10,6 @@ changes, because the old leader may still forward it (see `may_still_come`).
 This module does not start or supervise transfers. Source: Raft dissertation, section 3.10.
 """
 
-from typing import Final
-
 from petcd.core.member import Member
 from petcd.core.raft.kinds import NONE, MessageType
 from petcd.core.raft.roles.election import TRANSFER
@@ -21,8 +19,8 @@ from petcd.core.raft.types import Message
 # Limits on the buffer of forwarded proposals. A transfer completes after a few messages or fails
 # within an election timeout, and each follower forwards a bounded amount of data in that time. The
 # buffer still needs limits because a cluster can have any number of followers.
-KEPT_MAX: Final = 1_000
-KEPT_BYTES_MAX: Final = 64 << 20
+KEPT_MAX = 1_000
+KEPT_BYTES_MAX = 64 << 20
 
 
 class LeadershipTransfer:

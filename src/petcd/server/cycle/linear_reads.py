@@ -38,7 +38,7 @@ SPACING_S: Final = 0.004
 # The event loop rounds a shorter delay down to zero.
 TIMER_S_MIN: Final = 0.001
 # The most rounds that overlap. Enough for a round trip of half a second.
-ASKING_MAX: Final = 128
+ASKING_MAX = 128
 # The most reads of one round that are examined for the warning about a slow round.
 REPORTED_MAX: Final = 1_000
 

@@ -21,9 +21,9 @@ bounded steps. `proposal_queue` decides the order of the requests.
 from collections.abc import Callable, Generator
 from typing import Final
 
+from petcd.base import steps
 from petcd.base.memory_budget import ESSENTIAL_BYTES_MAX, Account, holder_of
 from petcd.base.scheduler import RAFT, Scheduler
-from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
 from petcd.core.member.apply import LEASE_GRANT, PUT, TXN, V2, Outcome, is_removal
 from petcd.core.member.errors import Stopped, TimedOutByLeaderFailure, TooManyRequests
 from petcd.core.member.member import AppliedRequest
@@ -161,7 +161,7 @@ class PendingRequests:
         oldest: list[Proposal] = []
         for proposal in self.by_id.values():
             paused_s = min(self._paused_s - proposal.paused_s, PAUSE_S_MAX)
-            if proposal.arrived_s + paused_s > until_s or len(oldest) == STEP_REQUESTS:
+            if proposal.arrived_s + paused_s > until_s or len(oldest) == steps.STEP_REQUESTS:
                 break
             oldest.append(proposal)
         return oldest
@@ -175,7 +175,7 @@ class PendingRequests:
                     self.failed_total += 1
                     self._gave_up(now_s, proposal.context)
                     self.end(proposal, self._late(proposal.arrived_s))
-            self._is_expiring = len(late) == STEP_REQUESTS
+            self._is_expiring = len(late) == steps.STEP_REQUESTS
             if self._is_expiring:
                 yield
 
@@ -187,7 +187,7 @@ class PendingRequests:
     def _orphan_steps(self, leader_number: int) -> Generator[None, None, None]:
         examined = failed = 0
         for proposal in list(self.by_id.values()):
-            if examined == 4 * STEP_ITEMS or failed == STEP_REQUESTS:
+            if examined == 4 * steps.STEP_ITEMS or failed == steps.STEP_REQUESTS:
                 examined = failed = 0
                 yield
             examined += 1

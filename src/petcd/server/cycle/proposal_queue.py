@@ -32,19 +32,19 @@ PROPOSED: Final = 2
 DONE: Final = 3
 
 # Enough for over 200 small writes in flight.
-GUARANTEED_BYTES: Final = 256 << 10
+GUARANTEED_BYTES = 256 << 10
 # One proposal of up to 1 KiB, so that logins, health checks, unlocks and v2 TTL refreshes continue,
 # unless a larger proposal waits before them in their lane.
-PAUSED_BYTES: Final = 2 << 10
+PAUSED_BYTES = 2 << 10
 # As much as the stream to a peer buffers.
-WINDOW_BYTES_MAX: Final = 16 << 20
+WINDOW_BYTES_MAX = 16 << 20
 # A burst of writes that is applied within this time is not a backlog.
 STANDING_S: Final = 0.025
 # Limits on the number and total size of the proposals in one batch. They keep each Raft cycle
 # short. They also keep a batch that is forwarded to the leader from being so large that it delays
 # other messages.
-BATCH_PROPOSALS_MAX: Final = 1_000
-BATCH_BYTES_MAX: Final = 4 << 20
+BATCH_PROPOSALS_MAX = 1_000
+BATCH_BYTES_MAX = 4 << 20
 # The memory that a pending request uses in addition to its entry: the call and the callbacks.
 OVERHEAD_BYTES: Final = 1_024
 
@@ -183,11 +183,11 @@ class ProposalQueue:
 
         A batch exceeds `BATCH_BYTES_MAX` only if it consists of a single proposal.
         """
-        ready = self.ready
+        ready, count_max, bytes_max = self.ready, BATCH_PROPOSALS_MAX, BATCH_BYTES_MAX
         size_bytes = 0
         for count, proposal in enumerate(ready):
             size_bytes += len(proposal.data)
-            if count == BATCH_PROPOSALS_MAX or (count and size_bytes > BATCH_BYTES_MAX):
+            if count == count_max or (count and size_bytes > bytes_max):
                 self.ready = ready[count:]
                 return ready[:count]
         self.ready = []

@@ -16,7 +16,6 @@ broken invariant or a failed write. `cycle_trigger` decides when a cycle runs.
 """
 
 from collections.abc import Callable
-from typing import Final
 
 from petcd.core.member import Member
 from petcd.server.cycle.applying import UNBATCHED_REQUESTS_MAX, Applying
@@ -31,7 +30,7 @@ from petcd.server.process.loop_and_clocks import Loop
 
 # With at least this many queued proposals, the Raft cycle does not wait for further proposals to
 # share the fsync.
-GATHERED_PROPOSALS: Final = 64
+GATHERED_PROPOSALS = 64
 
 
 class RaftCycles:

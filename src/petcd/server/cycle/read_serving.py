@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Callable, Generator
 from typing import Any
 
+from petcd.base import steps
 from petcd.base.scheduler import STEP_S, CallerGone, Scheduler
-from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member import Member
 
 
@@ -72,7 +72,7 @@ class ReadServing:
     def _steps(self, reads: list[Read], error: Exception | None) -> Generator[None, None, None]:
         served = 0
         for read in reads:
-            if served and (served == STEP_REQUESTS or self._scheduler.is_step_over()):
+            if served and (served == steps.STEP_REQUESTS or self._scheduler.is_step_over()):
                 served = 0
                 yield
             read.end(error)
@@ -99,7 +99,7 @@ class ReadServing:
             return
         stopwatch_s = self._scheduler.stopwatch_s
         until_s = stopwatch_s() + STEP_S
-        for _ in range(STEP_REQUESTS):
+        for _ in range(steps.STEP_REQUESTS):
             reads, error = queued[0]
             read = reads.popleft()
             if not reads:

@@ -18,7 +18,7 @@ FULL: Final = 1  # The disk quota that no data fits. In a member's report, 0 mea
 # The reserves grow in steps of this part of their size, so most checks need no disk access.
 GROWTH_PART: Final = 32
 # The files are also looked at after this many checks, because an operator may have deleted them.
-CHECKS_MAX: Final = 20
+CHECKS_MAX = 20
 # New data of this part of the working space causes a check, because new keys need more reserve.
 BURST_PART: Final = 16
 # That check also asks the disk for a margin of this part, so that a growing database usually stops

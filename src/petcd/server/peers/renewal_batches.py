@@ -15,7 +15,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from functools import partial
 
-from petcd.base.steps import STEP_REQUESTS
+from petcd.base import steps
 from petcd.core.cluster.kinds import RENEWAL_BATCH_LEVEL, level_of
 from petcd.core.member import Member
 from petcd.server.peers.network import PeerCalls
@@ -59,7 +59,7 @@ class RenewalBatches:
         while waiting and leader_id != self._member.leader_id:
             waiting.popleft()[1](0, b"")
         if waiting:
-            batch = [waiting.popleft() for _ in range(min(len(waiting), STEP_REQUESTS))]
+            batch = [waiting.popleft() for _ in range(min(len(waiting), steps.STEP_REQUESTS))]
             request = BATCH + _join([single for single, _ in batch])
             distribute = partial(_distribute, [callback for _, callback in batch])
             self._send(leader_id, request, self._timeout_s, distribute)
@@ -98,7 +98,7 @@ def _split(data: bytes) -> list[bytes]:
     """Reverse `_join`. Return no parts if `data` is truncated or has too many parts."""
     parts: list[bytes] = []
     position = 0
-    while position < len(data) and len(parts) < STEP_REQUESTS:
+    while position < len(data) and len(parts) < steps.STEP_REQUESTS:
         start = position + 1
         position = start + data[position]
         parts.append(data[start:position])

@@ -21,7 +21,7 @@ FREE_MEMORY_PARTS: Final = 3
 # The memory of an entry's Python objects, which exceeds the data of a small entry.
 ENTRY_OVERHEAD_BYTES: Final = 200
 # The window's start advances over this many entries per read of the log.
-_READ_ENTRIES: Final = 1024
+READ_ENTRIES = 1024
 
 
 class CatchUpWindow:
@@ -45,7 +45,7 @@ class CatchUpWindow:
 
     def _shrink(self, log: MemoryStorage, bytes_max: int) -> None:
         while self._size_bytes > bytes_max and self._after < self._last:
-            end = min(self._after + _READ_ENTRIES, self._last)
+            end = min(self._after + READ_ENTRIES, self._last)
             for entry in log.entries(self._after + 1, end + 1):
                 self._size_bytes -= len(entry.data) + ENTRY_OVERHEAD_BYTES
                 self._after = entry.index

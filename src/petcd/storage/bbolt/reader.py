@@ -20,8 +20,8 @@ from collections.abc import Iterator
 from types import TracebackType
 from typing import Final
 
+from petcd.base import steps
 from petcd.base.buckets import CHUNK_ROWS
-from petcd.base.steps import STEP_BYTES
 from petcd.storage.bbolt.page import (
     BRANCH,
     BUCKET,
@@ -319,7 +319,7 @@ def merge_leaves(
                 raise BoltCorrupt(file.path, f"a key of {len(key)} bytes in {bucket.decode()}")
             size += len(value)
         chunk += rows
-        if len(chunk) >= CHUNK_ROWS or size >= STEP_BYTES:
+        if len(chunk) >= CHUNK_ROWS or size >= steps.STEP_BYTES:
             yield chunk
             chunk, size = [], 0
     if chunk:

@@ -20,8 +20,9 @@ from typing import Any, Final
 
 import lmdb
 
+from petcd.base import steps
 from petcd.base.buckets import Row
-from petcd.base.steps import STEP_BYTES, take_rows
+from petcd.base.steps import take_rows
 from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED
 from petcd.storage.checksums import CHECKSUM_BYTES, Verifier, is_intact, seal
 from petcd.storage.data_size import counted_bytes
@@ -82,7 +83,7 @@ class Table:
         is_sealed = self.manifest is not None
         parts: list[bytes] = []
         values: list[bytes] = []
-        left = STEP_BYTES
+        left = steps.STEP_BYTES
         try:
             get, tree = txn.get, self.tree
             for key in keys:

@@ -11,7 +11,6 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Iterator
-from typing import Final
 
 from google_crc32c import extend
 
@@ -19,7 +18,7 @@ from petcd.storage.errors import WalCorrupt
 from petcd.storage.files import Files
 from petcd.storage.wal.segment import Segment
 
-STEP_BYTES: Final = 512 << 10
+STEP_BYTES = 512 << 10
 
 
 def verify_segments(files: Files, directory: str, segments: list[Segment]) -> Iterator[None]:

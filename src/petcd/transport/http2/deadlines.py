@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from heapq import heappop, heappush
 
-from petcd.base.steps import STEP_ROWS
+from petcd.base import steps
 from petcd.transport.http2.call import Call
 from petcd.transport.http2.frame_format import CONNECTION
 from petcd.transport.http2.stream import DONE, Stream
@@ -50,6 +50,6 @@ class Deadlines:
             stream_or_none = streams.get(heappop(heap)[1])
             if isinstance(stream_or_none, Call) and stream_or_none.state != DONE:
                 late.append(stream_or_none)
-                if len(late) == STEP_ROWS:
+                if len(late) == steps.STEP_ROWS:
                     break
         return late, heap[0][0] if heap else None

@@ -27,8 +27,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from petcd.base import steps
 from petcd.base.scheduler import Job
-from petcd.base.steps import STEP_ROWS
 from petcd.transport import grpc_status as status
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2 import frame_format as f
@@ -534,7 +534,7 @@ class Http2ServerEngine(Http2Dispatcher):
             Job(self.share, "closing a connection", step).start()
 
     def _abort_batch(self, streams: list[Stream], code: int) -> bool:
-        batch = streams[:STEP_ROWS] if self.share is not None else streams[:]
+        batch = streams[: steps.STEP_ROWS] if self.share is not None else streams[:]
         del streams[: len(batch)]
         for stream in batch:
             self.abort(stream, code)

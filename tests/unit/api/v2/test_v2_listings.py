@@ -7,6 +7,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from petcd.api.v2 import listing, listing_chunks, listings
+from petcd.base import steps as step_sizes
 from petcd.core.lease import Lessor
 from petcd.core.member.v2 import V2View
 from petcd.core.member.v2.errors import V2Rejected
@@ -74,7 +75,7 @@ def world() -> World:
 @pytest.fixture
 def tiny(monkeypatch) -> None:
     """Slices and chunks of a few keys, so that small trees have many."""
-    monkeypatch.setattr(listing, "STEP_ROWS", 2)
+    monkeypatch.setattr(step_sizes, "STEP_ROWS", 2)
     monkeypatch.setattr(listing, "JOIN_COST_MAX", 3)
     monkeypatch.setattr(listing_chunks, "CHUNK_FRAGMENTS_MAX", 4)
     monkeypatch.setattr(listings, "FREED_CHUNKS", 1)

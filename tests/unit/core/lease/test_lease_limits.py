@@ -2,6 +2,7 @@
 
 import pytest
 
+from petcd.base import steps as step_sizes
 from petcd.core.lease import Lessor
 from petcd.core.lease import lessor as module
 from petcd.core.lease.attached_keys import LIST_KEYS_MAX, AttachedKeys
@@ -28,7 +29,7 @@ def test_a_new_leader_spreads_many_expiries_over_seconds(backend):
 
 def test_loading_listing_and_freeing_take_several_steps(backend, monkeypatch):
     monkeypatch.setattr(module, "EXAMINED_MAX", 2)
-    monkeypatch.setattr(module, "STEP_ROWS", 2)
+    monkeypatch.setattr(step_sizes, "STEP_ROWS", 2)
     lessor = leading(backend, 5)
     jobs = (lessor.read_steps(backend), lessor.leases_steps(), lessor.free_steps())
     assert [len(list(steps)) for steps in jobs] == [2, 4, 3]

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from petcd.base import steps as step_sizes
 from petcd.base.steps import finish
 from petcd.core.member import apply
 from petcd.core.member.apply import Applier
@@ -242,7 +243,7 @@ def test_tiny_steps_give_the_same_results_and_are_never_visible(make_rig, monkey
         first = whole.applier.apply(data)[1]
         expected = plain(whole.applier, finish(first.steps) if type(first) is Unfinished else first)
         with monkeypatch.context() as patch:
-            patch.setattr(txn, "STEP_BYTES", rng.choice([0, 40]))  # defer the reads
+            patch.setattr(step_sizes, "STEP_BYTES", rng.choice([1, 40]))  # defer the reads
             outcome, count = apply_in_steps(stepped, data, rng)
         pauses += count
         assert plain(stepped.applier, outcome) == expected, number

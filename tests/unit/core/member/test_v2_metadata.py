@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from petcd.base import steps
 from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member.apply import TXN, V2
 from petcd.core.member.v2 import errors, markers, notes, paths
@@ -87,7 +88,7 @@ def test_the_directories_of_an_older_release_get_their_notes_once(rig, view, key
 
 
 def test_trimming_takes_steps_and_starts_again_only_after_a_compaction(rig, view, monkeypatch):
-    monkeypatch.setattr(notes, "STEP_ROWS", 2)
+    monkeypatch.setattr(steps, "STEP_ROWS", 2)
     for name in "abcdefg":
         v2(rig, "PUT", f"/{name}", PrevExist=False)
     view.store.compact(6)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from petcd.base import steps as step_sizes
 from petcd.core.mvcc import compaction
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
@@ -107,7 +108,7 @@ def test_marks_are_written_as_etcd_writes_them(lives):
 
 @pytest.fixture
 def tiny_slices(monkeypatch):
-    monkeypatch.setattr(compaction, "STEP_KEYS", 1)
+    monkeypatch.setattr(step_sizes, "STEP_KEYS", 1)
     monkeypatch.setattr(compaction, "KEY_ROWS_MAX", 1)
 
 
@@ -198,12 +199,12 @@ def test_one_key_with_a_long_history_is_compacted_in_slices(store):
         store.put_plain(b"k", b"")
     store.compact(store.revision)
     slices = sum(1 for _ in store.compaction_steps())
-    assert slices > 5000 / (compaction.STEP_KEYS + compaction.KEY_ROWS_MAX)
+    assert slices > 5000 / (step_sizes.STEP_KEYS + compaction.KEY_ROWS_MAX)
     assert revisions(store) == [5001]
 
 
 def test_keys_without_history_cost_a_compaction_nothing(store):
-    for number in range(5 * compaction.STEP_KEYS):
+    for number in range(5 * step_sizes.STEP_KEYS):
         store.put_plain(b"%d" % number, b"")
     store.put_plain(b"0", b"")
     assert store._space.index.to_trim.size == 1

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.core.mvcc import hashing
+from petcd.base import steps as step_sizes
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.hashing import hash_steps
 from petcd.storage.backend import KEY
@@ -32,7 +32,7 @@ def write_first_part(store):
 
 @pytest.mark.parametrize("rows", [2, 500])
 def test_hashes_equal_those_of_etcd_3_5_1(store, rows, monkeypatch):
-    monkeypatch.setattr(hashing, "STEP_KEYS", rows)
+    monkeypatch.setattr(step_sizes, "STEP_KEYS", rows)
     assert number(store) == (1084519789, -1, 1)
     write_first_part(store)
     assert number(store) == (3251913796, -1, 5)
@@ -137,7 +137,7 @@ def test_hash_is_the_same_while_a_compaction_runs(new_store):
 
 
 def test_hash_keeps_its_revision_while_writes_and_compactions_continue(new_store, monkeypatch):
-    monkeypatch.setattr(hashing, "STEP_KEYS", 10)
+    monkeypatch.setattr(step_sizes, "STEP_KEYS", 10)
     store = new_store()
     for i in range(300):
         store.put_plain(b"%d" % (i % 100), b"%d" % i)

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from petcd.base import steps
 from petcd.core.mvcc.revision import PUT
 from petcd.wire.fast.hot import decode_kv_meta
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, SortOrder, SortTarget
@@ -78,7 +79,7 @@ class Pair:
 @pytest.mark.parametrize("seed", range(30))
 def test_hidden_pairs_are_in_no_response_and_in_every_hash(new_store, seed, monkeypatch):
     if seed % 2:  # The few keys then count as a large range.
-        monkeypatch.setattr("petcd.core.mvcc.range.STEP_KEYS", 3)
+        monkeypatch.setattr(steps, "STEP_KEYS", 3)
     pair = Pair(new_store, random.Random(seed))
     for step in range(1, 80):
         pair.write()

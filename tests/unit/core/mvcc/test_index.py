@@ -8,8 +8,8 @@ from itertools import product
 
 import pytest
 
+from petcd.base import steps
 from petcd.base.steps import finish
-from petcd.core.mvcc import index as index_module
 from petcd.core.mvcc import key_map, key_queue, sorted_keys
 from petcd.core.mvcc.entry import pack_entry, unpack_entry, unpack_revision
 from petcd.core.mvcc.index import KeyIndex
@@ -91,10 +91,10 @@ def test_the_index_matches_its_rows_through_compactions_and_restarts(seed, monke
     monkeypatch.setattr(key_queue, "BLOCK_KEYS", 3)
     monkeypatch.setattr(sorted_keys, "RUN_KEYS", 16)
     monkeypatch.setattr(sorted_keys, "GROUP_RUNS", 3)
-    monkeypatch.setattr(index_module, "STEP_ITEMS", 7)
+    monkeypatch.setattr(steps, "STEP_ITEMS", 7)
     monkeypatch.setattr(sorted_keys, "BATCH_RUNS", 2)
-    monkeypatch.setattr(index_module, "SAMPLE_SHARDS", 60)
-    monkeypatch.setattr(index_module, "SAMPLE_SHARE", 5)
+    monkeypatch.setattr(key_map, "SAMPLE_SHARDS", 60)
+    monkeypatch.setattr(key_map, "SAMPLE_SHARE", 5)
     chance, model, compacted = random.Random(seed), Model(), 1
     for _ in range(20):
         for _ in range(chance.choice((1, 20, 150))):

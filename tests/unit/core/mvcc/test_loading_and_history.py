@@ -4,7 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.core.mvcc import hashing, history, index, loading
+from petcd.base import steps as step_sizes
+from petcd.core.mvcc import history, loading
 from petcd.core.mvcc.errors import StoreReplaced
 from petcd.core.mvcc.revision import DELETE, PUT, row_key
 from petcd.wire.kv import (
@@ -109,7 +110,7 @@ def finished(steps):
 @pytest.mark.parametrize("keys", [1, 2, 2000])
 def test_a_store_adopts_the_state_that_it_read_from_another_backend(written, keys, monkeypatch):
     """As `load` would, in small steps; until then it serves what it has."""
-    monkeypatch.setattr(index, "STEP_ITEMS", keys)
+    monkeypatch.setattr(step_sizes, "STEP_ITEMS", keys)
     other = type(written)()
     other.put_plain(b"old", b"old")
     space = finished(other.read_steps(written.backend))
@@ -130,7 +131,7 @@ def test_a_store_adopts_the_state_that_it_read_from_another_backend(written, key
 
 
 def test_an_incremental_read_fails_when_the_store_is_replaced(written, monkeypatch):
-    monkeypatch.setattr(hashing, "STEP_KEYS", 1)
+    monkeypatch.setattr(step_sizes, "STEP_KEYS", 1)
     for number in range(300):
         written.put_plain(b"k%03d" % number, b"v")
     readers = [
@@ -173,7 +174,8 @@ def test_tombstone_whose_past_is_compacted_is_loaded(store):
 
 @pytest.mark.parametrize("rows", [1, 2, 500])
 def test_history_equals_the_changes_that_were_published(written, rows, monkeypatch):
-    monkeypatch.setattr(history, "CHUNK_ROWS", rows)
+    monkeypatch.setattr(step_sizes, "STEP_ROWS", rows)
+    monkeypatch.setattr(history, "EXTRA_ROWS", 0)
     told = [fields(c) for c in written.take_changes()]
     assert [fields(c) for c in written.history(0, 8)] == told
     assert [fields(c) for c in written.restarted().history(0, 8)] == told
@@ -187,7 +189,8 @@ def test_history_without_previous_revisions(written):
 
 
 def test_history_may_pause_while_writes_continue(written, monkeypatch):
-    monkeypatch.setattr(history, "CHUNK_ROWS", 2)
+    monkeypatch.setattr(step_sizes, "STEP_ROWS", 2)
+    monkeypatch.setattr(history, "EXTRA_ROWS", 0)
     changes = written.history(2, 9)
     first = next(changes)
     written.put_plain(b"a", b"later")

@@ -4,7 +4,8 @@ import random
 
 import pytest
 
-from petcd.core.mvcc import entry, sorted_keys, value_order, walk
+from petcd.base import steps as step_sizes
+from petcd.core.mvcc import entry, sorted_keys
 from petcd.core.mvcc import range as ranges
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.wire.header import ResponseHeader
@@ -173,10 +174,9 @@ def test_framed_key_values_form_a_valid_range_response(letters):
 
 @pytest.fixture
 def slices_of_two(monkeypatch):
-    monkeypatch.setattr(ranges, "STEP_KEYS", 2)
+    monkeypatch.setattr(step_sizes, "STEP_KEYS", 2)
     monkeypatch.setattr(ranges, "FEW_KEYS", 2)
-    monkeypatch.setattr(walk, "STEP_KEYS", 2)
-    monkeypatch.setattr(value_order, "STEP_ROWS", 2)
+    monkeypatch.setattr(step_sizes, "STEP_ROWS", 2)
 
 
 def finish(steps):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.core.mvcc import range_chunk, walk
+from petcd.base import steps
 from petcd.core.mvcc.errors import Compacted
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, RangeResponse
 
@@ -12,8 +12,7 @@ ALL = RangeRequest(key=b"\0", range_end=b"\0")
 @pytest.fixture
 def filled(store, monkeypatch):
     """A store with 40 keys, and four keys per chunk."""
-    monkeypatch.setattr(range_chunk, "STEP_KEYS", 4)
-    monkeypatch.setattr(walk, "STEP_KEYS", 4)
+    monkeypatch.setattr(steps, "STEP_KEYS", 4)
     for number in range(40):
         store.put_plain(b"k%02d" % number, b"v")
     return store
@@ -51,6 +50,6 @@ def test_a_compaction_fails_a_slow_reader(filled):
 
 
 def test_a_long_value_ends_a_chunk(filled, monkeypatch):
-    monkeypatch.setattr(range_chunk, "STEP_BYTES", 10)
+    monkeypatch.setattr(steps, "STEP_BYTES", 10)
     assert filled.range_chunk(ALL, filled.revision, b"", 100).count == 1
     assert filled.range_chunk(ALL, filled.revision, b"", 1).last_key == b"k00"

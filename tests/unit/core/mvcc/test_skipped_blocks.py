@@ -4,9 +4,10 @@ from random import Random
 
 import pytest
 
+from petcd.base import steps as step_sizes
 from petcd.base.steps import finish
-from petcd.core.mvcc import history, row_sums, sorted_keys, walk
 from petcd.core.mvcc import range as ranges
+from petcd.core.mvcc import row_sums, sorted_keys, walk
 from petcd.wire.kv import (
     DeleteRangeRequest,
     KeyValue,
@@ -28,8 +29,7 @@ def small_blocks(monkeypatch):
     monkeypatch.setattr(row_sums, "BLOCK_ROWS", 4)
     for module in (walk, ranges):
         monkeypatch.setattr(module, "FEW_KEYS", 3)
-    for module in (walk, ranges, history, row_sums):
-        monkeypatch.setattr(module, "STEP_KEYS", 7)
+    monkeypatch.setattr(step_sizes, "STEP_KEYS", 7)
 
 
 def random_write(random):

@@ -13,18 +13,15 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from petcd.base import steps as step_sizes
 from petcd.core.mvcc import (
     compaction,
-    delete,
-    hashing,
     keyspace,
     sorted_keys,
     turnover,
-    value_order,
     walk,
 )
 from petcd.core.mvcc import range as ranges
-from petcd.core.mvcc import txn as txns
 from petcd.core.mvcc.errors import MvccError
 from petcd.core.mvcc.validation import check_put, check_txn
 from petcd.wire.header import ResponseHeader
@@ -421,19 +418,13 @@ def fields_of(change: Any) -> tuple[Any, ...]:
 @pytest.fixture
 def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     """Slices of one or two, so that the small key space takes several."""
-    monkeypatch.setattr(ranges, "STEP_KEYS", 2)
+    monkeypatch.setattr(step_sizes, "STEP_KEYS", 2)
     monkeypatch.setattr(ranges, "FEW_KEYS", 2)
-    monkeypatch.setattr(walk, "STEP_KEYS", 2)
     monkeypatch.setattr(walk, "FEW_KEYS", 1)
     monkeypatch.setattr(sorted_keys, "RUN_KEYS", 2)
     monkeypatch.setattr(turnover, "RECORDS_MAX", 6)
-    monkeypatch.setattr(txns, "STEP_KEYS", 2)
-    monkeypatch.setattr(delete, "STEP_KEYS", 2)
-    monkeypatch.setattr(keyspace, "STEP_ROWS", 2)
+    monkeypatch.setattr(step_sizes, "STEP_ROWS", 2)
     monkeypatch.setattr(keyspace, "LISTED_STEPS", 10**6)
-    monkeypatch.setattr(value_order, "STEP_ROWS", 2)
-    monkeypatch.setattr(hashing, "STEP_KEYS", 2)
-    monkeypatch.setattr(compaction, "STEP_KEYS", 2)
     monkeypatch.setattr(compaction, "KEY_ROWS_MAX", 1)
 
 

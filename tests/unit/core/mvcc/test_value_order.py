@@ -4,15 +4,15 @@ import random
 
 import pytest
 
-from petcd.core.mvcc import value_order
+from petcd.base import steps as step_sizes
 from petcd.core.mvcc.value_order import sort_by_value
 
 
 @pytest.mark.parametrize("seed", range(60))
 def test_incremental_sorting_equals_a_full_sort(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
-    monkeypatch.setattr(value_order, "STEP_ROWS", rng.choice([1, 2, 3, 100]))
-    monkeypatch.setattr(value_order, "STEP_BYTES", rng.choice([1, 7, 1000]))
+    monkeypatch.setattr(step_sizes, "STEP_ROWS", rng.choice([1, 2, 3, 100]))
+    monkeypatch.setattr(step_sizes, "STEP_BYTES", rng.choice([1, 7, 1000]))
     keys = [b"%03d" % n for n in range(rng.randrange(40))]
     values = {key: b"v" * rng.randrange(4) + b"%d" % rng.randrange(3) for key in keys}
     descending, limit = rng.random() < 0.5, rng.choice([0, 1, 5, 50])

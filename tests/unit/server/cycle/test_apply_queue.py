@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from petcd.base import steps as step_sizes
 from petcd.base.scheduler import CallerGone
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, PUT
 from petcd.core.member.errors import TimedOut
@@ -174,7 +175,7 @@ def test_a_write_whose_caller_has_gone_is_not_proposed(trio):
 
 
 def test_expired_leases_are_revoked_in_steps_within_one_interval(trio, monkeypatch):
-    monkeypatch.setattr(timers, "STEP_ROWS", 4)
+    monkeypatch.setattr(step_sizes, "STEP_ROWS", 4)
     leader = trio[trio.leader()]
     for lease_id in range(1, 11):
         propose(leader, LEASE_GRANT, LeaseGrantRequest(ID=lease_id, TTL=60))

@@ -25,8 +25,8 @@ from collections.abc import Generator, Iterator
 from struct import Struct
 from typing import Final
 
+from petcd.base import steps
 from petcd.base.buckets import Buckets
-from petcd.base.steps import STEP_ROWS
 from petcd.core.member.v2 import nodes, paths
 from petcd.core.mvcc.store import Store
 
@@ -174,7 +174,7 @@ class Notes:
             for count, (key, data) in enumerate(rows, 1):
                 if not _is_needed(store, int.from_bytes(key, "big"), Note.decode(data), compacted):
                     self._backend.delete(BUCKET, key)
-                if count % STEP_ROWS == 0:
+                if count % steps.STEP_ROWS == 0:
                     yield
                     if store.compact_revision != compacted:
                         break

@@ -35,7 +35,8 @@ from typing import Final
 
 from sortedcontainers import SortedDict
 
-from petcd.base.steps import ITEM_BYTES, STEP_ITEMS, STEP_KEYS, STEP_REQUESTS, StepBudget, finish
+from petcd.base import steps
+from petcd.base.steps import ITEM_BYTES, StepBudget, finish
 from petcd.core.auth.identity import NOBODY
 from petcd.core.member.v2 import nodes, paths
 from petcd.core.member.v2.access import keys_below
@@ -46,9 +47,10 @@ from petcd.core.member.v2.view import V2View
 from petcd.core.mvcc.revision import DELETE, Change, LargeRevision
 from petcd.wire.fast.hot import decode_kv
 
-_CHANGE_ITEMS: Final = STEP_ITEMS // STEP_REQUESTS + 1
+# The cost of one change, in units of `STEP_ITEMS`.
+_CHANGE_ITEMS: Final = 9
 # A search in the index may take this many key lookups, and one more per revision that it can skip.
-_SEARCH_WORK_MIN: Final = 16
+SEARCH_WORK_MIN = 16
 
 _revision_of: Final = attrgetter("revision")
 
@@ -332,7 +334,7 @@ class V2Watchers:
         store, first, stop = self._store, watch.next_revision, keys_below(watch.path)[1]
         if not any(store.row_of(key, first - 1) for key in store.keys_from(watch.path, stop, 1)):
             return first
-        work = min(_SEARCH_WORK_MIN + end - first, STEP_KEYS)
+        work = min(SEARCH_WORK_MIN + end - first, steps.STEP_KEYS)
         found = finish(store.search_steps(watch.path, stop, first, work))
         return first if found is None else min([end, *[record[0] for record in found]])
 
@@ -345,13 +347,13 @@ class V2Watchers:
         known, count = watch.told, 0
         if note is not None:
             # The revision has one event, however many keys were deleted with a directory.
-            head += islice(group, STEP_REQUESTS)
+            head += islice(group, steps.STEP_REQUESTS)
             if not note.refresh and not known and watch.wants(note.path, _directory_gone(note)):
                 watch.told = int(watch.stream)
                 self._deliver(watch, self._noted_event(revision, note))
             if budget.spend(_CHANGE_ITEMS * len(head) + len(head[-1].kv) // ITEM_BYTES):
                 yield
-            return len(head) <= STEP_REQUESTS
+            return len(head) <= steps.STEP_REQUESTS
         for change in chain(head, group):
             key = change.key
             if key.startswith(watch.path) and paths.is_shown(key) and watch.wants(key, False):

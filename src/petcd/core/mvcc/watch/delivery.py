@@ -19,8 +19,9 @@ from collections import deque
 from collections.abc import Generator
 from typing import Final, Protocol
 
+from petcd.base import steps
 from petcd.base.memory_budget import MemoryBudget
-from petcd.base.steps import STEP_ROWS, StepBudget
+from petcd.base.steps import StepBudget
 from petcd.core.mvcc.revision import Change
 from petcd.core.mvcc.watch.events import (
     EventEncoder,
@@ -38,11 +39,11 @@ PREV_KV_WORK: Final = 20
 RESPONSE_WORK: Final = 4
 LARGE_RESPONSE_WORK: Final = 400
 # The number of (change, topic) pairs that are matched before their events are encoded.
-HITS_MAX: Final = 2_000
+HITS_MAX = 2_000
 # Responses up to these sizes never wait for memory. The first limit applies if the response can be
 # sent at once, and the second if the rest of its revision has yet to be read.
-COMPLETE_FREE_BYTES: Final = 8 * 1024 * 1024
-UNFINISHED_FREE_BYTES: Final = 4 * 1024
+COMPLETE_FREE_BYTES = 8 * 1024 * 1024
+UNFINISHED_FREE_BYTES = 4 * 1024
 # gRPC clients do not accept a longer message.
 MESSAGE_BYTES_MAX: Final = (1 << 31) - 1024
 
@@ -106,7 +107,7 @@ class Delivery:
         self._header_revision = header_revision
         self._head = b""
         self._head_revision = 0
-        self._budget = StepBudget(20 * STEP_ROWS)
+        self._budget = StepBudget(20 * steps.STEP_ROWS)
         self._batched: list[WatchOutput] = []
         self._unfinished: dict[Topic, None] = {}
         self._has_split_revision = False

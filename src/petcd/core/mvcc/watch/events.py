@@ -28,12 +28,12 @@ from petcd.base.memory_budget import Account
 from petcd.core.mvcc.revision import Change
 from petcd.wire.fast.hot import uvarint, watch_event, watch_response
 
-EVENTS_BYTES_MAX: Final = 1024 * 1024
+EVENTS_BYTES_MAX = 1024 * 1024
 # A chunk ends when it reaches either limit. Converting a chunk to JSON takes under a millisecond.
-CHUNK_EVENTS: Final = 256
-CHUNK_BYTES: Final = 64 * 1024
+CHUNK_EVENTS = 256
+CHUNK_BYTES = 64 * 1024
 # The encoder caches at most this many bytes, because each previous value can be megabytes long.
-CACHED_BYTES_MAX: Final = 8 * 1024 * 1024
+CACHED_BYTES_MAX = 8 * 1024 * 1024
 
 FRAGMENT_FIELD: Final = watch_response(b"", 0, b"", fragment=True).removeprefix(
     watch_response(b"", 0, b"")

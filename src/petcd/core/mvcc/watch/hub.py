@@ -51,8 +51,8 @@ from typing import Final, Protocol
 
 from sortedcontainers import SortedDict, SortedList
 
+from petcd.base import steps
 from petcd.base.memory_budget import MemoryBudget
-from petcd.base.steps import STEP_BYTES, STEP_ITEMS, STEP_ROWS
 from petcd.core.mvcc.errors import StoreReplaced
 from petcd.core.mvcc.index import Record
 from petcd.core.mvcc.revision import Change
@@ -69,11 +69,11 @@ FRAGMENT_BYTES: Final = 1536 * 1024 + 512 * 1024
 # The position of new watchers whose start revision is compacted. It is below any compact revision.
 _NEVER_RETAINED: Final = -2
 # The key lookups that any search may take, which cost less than the shortest read of the history.
-SEARCH_WORK_MIN: Final = 64
+SEARCH_WORK_MIN = 64
 # The shortest search and its delivery cost as much as this many rows of the history.
-SEARCH_ROWS: Final = 8
+SEARCH_ROWS = 8
 # Bounds the memory of the running searches, and the time by which they delay other tasks.
-SEARCHES_MAX: Final = 16
+SEARCHES_MAX = 16
 REASON_TOO_LARGE: Final = (
     "petcd: the events of revision %d are too large for the member's memory or for one message; "
     "read the keys again and watch from the current revision"
@@ -351,7 +351,7 @@ class WatchHub:
             other.position = position
             if other.size > group.size:
                 group, other = other, group
-            group.absorb(other, STEP_ROWS)
+            group.absorb(other, steps.STEP_ROWS)
             if other.size:
                 self.departures += 1
                 self._run_retaining(position, self._place_later(other, position))
@@ -392,7 +392,7 @@ class WatchHub:
         self.departures += 1
 
     def _resume_some(self, waiting: dict[Watcher, None]) -> None:
-        for watcher in list(islice(waiting, STEP_ROWS)):
+        for watcher in list(islice(waiting, steps.STEP_ROWS)):
             del waiting[watcher]
             self._place_one(watcher, watcher.next_revision)
 
@@ -412,7 +412,7 @@ class WatchHub:
             self.retry_postponed()
 
     def _retry_postponed(self) -> Steps:
-        for _ in range(0, len(self._postponed), STEP_ROWS):
+        for _ in range(0, len(self._postponed), steps.STEP_ROWS):
             self._resume_some(self._postponed)
             yield
 
@@ -422,7 +422,7 @@ class WatchHub:
             for watcher in stream.watchers():
                 stream.progress_tick(watcher)
                 count += 1
-                if count % STEP_ROWS == 0:
+                if count % steps.STEP_ROWS == 0:
                     yield
 
     def _cancel(self, watcher: Watcher, revision: int, compact_revision: int, reason: str) -> None:
@@ -460,7 +460,7 @@ class WatchHub:
         Cohorts share their reads of the history. The waiting searches therefore share a budget of
         one key lookup per missed row.
         """
-        left = STEP_ITEMS
+        left = steps.STEP_ITEMS
         while self._searches and left > 0 and self._searching < SEARCHES_MAX:
             (position, key, end), group = self._searches.popitem(last=False)
             work = SEARCH_WORK_MIN + self._store.rows_since(position) // (1 + len(self._searches))
@@ -531,7 +531,7 @@ class WatchHub:
         yield from self._end_compacted(cohort)
 
     def _continue(
-        self, delivery: Delivery, steps: Steps, group: WatcherGroup, position: int
+        self, delivery: Delivery, rest: Steps, group: WatcherGroup, position: int
     ) -> Steps:
         """Finish a delivery that needs more than one step, and place `group` at `position`.
 
@@ -541,19 +541,19 @@ class WatchHub:
         is_split = False
         while True:
             unsent = delivery.unsent
-            if not is_split and unsent is not None and len(unsent) <= STEP_ROWS:
+            if not is_split and unsent is not None and len(unsent) <= steps.STEP_ROWS:
                 is_split = True
                 served, group = group, group.split_off(unsent)
                 self._place(served, position)
             yield
-            if not _step(steps):
+            if not _step(rest):
                 break
         self._place(group, position)
 
     def _end_compacted(self, cohort: WatcherGroup) -> Steps:
         """Cancel the watchers of a group whose next revision has been compacted."""
         while True:
-            for watcher in cohort.watchers(STEP_ROWS):
+            for watcher in cohort.watchers(steps.STEP_ROWS):
                 self._cancel(watcher, 0, self._store.compact_revision, "")
             if not cohort.size:
                 return
@@ -574,13 +574,13 @@ def _take_revisions(history: Iterator[Change], limit: int) -> tuple[list[Change]
     too large for a batch.
     """
     changes: list[Change] = []
-    size = 0
+    size, bytes_max, rows_max = 0, steps.STEP_BYTES, steps.STEP_ROWS
     for change in history:
         revision = change.revision
-        if size >= STEP_BYTES or len(changes) >= STEP_ROWS:
+        if size >= bytes_max or len(changes) >= rows_max:
             if revision != changes[-1].revision:
                 return changes, revision
-            if size >= 4 * STEP_BYTES or len(changes) >= 2 * STEP_ROWS:
+            if size >= 4 * bytes_max or len(changes) >= 2 * rows_max:
                 return [c for c in changes if c.revision < revision], revision
         changes.append(change)
         size += len(change.kv)
@@ -590,10 +590,10 @@ def _take_revisions(history: Iterator[Change], limit: int) -> tuple[list[Change]
 def _take_changes(history: Iterator[Change]) -> tuple[list[Change], bool]:
     """Read one batch from `history`. Return the changes, and whether `history` has ended."""
     changes: list[Change] = []
-    size = 0
+    size, bytes_max, rows_max = 0, steps.STEP_BYTES, steps.STEP_ROWS
     for change in history:
         changes.append(change)
         size += len(change.kv)
-        if size >= STEP_BYTES or len(changes) >= STEP_ROWS:
+        if size >= bytes_max or len(changes) >= rows_max:
             return changes, False
     return changes, True

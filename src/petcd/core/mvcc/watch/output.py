@@ -16,19 +16,19 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from typing import Final, Protocol
+from typing import Protocol
 
 from petcd.base.memory_budget import Account
 from petcd.core.mvcc.watch.events import FRAGMENT_FIELD, Events
 
 # Once a batch has this many bytes, it is passed to the sink, and the sink is asked again whether it
 # can accept more.
-FLUSH_BYTES: Final = 64 * 1024
+FLUSH_BYTES = 64 * 1024
 # One call of `send_backlog` previews or sends at most this many chunks.
-CHUNKS_PER_STEP: Final = 4
+CHUNKS_PER_STEP = 4
 # The responses that may wait for a busy stream before its watchers are parked, as in etcd. They let
 # a watcher survive a compaction while its client is still reading a large response.
-BACKLOG_MAX: Final = 128
+BACKLOG_MAX = 128
 
 
 class WatchSink(Protocol):

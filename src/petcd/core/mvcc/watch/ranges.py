@@ -20,12 +20,12 @@ Source: the augmented balanced search tree in Cormen et al., Introduction to Alg
 from __future__ import annotations
 
 from itertools import islice
-from typing import Final, Generic, TypeVar
+from typing import Generic, TypeVar
 
 # Prefix watches are indexed in one dict per prefix length. This is the maximum number of such
 # dicts; prefixes of other lengths go into an interval tree. Each dict adds about 0.1 us to every
 # query, whereas a search of a small tree takes 1 to 2 us.
-PREFIX_LENGTHS_MAX: Final = 16
+PREFIX_LENGTHS_MAX = 16
 
 T = TypeVar("T")
 

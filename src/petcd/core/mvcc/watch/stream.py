@@ -24,8 +24,8 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from typing import Final, Protocol
 
+from petcd.base import steps
 from petcd.base.memory_budget import MemoryBudget
-from petcd.base.steps import STEP_KEYS
 from petcd.core.mvcc.watch.events import HeaderFactory
 from petcd.core.mvcc.watch.groups import FRAGMENT, NO_DELETE, NO_PUT, PREV_KV, Outlet, Watcher
 from petcd.core.mvcc.watch.output import WatchOutput, WatchSink
@@ -236,7 +236,7 @@ class WatchStream:
                 if not self._may_progress(watcher):
                     return
                 is_active = True
-            if count % STEP_KEYS == 0:
+            if count % steps.STEP_KEYS == 0:
                 self._is_checking = True
                 yield
                 self._is_checking = False
@@ -251,7 +251,7 @@ class WatchStream:
                 if not watcher.ended:
                     self._hub.remove(watcher)
             count += 1
-            if count % STEP_KEYS == 0:
+            if count % steps.STEP_KEYS == 0:
                 yield
 
     def _free_id(self) -> int:

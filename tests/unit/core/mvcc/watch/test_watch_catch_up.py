@@ -1,6 +1,6 @@
 """Watchers that are not in sync: history, compaction, back-pressure, installed snapshots."""
 
-from petcd.base.steps import STEP_ROWS
+from petcd.base.steps import STEP_ROWS, StepBudget
 from petcd.wire.watch import FilterType
 
 # -- history -----------------------------------------------------------------------------------
@@ -117,7 +117,7 @@ def test_a_slice_ends_between_revisions(world, client):
 
 
 def test_a_step_for_very_many_watchers_ends_early_and_loses_nothing(world, client, monkeypatch):
-    monkeypatch.setattr("petcd.core.mvcc.watch.delivery.STEP_ROWS", 4)
+    monkeypatch.setattr("petcd.core.mvcc.watch.delivery.StepBudget", lambda _: StepBudget(80))
     for _ in range(10):
         world.txn((b"a", b"v"), (b"k", b"v"))
     for _ in range(10):

@@ -15,12 +15,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.core.mvcc import history, sorted_keys
+from petcd.base import steps as step_sizes
+from petcd.core.mvcc import sorted_keys
 from petcd.core.mvcc.watch import delivery as watch_delivery
 from petcd.core.mvcc.watch import events as watch_events
-from petcd.core.mvcc.watch import hub as watch_hub
 from petcd.core.mvcc.watch import output as watch_output
-from petcd.core.mvcc.watch import stream as watch_stream
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.watch import FilterType, WatchResponse
 
@@ -156,7 +155,7 @@ class Watched:
         for n in range(number % 4 + 1):
             self.write([c + n for c in choices])
         self.hub.notify(self.store.take_changes())
-        if self.hub.slow_watcher_count and watch_hub.STEP_ROWS == 1:
+        if self.hub.slow_watcher_count and step_sizes.STEP_ROWS == 1:
             self.any_may_be_behind()  # the delivery may have needed more than one step
 
     def any_may_be_behind(self) -> None:
@@ -251,7 +250,7 @@ class Watched:
             self.watches.pop(index)
 
     def do_step(self, number, choices) -> None:
-        for _ in range(number**2 if watch_hub.STEP_ROWS == 1 else number % 4 + 1):
+        for _ in range(number**2 if step_sizes.STEP_ROWS == 1 else number % 4 + 1):
             self.hub.catch_up_step()
 
     def do_progress(self, number, choices) -> None:
@@ -343,11 +342,9 @@ steps = st.lists(
 
 def make_limits_small(limits: pytest.MonkeyPatch) -> None:
     """So that a handful of changes reaches every bound."""
-    limits.setattr(watch_hub, "STEP_ROWS", 1)
-    limits.setattr(history, "STEP_KEYS", 1)
+    limits.setattr(step_sizes, "STEP_ROWS", 1)
+    limits.setattr(step_sizes, "STEP_KEYS", 1)
     limits.setattr(sorted_keys, "RUN_KEYS", 1)
-    limits.setattr(watch_stream, "STEP_KEYS", 3)
-    limits.setattr(watch_delivery, "STEP_ROWS", 3)
     limits.setattr(watch_delivery, "LARGE_RESPONSE_WORK", 10)
     limits.setattr(watch_delivery, "PREV_KV_WORK", 4)
     limits.setattr(watch_delivery, "HITS_MAX", 3)
