@@ -297,6 +297,7 @@ class Connection:
         self._http = http
         self._random = random.random
         self._calls: list[ServerCall | Responder] = []
+        self._sent: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._client_due_s = 0.0
         self._server_due_s = 0.0
 
@@ -372,9 +373,12 @@ class Connection:
     def _to_server(self, callback: Callable[..., object], *args: Any) -> None:
         due_s = self._client.now_s() + DELAY_S + JITTER_S * self._random()
         due_s = self._server_due_s = max(on_grid(due_s), self._server_due_s)
-        self._server.call_at_global(due_s, self._serve, callback, args)
+        self._sent.append((callback, args))
+        self._server.call_at_global(due_s, self._serve_oldest)
 
-    def _serve(self, callback: Callable[..., object], args: tuple[Any, ...]) -> None:
+    def _serve_oldest(self) -> None:
+        """An event at the end of a stall can overtake those that waited, but a request cannot."""
+        callback, args = self._sent.popleft()
         try:
             callback(*args)
         except BackendCorrupt:  # The transport fails the request, and the member stops by itself.
