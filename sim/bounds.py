@@ -22,6 +22,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import wraps
 from importlib import import_module
+from math import inf
 from random import Random
 from typing import NamedTuple, Protocol
 
@@ -142,6 +143,14 @@ TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
     "server.timers": {"REVOKES_MAX": (3, 10), "CHECKPOINTS_MAX": (2, 20)},
     "storage.wal.scrubbing": {"STEP_BYTES": (300, 4096)},
 }
+# Factors on the probability of a tiny value. A snapshot needs two tiny bounds at once. Tiny limits
+# on admission keep the load from reaching the other bounds.
+WEIGHTS = {
+    "snapshot_count": 1.5,
+    "snapshot_catchup_entries": 1.5,
+    "pending_requests.PENDING_MAX": 0.25,
+    "proposal_queue.GUARANTEED_BYTES": 0.4,
+}
 DEFAULT_PINS = (
     # The whole index is its own sample. Otherwise its blocks depend on the process's hash seed.
     "key_map.SAMPLE_SHARDS=tiny,key_map.SAMPLE_SHARE=tiny",
@@ -187,7 +196,7 @@ def draw_bounds(options: Options, needs: str = "") -> dict[str, int]:
     for pin in filter(None, ",".join((*DEFAULT_PINS, needs, options.bounds)).split(",")):
         name, _, value = pin.partition("=")
         if pin in (PRODUCTION, TINY):
-            share = float(pin == TINY)
+            share = inf if pin == TINY else 0.0
         elif name not in BOUNDS:
             raise ValueError(f"no such bound: {name}; sim/bounds.py lists the bounds")
         elif value in (PRODUCTION, TINY) or value.isdecimal():
@@ -197,7 +206,8 @@ def draw_bounds(options: Options, needs: str = "") -> dict[str, int]:
     drawn = {}
     for name, bound in BOUNDS.items():
         random = Random(f"{name} {options.seed}")  # a new bound changes no other bound
-        value = pins.get(name, TINY if random.random() < share else PRODUCTION)
+        chance = share * WEIGHTS.get(name, 1.0)
+        value = pins.get(name, TINY if random.random() < chance else PRODUCTION)
         named = {PRODUCTION: bound.production, TINY: random.choice(bound.tiny)}
         drawn[name] = named[value] if value in named else int(value)
     return drawn

@@ -18,6 +18,7 @@
     shared-leases   clients that use each other's leases, and reuse lease IDs
     slow-watchers   watch clients that temporarily stop reading
     small-steps     requests for many keys, and time that passes between the steps of an entry
+    surges          many simultaneous writes at the start of a fault, and so long uncommitted tails
     users           clients with changing permissions, and anonymous clients
     v2              v2 API clients that use conditional writes, TTLs and watches
     versions        an operator who raises and lowers the cluster version
@@ -56,6 +57,7 @@ CHANCES = {
     "shared-leases": 0.6,
     "slow-watchers": 0.4,
     "small-steps": 0.6,
+    "surges": 0.6,
     "users": 0.2,
     "v2": 0.4,
     "versions": 0.1,

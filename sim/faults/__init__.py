@@ -23,6 +23,7 @@ from sim.cluster import Slot
 from sim.faults import links, machines, sequences, staged
 from sim.faults.injector import Injector
 from sim.faults.old_messages import OldMessages
+from sim.faults.surges import Surges
 from sim.network import HEALTHY
 from sim.state import SimulationState
 
@@ -119,6 +120,7 @@ class Nemesis:
         self._random = random
         self._faults = Injector(sim, random, admin)
         options = sim.options
+        self._surges: Surges | None = None
         self.kinds = sorted(options.kinds.split(",") if options.kinds else draw_kinds(options.seed))
         if unknown := [kind for kind in self.kinds if kind not in _ALL_FAULTS]:
             raise ValueError(f"unknown fault type: {', '.join(unknown)}")
@@ -127,6 +129,8 @@ class Nemesis:
         sim.leases.rate_max = 1 + self.drift
         for slot in sim.slots:
             self.prepare(slot)
+        if sim.features.has("surges") and admin is not None:
+            self._surges = Surges(self._faults, Random(f"surges {options.seed}"))
         if sim.features.has("old-messages"):
             OldMessages(self._faults, Random(f"old messages {options.seed}"))
         self._schedule_next()
@@ -155,6 +159,8 @@ class Nemesis:
         if _ALL_FAULTS[kind](self._faults):
             self.counts[kind] = self.counts.get(kind, 0) + 1
             self._note(kind)
+            if self._surges is not None:
+                self._surges.accompany_fault()
         self._schedule_next()
 
     def _note(self, text: str) -> None:

@@ -8,13 +8,11 @@ from __future__ import annotations
 
 from petcd.client import methods
 from petcd.wire.cluster import MemberRemoveRequest
-from petcd.wire.lease import LeaseRevokeRequest
 from sim.cluster import Slot
 from sim.faults.injector import TRIGGER_S_MAX, Injector, between
 from sim.faults.sequences import draw_follower, raft_of, reelect_a_deposed_leader
+from sim.faults.surges import append_entries
 
-# No client grants this lease, so its revocations change nothing.
-UNUSED_LEASE = 1 << 33
 # More entries than the clients write between two elections.
 LONG_TAIL_ENTRIES = 100
 
@@ -71,7 +69,7 @@ def replace_entries_during_a_write(faults: Injector, leader: Slot) -> bool:
     majority = faults.others(leader.id, follower.id)
     faults.after(0.5, faults.cut, between([leader.id], majority), 3.0)
     for delay_s in (0.0, 0.3, 0.6):
-        faults.after(delay_s, _append_entries, faults, leader, 1)
+        faults.after(delay_s, append_entries, faults, leader, 1)
     return True
 
 
@@ -85,7 +83,7 @@ def reelect_after_a_long_tail(faults: Injector, leader: Slot) -> bool:
     for port in faults.wires.ports.values():
         port.hold_appends(1.0)
         faults.after(0.8, port.held_appends.clear)
-    _append_entries(faults, leader, LONG_TAIL_ENTRIES)
+    append_entries(faults, leader, LONG_TAIL_ENTRIES)
     faults.after(0.7, lambda: leader.engine and reelect_a_deposed_leader(faults, leader))
     return True
 
@@ -114,7 +112,7 @@ def repeat_a_removal_on_a_slow_leader(faults: Injector, leader: Slot) -> bool:
     # A proposal waits for the running WAL write, and applying does not.
     leader.disk.sync_s = lambda: 0.5 if applies_s - 0.3 < schedule.now_s < applies_s else 0.0
     faults.after(0.1, admin.ask, follower, methods.MEMBER_REMOVE, first.encode())
-    faults.after(0.75, _append_entries, faults, leader, 1)
+    faults.after(0.75, append_entries, faults, leader, 1)
     faults.after(0.9, admin.ask, leader, methods.MEMBER_REMOVE, second.encode())
     return True
 
@@ -161,9 +159,3 @@ def depose_during_an_expiry_pass(faults: Injector, leader: Slot) -> bool:
 
     faults.when(is_confirming, depose)
     return True
-
-
-def _append_entries(faults: Injector, leader: Slot, count: int) -> None:
-    assert faults.admin is not None
-    for _ in range(count):
-        faults.admin.ask(leader, methods.LEASE_REVOKE, LeaseRevokeRequest(ID=UNUSED_LEASE).encode())
