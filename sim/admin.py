@@ -94,12 +94,12 @@ class Admin:
         self._call_any_member(b"MemberUpdate", body)
         return True
 
-    def remove(self) -> bool:
-        """Remove a random member, possibly the leader."""
+    def remove(self, slot: Slot | None = None) -> bool:
+        """Remove a member, by default a random one, which may be the leader."""
         slots = self._sim.slots
         if self._changing() or len(slots) == 1:
             return False
-        self._ask_to_remove(self._random.choice(slots))
+        self._ask_to_remove(slot or self._random.choice(slots))
         return True
 
     def two_leave(self) -> bool:

@@ -19,6 +19,7 @@ from typing import NamedTuple, TypeVar
 
 from sim.options import Options
 from sim.outcome import Outcome
+from sim.situations.table import take_counts
 from sim.suites import SUITES
 
 TRACE_LINES = 12
@@ -61,13 +62,15 @@ def execute(run: Run, history_path: str = "", slowdown: float = 1.0) -> Outcome:
     module, options = SUITES[run.suite].load(), run.options
     size = max(1.0, options.duration_s / 60) * max(1.0, options.operations_per_s / 50)
     started_s = time.process_time()
+    take_counts()  # A test may have simulated a cluster without this function.
     try:
         with _cpu_limit(CPU_LIMIT_S * size * options.search_factor * slowdown):
             outcome = module.run_seed(options, history_path)
     except (Exception, SystemExit, CpuLimitExceeded) as error:
         trace = traceback.format_exc().splitlines()[-TRACE_LINES:]
         outcome = Outcome(options, f"{type(error).__name__}: {error}", trace)
-    return outcome._replace(suite=run.suite, cpu_s=time.process_time() - started_s)
+    cpu_s = time.process_time() - started_s
+    return outcome._replace(suite=run.suite, cpu_s=cpu_s, situations=take_counts())
 
 
 @contextmanager

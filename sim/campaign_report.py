@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import sys
 import time
 from collections import Counter, defaultdict
 
 from sim.options import Options
 from sim.outcome import DEFAULT_SUITE, Outcome
+from sim.situations.table import Situation, required_of
 
 # The suggested increase of the checker's search limit for an undecided history.
 RETRY_SEARCH_FACTOR = 20
@@ -27,6 +29,8 @@ class Summary:
         self.failures = 0
         self.faults: Counter[str] = Counter()
         self.counts: Counter[str] = Counter()
+        self.situations: Counter[str] = Counter()
+        self.runs_by_situation: Counter[str] = Counter()
 
     def add(self, outcome: Outcome) -> None:
         """Count one run."""
@@ -39,6 +43,8 @@ class Summary:
         self.failures += bool(outcome.failure)
         self.faults.update(outcome.faults)
         self.counts.update(outcome.counts)
+        self.situations.update(outcome.situations)
+        self.runs_by_situation.update(outcome.situations.keys())
 
     def lines(self) -> list[str]:
         """Return the totals."""
@@ -61,6 +67,15 @@ class Summary:
             for title, counts in (("faults by kind", self.faults), ("events", self.counts))
             if counts
         ]
+
+    def situation_lines(self, suite: str, situations: list[Situation]) -> list[str]:
+        """Return a table of how often these situations occurred, and in how many runs."""
+        rows = [
+            f"  {each.name:24}{self.situations[each.name]:8}"
+            f"{self.runs_by_situation[each.name]:6}  {each.description}"
+            for each in situations
+        ]
+        return [f"{'situations of ' + suite:26}{'count':>8}{'runs':>6}", *rows]
 
 
 class Reporter:
@@ -106,6 +121,23 @@ class Reporter:
             lines += ["", f"suite               {suite}", *summary.lines()]
             lines += summary.count_lines()
         print(*lines[1:], sep="\n")
+
+    def check_situations(self) -> bool:
+        """Print the rare situations of each suite. Return whether all of them occurred."""
+        missing = []
+        for suite, summary in sorted(self._summaries.items()):
+            if required := required_of(suite):
+                print("", *summary.situation_lines(suite, required), sep="\n")
+            missing += [(suite, each) for each in required if not summary.situations[each.name]]
+        for suite, situation in missing:
+            print(f"MISSING: no run of {suite} produced {situation.name}: {situation.description}")
+        return not missing
+
+
+def counts_line(outcome: Outcome) -> str:
+    """Return a run's command, CPU time and rare situations as one line of JSON."""
+    command = command_of(outcome.options, outcome.suite)
+    return json.dumps({"run": command, "cpu_s": round(outcome.cpu_s, 2), **outcome.situations})
 
 
 def command_of(options: Options, suite: str = DEFAULT_SUITE) -> str:

@@ -61,6 +61,7 @@ from sim.initial_hash_check import compare_with_others, counts, hash_of
 from sim.loop import Executor, Process, ProcessKilled, Schedule
 from sim.member_files import WAL_DIR, open_wal
 from sim.network import Port, Wires, assume_same_hash, assume_same_version
+from sim.situations.member import observe_fatal_error, observe_replay
 from sim.wal_thread import WalThread
 
 # The Unix time at which a simulation run starts.
@@ -218,6 +219,7 @@ class Run:
         slot, process = self.slot, self.process
         checks = MemberChecks(engine, process, slot.invariants, self._wires.confirmations)
         self.checks = port.checks = checks
+        self.on_end.append(checks.situations.exited)
         check_installs(engine.snapshots.receiver, engine.opened.backend, self.config)
         self._restart_checks = RestartChecks(engine, slot.disk, slot.invariants)
         if slot.leases is not None:
@@ -282,13 +284,16 @@ class Run:
             return opening.join(wal, backend, identity)
         start, reopened, replay = open_wal(disk, backend, slot.segment_bytes)
         wal = self._recorded(reopened)
+        synced_index = wal.record.last_index
         wal.record.resumed(start, replay)
         try:
-            return opening.reopen(
+            opened = opening.reopen(
                 wal, replay, start, backend, lambda identity: slot.initial_members
             )
         except UNREADABLE as error:
             raise BackendCorrupt("backend", f"{type(error).__name__}: {error}") from error
+        observe_replay(replay, synced_index, opened.member.applied_index)
+        return opened
 
     def _examine(self, opened: Opened, port: Port) -> None:
         """Run the initial corruption check if enabled; undo harmless or undetectable corruption."""
@@ -388,6 +393,7 @@ class Run:
         raise ProcessKilled
 
     def _die(self, error: BaseException) -> NoReturn:
+        observe_fatal_error(error)
         self.slot.record_fatal_error(error)
         self.kill_in_the_middle()
 

@@ -13,7 +13,7 @@ from itertools import islice, takewhile
 from sim.bounds import draw_bounds
 from sim.campaign import Run, ci_runs, execute, map_unordered, prepare_process, with_seeds_from
 from sim.campaign_log import AnotherCampaign, CampaignLog, simulated_commit
-from sim.campaign_report import Reporter
+from sim.campaign_report import Reporter, counts_line
 from sim.cluster_suite import saved_regressions
 from sim.command_line import ALL, CI, parse
 from sim.features import features_of
@@ -89,16 +89,22 @@ def _run_campaign(arguments: Namespace, suites: Sequence[str]) -> bool:
     reporter = Reporter(len(runs) if isinstance(runs, list) else 0)
     for outcome in _outcomes(runs, arguments, suites):
         reporter.add(outcome)
+        if arguments.situations:
+            print(counts_line(outcome), flush=True)
         if log:
             log.add(outcome)
         if reporter.failures == arguments.max_failures:
             break
     reporter.finish()
+    passed = not reporter.failures
+    # A campaign that was stopped early has not had the chance to produce every situation.
+    if (arguments.suite == CI or arguments.ci) and reporter.failures != arguments.max_failures:
+        passed &= reporter.check_situations()
     if arguments.reach:
         _print_reach()
     if log:
         print(log.total())
-    return not reporter.failures and not (log and any(row.violations for row in log.rows))
+    return passed and not (log and any(row.violations for row in log.rows))
 
 
 def _outcomes(

@@ -23,8 +23,8 @@ examples:
   ./dev sim ci --fail-fast                CI's runs, until the first violation
   ./dev sim all --seed 1000 --minutes 60  a one-hour campaign
 
-exit code: 0 passed, 1 violation, 2 usage error, 3 the simulator cannot run"""
-_CAMPAIGN = {"jobs", "max_failures", "reach"}
+exit code: 0 passed, 1 violation or missing situation, 2 usage error, 3 the simulator cannot run"""
+_CAMPAIGN = {"jobs", "max_failures", "reach", "situations"}
 _EXCLUSIVE = (
     ("log", ("minutes", "reach")),
     ("hours", ("duration_s", "minutes")),
@@ -70,6 +70,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--fail-fast", dest="max_failures", action="store_const", const=1, help="stop after one")
     add("--history", metavar="FILE", help="write the events of a single run to FILE")
     switch("--reach", "report the safety-critical code that no run reached")
+    switch("--situations", "print each run's counts of rare situations as a line of JSON")
 
     add = parser.add_argument_group(f"options of the default suite, {DEFAULT_SUITE}").add_argument
     for name, meaning in HELP.items():

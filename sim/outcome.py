@@ -13,7 +13,8 @@ DEFAULT_SUITE = "cluster"
 class Outcome(NamedTuple):
     """The result of one run. `failure` is empty if the run passed.
 
-    `counts` holds a suite's own statistics. `sim.campaign` sets `suite` and `cpu_s`.
+    `counts` holds a suite's own statistics. `sim.campaign` sets `suite`, `cpu_s` and `situations`,
+    which has the counts of `sim.situations.table` by name.
     """
 
     options: Options
@@ -30,3 +31,4 @@ class Outcome(NamedTuple):
     digest: int = 0
     counts: Mapping[str, int] = {}
     suite: str = DEFAULT_SUITE
+    situations: Mapping[str, int] = {}

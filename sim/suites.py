@@ -55,6 +55,13 @@ def _staged(
     )
 
 
+def _disturbed(first: int, members: int) -> list[Options]:
+    """Return runs with a short log, and mostly with the faults of `sim.faults.reactions`."""
+    kinds = "disturbed-elections,disturbed-member-changes,disturbed-snapshots,slow-disk"
+    load = {"duration_s": 30.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 3.0}
+    return seeds(12, first, kinds=kinds, members=members, bounds=_SHORT_LOG, **load)
+
+
 _SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=2"
 SUITES = {
     "cluster": Suite(
@@ -71,6 +78,8 @@ SUITES = {
             *_staged(125, "one-of-two-removed", 2, "refused-ports", count=1),
             *_staged(129, "split", 3, "old-credentials,users", count=2, bounds=_SHORT_LOG),
             *_staged(133, "outdated-change-on-leader", 4, "none", count=2),
+            *_disturbed(201, members=3),
+            *_disturbed(221, members=4),
         ),
         options=(*Options._fields, "history"),
     ),
@@ -120,7 +129,7 @@ SUITES = {
     "raft": Suite(
         "sim.raft.suite",
         "Raft nodes alone, with reordered messages, crashes and joint configurations",
-        ci=seeds(30),
+        ci=seeds(80),
     ),
     "apply": Suite(
         "sim.apply.suite",

@@ -36,6 +36,7 @@ from petcd.wire.v2request import Request
 from sim.check.invariants import Invariants, broken
 from sim.check.member import MemberChecks
 from sim.loop import Process
+from sim.situations.leases import LeaseObserver
 
 ROUNDING_S = 1e-6
 COMPARED_MAX = 100  # Comparing more leases after every step would dominate a run.
@@ -180,6 +181,7 @@ class LeaseChecks:
         self._led_term = self._compared_index = 0
         self._elected_s = 0.0
         self._renewed_s: dict[int, float] = {}  # when timely renewals began or ended in `_led_term`
+        self._situations = LeaseObserver(engine, record.last_changes, process.time)
         engine.runtime.filter_proposals(self._proposing)
         leases: Any = engine.requests.leases
         self._renew, self._query = leases.renew_as_leader, leases.time_to_live_as_leader
@@ -194,6 +196,7 @@ class LeaseChecks:
 
     def observe(self) -> None:
         """Check the step that the member has just taken. Raises InvariantViolation."""
+        self._situations.observe()
         member, now_s = self._member, self._process.schedule.now_s
         raft = member.node.raft
         if raft.lead == raft.id and raft.term != self._led_term:

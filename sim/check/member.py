@@ -38,6 +38,7 @@ from petcd.wire.raftpb import ConfChange
 from sim.check.confirmations import Confirmations
 from sim.check.invariants import Invariants, broken
 from sim.loop import Process
+from sim.situations.member import MemberObserver
 
 _T = TypeVar("_T")
 _KV = b"/etcdserverpb.KV/"
@@ -64,6 +65,7 @@ class MemberChecks:
         self._invariants = invariants
         self._confirmations = confirmations
         self._durable = invariants.durable(member.id)
+        self.situations = MemberObserver(engine, self._durable)
         self._applied = member.applied_index
         self._config: GroupConfig | None = None  # at the last check
         self._due: list[Callable[[], None]] = []
@@ -74,6 +76,7 @@ class MemberChecks:
 
     def observe(self) -> None:
         """Check the step that the member has just taken. Raises InvariantViolation."""
+        self.situations.observe()
         raft, applied = self._raft, self._member.applied_index
         if raft.lead == raft.id:
             self._confirmations.follow(raft, self._process.now_s())
@@ -171,6 +174,7 @@ class MemberChecks:
         """Record a message that is about to enter the member's inbox, unless that is full."""
         if len(self._engine.replication.mailbox._inbox) >= mailbox.INBOX_MAX:
             return
+        self.situations.received(message)
         if message.type == MessageType.PROP and message.entries[0].type == EntryType.NORMAL:
             data = message.entries[0].data
             if data not in self._ever_forwarded and self._must_accept(self._raft.term, message):

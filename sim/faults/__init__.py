@@ -20,7 +20,7 @@ from random import Random
 from sim.admin import Admin
 from sim.check.history import Note
 from sim.cluster import Slot
-from sim.faults import links, machines, sequences, staged
+from sim.faults import links, machines, reactions, sequences, staged
 from sim.faults.injector import Injector
 from sim.faults.old_messages import OldMessages
 from sim.faults.surges import Surges
@@ -85,6 +85,9 @@ FAULTS: dict[str, Fault] = {
     "snapshot-overtaken": _on_leader(sequences.overtake_a_snapshot),
     "snapshot-delayed": _on_leader(sequences.force_a_snapshot),
     "isolated-while-applying": _on_any(sequences.isolate_while_applying),
+    "disturbed-elections": _on_leader(reactions.disturb_elections),
+    "disturbed-member-changes": _on_leader(reactions.disturb_membership_changes),
+    "disturbed-snapshots": _on_leader(reactions.disturb_snapshots),
     "learner-added": _by_admin(Admin.add_learner),
     "voter-added": _by_admin(Admin.add_voter),
     "member-updated": _by_admin(Admin.update),

@@ -32,7 +32,7 @@ def delay_across_an_election(faults: Injector, leader: Slot) -> bool:
     random, late = faults.random, faults.random.choice([leader.id, *faults.others()])
     direction = from_to(*random.sample([[late], faults.others(late)], 2))
     faults.delay(direction, random.choice((0.05, 1.0, 4.0)) * random.random(), random.uniform(1, 4))
-    faults.after(random.random(), _depose, faults, leader)
+    faults.after(random.random(), depose, faults, leader)
     return True
 
 
@@ -41,9 +41,9 @@ def elect_while_applying_is_slow(faults: Injector, leader: Slot) -> bool:
     for slot in faults.sim.slots:
         if slot is not leader and faults.random.random() < 0.8:
             slot.applies_from_s = faults.sim.schedule.now_s + faults.random.uniform(1.0, 4.0)
-    _change_membership(faults)
-    faults.after(faults.random.uniform(0.0, 0.5), _depose, faults, leader)
-    faults.after(faults.random.uniform(0.5, 2.5), _change_membership, faults)
+    change_membership(faults)
+    faults.after(faults.random.uniform(0.0, 0.5), depose, faults, leader)
+    faults.after(faults.random.uniform(0.5, 2.5), change_membership, faults)
     return True
 
 
@@ -65,10 +65,10 @@ def crash_after_a_membership_change(faults: Injector, leader: Slot) -> bool:
     def crash(_: Slot) -> None:
         for slot in victims:
             faults.crash(slot, power_lost=True)
-        faults.after(random.uniform(0.0, 2.0), _change_membership, faults)
+        faults.after(random.uniform(0.0, 2.0), change_membership, faults)
 
     faults.when(has_passed, crash)
-    return _change_membership(faults)
+    return change_membership(faults)
 
 
 def overlap_membership_changes(faults: Injector, leader: Slot) -> bool:
@@ -80,8 +80,8 @@ def overlap_membership_changes(faults: Injector, leader: Slot) -> bool:
         for slot in faults.sim.slots:
             if (slot is leader) == is_leader_slow:
                 slot.applies_from_s = faults.sim.schedule.now_s + faults.random.uniform(0.5, 2.0)
-    faults.after(faults.random.uniform(0.0, 0.5), _change_membership, faults)
-    return _change_membership(faults)
+    faults.after(faults.random.uniform(0.0, 0.5), change_membership, faults)
+    return change_membership(faults)
 
 
 def depose_the_next_leader(faults: Injector, leader: Slot) -> bool:
@@ -89,9 +89,9 @@ def depose_the_next_leader(faults: Injector, leader: Slot) -> bool:
     term, delay_s = raft_of(leader).term, faults.random.choice((0.0, 0.01)) * faults.random.random()
     faults.when(
         lambda slot: raft_of(slot).term > term and raft_of(slot).lead == slot.id,
-        lambda slot: faults.after(delay_s, _depose, faults, slot),
+        lambda slot: faults.after(delay_s, depose, faults, slot),
     )
-    _depose(faults, leader)
+    depose(faults, leader)
     return True
 
 
@@ -182,7 +182,7 @@ def isolate_while_applying(faults: Injector, slot: Slot) -> bool:
     return sim.features.has("small-steps")
 
 
-def _depose(faults: Injector, leader: Slot) -> None:
+def depose(faults: Injector, leader: Slot) -> None:
     """Cause an election, in one of the ways in which leaders are lost."""
     if faults.admin is not None and faults.random.random() < 0.2:
         faults.admin.transfer_leadership()
@@ -191,7 +191,7 @@ def _depose(faults: Injector, leader: Slot) -> None:
         faults.random.choice(ways)(faults, leader)
 
 
-def _change_membership(faults: Injector) -> bool:
+def change_membership(faults: Injector) -> bool:
     """Request any change, and then an update, which the strict quorum check cannot reject."""
     if faults.admin is None:
         return False

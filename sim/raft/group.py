@@ -13,6 +13,7 @@ After every step `sim.check.invariants` must hold, and besides:
 from __future__ import annotations
 
 import random
+from contextlib import suppress
 from typing import Any
 
 from petcd.core.raft import (
@@ -41,10 +42,12 @@ from petcd.core.raft import (
     decode_conf_change,
 )
 from sim.check.invariants import Invariants
+from sim.situations.raft import RaftObserver
 
 UNCOMMITTED_BYTES_MAX = 200
 CATCH_UP_ENTRIES = 3
 DELAYED_MAX = 4
+TAIL_ENTRIES_MAX = 100
 ADD_VOTER = ConfChangeType.ADD_NODE
 CHANGES = (ADD_VOTER, ADD_VOTER, ConfChangeType.REMOVE_NODE, ConfChangeType.ADD_LEARNER_NODE)
 TRANSITIONS = (ConfChangeTransition.AUTO,) * 3 + (ConfChangeTransition.JOINT_EXPLICIT,)
@@ -68,6 +71,7 @@ class Node:
         self.applied_index = 1
         self.conf = self.disk.initial_state()[1]
         self.raw = self.start()
+        self.situations = RaftObserver(self.raw.raft, group.invariants.durable(node))
         self.append_work: list[Message] = []
         self.apply_work: list[Message] = []
         self.reads: dict[bytes, int] = {}
@@ -102,6 +106,7 @@ class Node:
         self.applied_index = snapshot.metadata.index
         self.conf = snapshot.metadata.conf_state
         self.raw = self.start()
+        self.situations = RaftObserver(self.raw.raft, self.group.invariants.durable(self.id))
 
     def write(self, hard: HardState | None, entries: list[Entry], snap: Snapshot | None) -> None:
         if snap is not None:
@@ -195,6 +200,8 @@ class Group:
             "conf_changes": rng.random() < 0.5,
             "messages_max": 60,
             "early_campaign": rng.choice([0.0, 0.0, 0.02, 0.1]),
+            "link_change": rng.choice([1.0, 0.2, 0.1]),
+            "muted_candidates": rng.choice([0.0, 0.5]),
             **fixed,
         }
         self.initial_voters = list(range(1, rng.choice([1, 2, 3, 3, 4, 5]) + 1))
@@ -224,6 +231,10 @@ class Group:
             else:
                 self.network.append(m)
                 self.maybe_delay_copy(m)
+        is_campaign = any(m.type == MessageType.VOTE for m in messages)
+        if is_campaign and self.rng.random() < self.options["muted_candidates"]:
+            # The node may still win, and then writes entries that no other node gets.
+            self.cut = {(sender.id, other) for other in self.nodes}
         while len(self.network) > self.options["messages_max"]:
             self.report_lost(self.network.pop(self.rng.randrange(len(self.network))))
 
@@ -245,6 +256,7 @@ class Group:
         node = self.nodes.get(m.to)
         self.unchecked.add(m.to)
         if node is not None:
+            node.situations.received(m)
             queued = len(node.raw.raft.msgs_after_append)
             try:
                 node.raw.step(m)
@@ -259,7 +271,8 @@ class Group:
         if self.network:
             at = self.rng.randrange(min(len(self.network), 4))
             m = self.network[at] if self.rng.random() < 0.03 else self.network.pop(at)
-            if (m.from_, m.to) in self.cut:
+            # A vote request passes a new cut, so that a muted candidate can win.
+            if (m.from_, m.to) in self.cut and m.type != MessageType.VOTE:
                 self.report_lost(m)
             else:
                 self.deliver(m)
@@ -328,12 +341,27 @@ class Group:
             raft.send(Message(MessageType.APP, to, 0, 0, log.term(index), index, [], log.committed))
 
     def change_links(self) -> None:
+        if self.rng.random() >= self.options["link_change"]:
+            return
         self.cut = set()
-        if self.rng.random() < 0.6:
+        leaders = [node for node in self.nodes.values() if node.raw.raft.state == StateType.LEADER]
+        if leaders and self.rng.random() < 0.3:
+            self.isolate_with_a_burst(self.rng.choice(leaders))
+        elif self.rng.random() < 0.6:
             for a in self.nodes:
                 for b in self.nodes:
                     if a != b and self.rng.random() < 0.3:
                         self.cut.add((a, b))
+
+    def isolate_with_a_burst(self, leader: Node) -> None:
+        """Give a leader an uncommitted tail that may be longer than its successor's log."""
+        for other in self.nodes:
+            self.cut |= {(leader.id, other), (other, leader.id)}
+        log = leader.raw.raft.log
+        count = self.rng.randint(1, TAIL_ENTRIES_MAX) - (log.last_index() - log.committed)
+        if count > 0:
+            with suppress(ProposalDropped):
+                leader.raw.propose_batch([b"b"] * count)
 
     def change_membership(self, node: Node) -> None:
         pool = list(range(1, 7))
@@ -356,6 +384,7 @@ class Group:
         for node in self.nodes.values():
             if node.id in self.unchecked:
                 self.invariants.observe(node.id, node.raw.raft)
+                node.situations.observe()
         self.unchecked.clear()
 
     def check_applied(self, node: int, entry: Entry) -> None:
@@ -386,7 +415,7 @@ class Group:
         A leader that has removed itself, and may stay (an option), is stopped by its application.
         """
         self.cut = set()
-        self.options.update(loss=0.0, crash_in_ready=0.0, messages_max=10_000)
+        self.options.update(loss=0.0, crash_in_ready=0.0, muted_candidates=0.0, messages_max=10_000)
         before = max(self.committed, default=0)
         for _ in range(rounds):
             for node in self.nodes.values():

@@ -1,5 +1,6 @@
 """`./dev sim` selects the right runs, and its exit code separates violations from other errors."""
 
+import json
 import re
 import sys
 from collections import Counter
@@ -13,6 +14,7 @@ from sim import campaign, command
 from sim.campaign import Run, ci_runs
 from sim.command import main
 from sim.outcome import Outcome
+from sim.situations.table import Situation, required_of
 from sim.suites import SUITES, Suite, seeds
 
 
@@ -66,6 +68,53 @@ def test_a_failure_takes_one_line_that_ends_with_its_command(suite, capsys):
     main(["ci"])
     [line] = re.findall("FAILED.*", capsys.readouterr().out)
     assert line == "FAILED: ValueError: stale read; repeat with: ./dev sim backups --seed 3"
+
+
+@pytest.fixture
+def raft_situations(suite):
+    """Adds a suite `raft`, whose seed N counts N times each situation in the returned list."""
+    produced = required_of("raft")
+
+    def run_seed(options, history_path=""):
+        for situation in produced * options.seed:
+            situation.count()
+        return Outcome(options)
+
+    suite.run_seed = run_seed
+    SUITES["raft"] = Suite("fake_suite", "", seeds(3))
+    return produced
+
+
+@pytest.mark.parametrize("line", ["ci", "raft --ci"])
+def test_ci_fails_if_no_run_of_a_suite_produces_one_of_its_situations(
+    raft_situations, line, capsys
+):
+    assert main(line.split()) == 0
+    assert re.search(r"SNAPSHOT_CONFLICTS +6 +3  A snapshot", capsys.readouterr().out)
+    raft_situations.remove(Situation.SNAPSHOT_CONFLICTS)
+    assert main(line.split()) == 1
+    missing = re.findall(r"MISSING: no run of (\w+) produced (\w+)", capsys.readouterr().out)
+    assert missing == [("raft", "SNAPSHOT_CONFLICTS")]
+
+
+def test_a_missing_situation_fails_no_single_run_and_no_other_campaign(raft_situations):
+    raft_situations.clear()
+    assert not campaign.execute(ci_runs(["raft"])[0]).failure
+    assert main(["raft", "--seeds", "3"]) == 0
+
+
+def test_each_run_reports_only_its_own_situations(raft_situations, capsys):
+    Situation.OLD_VOTE.count()
+    main(["raft", "--seeds", "2", "--situations"])
+    rows = [json.loads(line) for line in re.findall("{.*}", capsys.readouterr().out)]
+    assert [(row["run"], row["OLD_VOTE"]) for row in rows] == [
+        ("./dev sim raft --seed 1", 1),
+        ("./dev sim raft --seed 2", 2),
+    ]
+
+
+def test_every_situation_belongs_to_suites_that_ci_runs():
+    assert all(each.suites and all(SUITES[name].ci for name in each.suites) for each in Situation)
 
 
 def test_an_endless_loop_fails_even_if_it_catches_exceptions(suite, monkeypatch, capsys):
