@@ -52,7 +52,7 @@ SETTINGS = Settings()
 # The tiny values of each bound, by its module in `petcd`.
 TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
     "settings": {
-        "snapshot_count": (2, 5, 10, 10, 30),
+        "snapshot_count": (2, 5, 10, 10, 30, 300),
         "snapshot_catchup_entries": (1, 2, 2, 10),
         "backend_batch_limit": (1, 5),
         "fragment_bytes": (120,),  # one or two events
@@ -240,13 +240,13 @@ class RunSeed(Protocol):
         """Execute the run."""
 
 
-def with_bounds(needs: Callable[[int], str] = lambda seed: "") -> Callable[[RunSeed], RunSeed]:
-    """Make a suite's `run_seed` apply and report its bounds. `needs` returns a seed's pins."""
+def with_bounds(needs: Callable[[Options], str] = lambda _: "") -> Callable[[RunSeed], RunSeed]:
+    """Make a suite's `run_seed` apply and report its bounds. `needs` returns a run's pins."""
 
     def decorate(run_seed: RunSeed) -> RunSeed:
         @wraps(run_seed)
         def run(options: Options, history_path: str = "") -> Outcome:
-            with applied_bounds(options, needs(options.seed)) as drawn:
+            with applied_bounds(options, needs(options)) as drawn:
                 line = f"bounds: {pins_of(drawn)}"
                 try:
                     outcome = run_seed(options, history_path)

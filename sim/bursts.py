@@ -194,7 +194,7 @@ def _revision(response: kv.PutResponse | kv.RangeResponse) -> int:
     return 0 if response.header is None else response.header.revision
 
 
-@with_bounds(lambda seed: BURST_NEEDS)
+@with_bounds(lambda _: BURST_NEEDS)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Send the seed's bursts to a cluster of three members."""
     bursts = Bursts(options.seed)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from sim.bounds import with_bounds
 from sim.faults import FAULTS, STAGED_FAULTS
+from sim.features import features_of
 from sim.options import Options
 from sim.outcome import Outcome
 from sim.setups import applied_setups
@@ -17,9 +18,20 @@ from sim.simulation import Simulation
 TRACE_LINES = 12
 NOTES = 6
 KINDS = (*FAULTS, *STAGED_FAULTS)
+# Without these bounds, the features would have no effect in a short run.
+FEATURE_NEEDS = {
+    "checkpoints": "lessor.CHECKPOINT_INTERVAL_S=tiny",
+    "slow-watchers": "fragment_bytes=tiny",
+    "small-steps": "steps.STEP_ROWS=tiny",
+}
 
 
-@with_bounds()
+def _needs(options: Options) -> str:
+    features = features_of(options)
+    return ",".join(pin for name, pin in FEATURE_NEEDS.items() if features.has(name))
+
+
+@with_bounds(_needs)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Simulate one cluster, and write its history if a path is given."""
     gc.collect()  # frees the previous run

@@ -117,9 +117,8 @@ class Disks(StaticCluster):
                 raise InvariantViolation(NOT_STOPPED, detail)
 
 
-@with_bounds(
-    lambda seed: "snapshot_catchup_entries=tiny"
-)  # a member that was down needs a snapshot
+# A member that was down needs a snapshot.
+@with_bounds(lambda _: "snapshot_catchup_entries=tiny")
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Change the disks of a cluster several times."""
     disks = Disks(options.seed)

@@ -476,8 +476,8 @@ NEEDS = {
 }
 
 
-def _needs(seed: int) -> str:
-    return f"{BURST_NEEDS},{NEEDS.get(SCENARIOS[seed % len(SCENARIOS)], '')}"
+def _needs(options: Options) -> str:
+    return f"{BURST_NEEDS},{NEEDS.get(SCENARIOS[options.seed % len(SCENARIOS)], '')}"
 
 
 @with_bounds(_needs)

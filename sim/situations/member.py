@@ -35,6 +35,7 @@ class MemberObserver:
         self._receiver = receiver = engine.snapshots.receiver
         self._term, self._applied = member.term, member.applied_index
         self._rounds = 0, 0  # the numbers of unconfirmed and of confirmed rounds of reads
+        self._seen: set[bytes] = set()
         self._accepted: set[bytes] = set()  # the proposals that arrived while this member led
         self._offer, receiver.offer = receiver.offer, self._offering  # type: ignore[method-assign]
         before_each_call(receiver.received, self._snapshot_arriving)
@@ -68,20 +69,23 @@ class MemberObserver:
 
     def received(self, message: Message) -> None:
         """Look at a message that has reached the member's inbox."""
-        self._raft.received(message)
         kind = message.type
-        if kind == MessageType.APP:
-            if self._receiver.is_coming(message.index):
-                Situation.APPEND_NEEDS_SNAPSHOT.count()
+        if kind == MessageType.APP and self._receiver.is_coming(message.index):
+            Situation.APPEND_NEEDS_SNAPSHOT.count()
         elif kind == MessageType.PROP:
             self._proposal(message)
-        elif kind == MessageType.READ_INDEX_RESP:
+        else:
+            self._raft.received(message)
+        if kind == MessageType.READ_INDEX_RESP:
             asking, context = self._reads._asking, message.entries[0].data
             if asking and not any(context in each.requests for each in asking):
                 Situation.LATE_READ_INDEX.count()
 
     def _proposal(self, message: Message) -> None:
         member, entry = self._member, message.entries[0]
+        if entry.data not in self._seen:  # Raft does not get a copy
+            self._seen.add(entry.data)
+            self._raft.received(message)
         if entry.data in self._accepted:
             if member.is_leader:
                 Situation.DUPLICATE_AT_LEADER.count()
@@ -95,7 +99,8 @@ class MemberObserver:
                     Situation.OUTDATED_CHANGE.count()
 
     def _snapshot_arriving(self, message: Message, body: object) -> None:
-        if self._receiver.is_busy:
+        assert message.snapshot is not None
+        if self._receiver.is_busy and message.snapshot.metadata.index > self._member.applied_index:
             Situation.SECOND_SNAPSHOT.count()
 
     def _offering(self, step: Callable[[Message], None], may_install: bool) -> None:

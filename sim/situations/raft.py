@@ -118,7 +118,7 @@ class RaftObserver:
         if request.term == raft.term:
             if request.type == MessageType.VOTE and raft.vote not in (0, request.from_):
                 Situation.SECOND_CANDIDATE.count()
-                if (raft.term, raft.vote) == self._stored_vote:
+                if (raft.term, raft.vote) == self._stored_vote and raft.vote != raft.id:
                     Situation.VOTED_BEFORE_RESTART.count()
         elif raft.lead and raft.check_quorum and request.context != TRANSFER:
             if raft.election_elapsed < raft.election_timeout:

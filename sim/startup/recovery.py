@@ -214,7 +214,7 @@ INCIDENTS: tuple[tuple[Callable[[Recoveries], None], int], ...] = (
 
 # A follower answers a probe below its commit index with that index. It therefore acknowledges
 # another history if the probe is too short to include a write, and notices only the next append.
-@with_bounds(lambda seed: f"{WHOLE_LOG_NEEDS},opening.MESSAGE_BYTES_MAX=production")
+@with_bounds(lambda _: f"{WHOLE_LOG_NEEDS},opening.MESSAGE_BYTES_MAX=production")
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run, and write its server logs if a path is given."""
     incident, size = INCIDENTS[options.seed % len(INCIDENTS)]

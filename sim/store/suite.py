@@ -302,8 +302,8 @@ def _compare(subject: str, request: object, found: object, expected: object) -> 
         raise InvariantViolation(f"{subject} differs from the model", detail)
 
 
-def _needs(seed: int) -> str:
-    return PRODUCTION if SHAPES[seed % len(SHAPES)][0] > SMALL_KEYS_MAX else ""
+def _needs(options: Options) -> str:
+    return PRODUCTION if SHAPES[options.seed % len(SHAPES)][0] > SMALL_KEYS_MAX else ""
 
 
 @with_bounds(_needs)

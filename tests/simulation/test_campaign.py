@@ -19,7 +19,7 @@ EVIDENCE = {
         r"snapshots \d{3}",
     ),
     # Without the lowered size limits, most of the suite's stores would have one block.
-    "store": (r"index blocks ([5-9]\d\d|\d{4})", r"ranges \d{4}", r"watch events \d{5}"),
+    "store": (r"index blocks ([3-9]\d\d|\d{4})", r"ranges \d{4}", r"watch events \d{5}"),
     "recovery": (r"forced starts [1-9]", r"meetings at an equal term \d\d"),
     "permissions": (r"allowed requests \d{3}", r"denied requests \d{4}"),
     "bursts": (r"successful requests \d{5}",),

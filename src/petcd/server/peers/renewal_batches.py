@@ -14,6 +14,7 @@ batches rejects the request, and the renewals are retried.
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
 from petcd.base import steps
 from petcd.core.cluster.kinds import RENEWAL_BATCH_LEVEL, level_of
@@ -22,6 +23,8 @@ from petcd.server.peers.network import PeerCalls
 
 RENEW_PATH = "/leases"
 BATCH = b"\x00\x00batch"
+# A leader of any release rejects a larger batch.
+BATCH_PARTS_MAX: Final = 128
 # Half of the connections to a peer, so that other requests still find a connection.
 IN_FLIGHT_MAX = 64
 
@@ -59,7 +62,8 @@ class RenewalBatches:
         while waiting and leader_id != self._member.leader_id:
             waiting.popleft()[1](0, b"")
         if waiting:
-            batch = [waiting.popleft() for _ in range(min(len(waiting), steps.STEP_REQUESTS))]
+            count = min(len(waiting), steps.STEP_REQUESTS, BATCH_PARTS_MAX)
+            batch = [waiting.popleft() for _ in range(count)]
             request = BATCH + _join([single for single, _ in batch])
             distribute = partial(_distribute, [callback for _, callback in batch])
             self._send(leader_id, request, self._timeout_s, distribute)
@@ -98,7 +102,7 @@ def _split(data: bytes) -> list[bytes]:
     """Reverse `_join`. Return no parts if `data` is truncated or has too many parts."""
     parts: list[bytes] = []
     position = 0
-    while position < len(data) and len(parts) < steps.STEP_REQUESTS:
+    while position < len(data) and len(parts) < BATCH_PARTS_MAX:
         start = position + 1
         position = start + data[position]
         parts.append(data[start:position])
