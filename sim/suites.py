@@ -55,20 +55,24 @@ def _staged(
     )
 
 
-def _disturbed(first: int, members: int) -> list[Options]:
-    """Return runs with a short log, and mostly with the faults of `sim.faults.reactions`."""
-    kinds = "disturbed-elections,disturbed-member-changes,disturbed-snapshots,slow-disk"
-    load = {"duration_s": 30.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 3.0}
-    return seeds(12, first, kinds=kinds, members=members, bounds=_SHORT_LOG, **load)
+def _disturbed(
+    first: int, count: int, protocol: str, features: str = "none", bounds: str = ""
+) -> list[Options]:
+    """Return short runs with one fault of `sim.faults.reactions`, by default with a long log."""
+    load = {"duration_s": 20.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 3.0}
+    kind, bounds = f"disturbed-{protocol}", bounds or _LONG_LOG
+    return seeds(count, first, kinds=kind, members=3, features=features, bounds=bounds, **load)
 
 
 _SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=2"
+_LONG_LOG = "snapshot_count=300,snapshot_catchup_entries=300"
+_SMALL_APPENDS = f"{_LONG_LOG},opening.MESSAGE_BYTES_MAX=1"
 SUITES = {
     "cluster": Suite(
         "sim.cluster_suite",
         "clients and faults on a cluster, with invariants and history checks",
         ci=(
-            *seeds(100, duration_s=30.0, operations_per_s=20.0),
+            *seeds(75, duration_s=30.0, operations_per_s=20.0),
             *_staged(101, "snapshot-with-entries", 3, "none", bounds=_SHORT_LOG),
             *_staged(105, "replaced-while-writing", 5, "none"),
             *_staged(109, "reelected-after-long-tail", 3, "shared-leases", count=1),
@@ -78,8 +82,19 @@ SUITES = {
             *_staged(125, "one-of-two-removed", 2, "refused-ports", count=1),
             *_staged(129, "split", 3, "old-credentials,users", count=2, bounds=_SHORT_LOG),
             *_staged(133, "outdated-change-on-leader", 4, "none", count=2),
-            *_disturbed(201, members=3),
-            *_disturbed(221, members=4),
+            # With these runs, each rare situation is expected in at least six runs.
+            *_staged(141, "snapshot-with-entries", 3, "none", count=7, bounds=_SHORT_LOG),
+            *_staged(151, "replaced-while-writing", 5, "none", count=6),
+            *_staged(161, "deposed-during-expiry", 3, "v2", count=7),
+            *_staged(171, "bit-rot,misplaced-write", 3, "none", count=6),
+            *_staged(181, "two-leave", 4, "none", count=2),
+            *_disturbed(201, 8, "elections"),
+            *_disturbed(221, 14, "elections", "no-pre-vote"),
+            *_disturbed(241, 10, "votes", "no-pre-vote"),
+            *_disturbed(261, 10, "replication", bounds=_SMALL_APPENDS),
+            *_disturbed(281, 13, "member-changes"),
+            *_disturbed(301, 17, "promotions"),
+            *_disturbed(321, 8, "snapshots", "old-messages", _SHORT_LOG),
         ),
         options=(*Options._fields, "history"),
     ),

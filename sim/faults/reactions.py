@@ -1,17 +1,18 @@
 """Faults that follow events: random faults strike each member right after it has taken a step.
 
-One kind of fault starts an election, a membership change or a snapshot, and then watches the steps
-of that protocol for a few seconds. The seed chooses the steps, and the faults that strike. A strike
-often causes further steps, which leads to sequences such as figure 8 of the Raft paper.
+One kind of fault starts an election, a burst of writes, a membership change or a snapshot, and then
+watches the steps of that protocol for a few seconds. The seed chooses the steps, and the faults
+that strike. A strike often causes further steps, which leads to sequences such as figure 8 of the
+Raft paper.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
-from petcd.core.raft.kinds import StateType
 from petcd.server.engine import Engine
-from sim.cluster import Slot
+from sim.admin import voters_of
+from sim.cluster import Slot, running
 from sim.faults import machines
 from sim.faults.injector import Injector, Links, between, from_to
 from sim.faults.sequences import (
@@ -25,28 +26,75 @@ from sim.faults.surges import append_entries
 # A step has happened when this function's result changes to a true value.
 Step = Callable[[Engine], object]
 Strike = Callable[[Injector, Slot], object]
+# The strikes that most often lead from each step to a rare situation.
+Favored = Mapping[Step, Sequence[Strike]]
 
 WATCHED_S = 8.0
-STRIKES_MAX = 6
+# The number of steps that one fault follows, and of strikes for each of these steps.
+STEPS_MAX = 2
+STRIKES_MAX = 3
+# The chance that a step gets one of its favored strikes, and not any of `STRIKES`.
+FAVORED_CHANCE = 0.8
 # The larger bursts have more entries than the clients write between two elections.
 BURST_ENTRIES = (3, 30, 150)
 
 
 def disturb_elections(faults: Injector, leader: Slot) -> bool:
-    """Depose a leader that may have a burst of writes, and strike candidates and voters."""
-    _watch(faults, (_campaigns, _campaigns, _has_voted, _leads), (_mute, _reboot))
+    """Depose a leader that may have a burst of writes, and strike candidates and new leaders."""
+    favored: Favored = {
+        _campaigns: (_mute, _delay, _stall_the_disk),
+        _has_voted: (_mute_the_candidates,),
+        _leads: (_mute, _isolate),
+        _has_applied_its_term: (_reboot_all,),
+    }
+    _watch(faults, favored)
     faults.random.choice((depose, _isolate, _isolate))(faults, leader)
     write_a_burst(faults, leader)
     return True
 
 
+def disturb_votes(faults: Injector, leader: Slot) -> bool:
+    """Let a leader send but not receive, so that it competes with its successor; strike voters."""
+    _watch(faults, {_follows: (_reboot,)})
+    _deafen(faults, leader)
+    return True
+
+
+def disturb_replication(faults: Injector, leader: Slot) -> bool:
+    """Lose a follower's responses to a burst, and strike followers with uncommitted entries."""
+    follower = draw_follower(faults, leader)
+    if follower is None:
+        return False
+    _watch(faults, {_has_uncommitted_entries: (_reboot,)})
+    _mute(faults, follower)
+    write_a_burst(faults, leader, faults.random.choice(BURST_ENTRIES[:-1]))
+    return True
+
+
 def disturb_membership_changes(faults: Injector, leader: Slot) -> bool:
     """Request a membership change, and strike the members that append or apply changes."""
-    steps = (_has_pending_change, _has_pending_change, _has_changed_members, _campaigns)
-    _watch(faults, steps, (_depose_the_leader, _remove, machines.slow_down_applying))
-    if faults.admin is not None and faults.random.random() < 0.5:
-        faults.admin.add_learner()  # Its promotion follows.
+    favored: Favored = {
+        _has_pending_change: (_depose_the_leader, _remove, machines.slow_down_applying),
+        _has_changed_voters: (_depose_the_leader, _remove),
+        _campaigns: (_remove, machines.slow_down_applying),
+    }
+    _watch(faults, favored)
+    if faults.random.random() < 0.5:
+        _remove_a_successor(faults, draw_follower(faults, leader) or leader)
+        return True
     return change_membership(faults)
+
+
+def disturb_promotions(faults: Injector, leader: Slot) -> bool:
+    """Add a learner, and strike the members that append or apply its promotion."""
+    favored: Favored = {
+        _awaits_promotion: (machines.slow_down_applying,),
+        _has_changed_voters: (_transfer_leadership,),
+    }
+    if faults.admin is None or not faults.admin.add_learner():
+        return False
+    _watch(faults, favored)
+    return True
 
 
 def disturb_snapshots(faults: Injector, leader: Slot) -> bool:
@@ -56,30 +104,38 @@ def disturb_snapshots(faults: Injector, leader: Slot) -> bool:
     duration_s = random.uniform(2.0, 4.0)
     faults.cut(between([lagging.id], faults.others(lagging.id)), duration_s)
     write_a_burst(faults, leader, max(BURST_ENTRIES) if lagging is leader else 0)
-    steps = (_sends_snapshot, _prepares_snapshot, _has_prepared_snapshot)
-    faults.after(
-        duration_s, _watch, faults, steps, (_crash_in_a_write, machines.slow_down_the_disk)
-    )
+    favored: Favored = {
+        _sends_snapshot: (_delay, machines.slow_down_the_disk),
+        _prepares_snapshot: (_crash_in_a_write, machines.slow_down_the_disk),
+        _has_prepared_snapshot: (_crash_in_a_write,),
+    }
+    faults.after(duration_s, _watch, faults, favored)
     return True
 
 
-def _watch(faults: Injector, steps: Sequence[Step], favored: Sequence[Strike]) -> None:
-    """Follow two of the steps with two kinds of strike, of which one is among the `favored`."""
+def _watch(faults: Injector, favored: Favored) -> None:
+    """Follow some of the steps for a while, mostly with the strikes that each step favors."""
     random, schedule = faults.random, faults.sim.schedule
-    steps, strikes = random.sample(steps, 2), (random.choice(favored), random.choice(STRIKES))
-    until_s, left = schedule.now_s + WATCHED_S, random.randint(1, STRIKES_MAX)
+    steps = random.sample(list(favored), min(len(favored), STEPS_MAX))
+    strikes = [
+        random.choice(favored[step] if random.random() < FAVORED_CHANCE else STRIKES)
+        for step in steps
+    ]
+    until_s = schedule.now_s + WATCHED_S
+    left = [random.randint(1, STRIKES_MAX) for _ in steps]
     seen: dict[int, list[object]] = {}
 
     def trigger(slot: Slot) -> bool:
-        nonlocal left
-        if faults.is_stopped or schedule.now_s > until_s or not left:
+        if faults.is_stopped or schedule.now_s > until_s or not any(left):
             return True
         if slot.engine is not None:
             now = [step(slot.engine) for step in steps]
             before, seen[slot.number] = seen.get(slot.number, now), now
-            if any(new and new != old for new, old in zip(now, before, strict=True)):
-                left -= 1
-                random.choice(strikes)(faults, slot)
+            for position, strike in enumerate(strikes):
+                if left[position] and now[position] and now[position] != before[position]:
+                    left[position] -= 1
+                    strike(faults, slot)
+                    break
         return False
 
     for slot in faults.sim.slots:
@@ -91,15 +147,29 @@ def _watch(faults: Injector, steps: Sequence[Step], favored: Sequence[Strike]) -
 
 
 def _campaigns(engine: Engine) -> object:
-    return engine.member.node.raft.state == StateType.CANDIDATE and engine.member.term
+    return engine.member.state_name == "StateCandidate" and engine.member.term
 
 
 def _has_voted(engine: Engine) -> object:
-    return engine.member.node.raft.vote and engine.member.term
+    member = engine.member
+    return member.node.raft.vote not in (0, member.id) and member.term
+
+
+def _follows(engine: Engine) -> object:
+    return engine.member.leader_id not in (0, engine.member.id) and engine.member.term
 
 
 def _leads(engine: Engine) -> object:
     return engine.member.is_leader and engine.member.term
+
+
+def _has_applied_its_term(engine: Engine) -> object:
+    return engine.member.is_primary and engine.member.term
+
+
+def _has_uncommitted_entries(engine: Engine) -> object:
+    member = engine.member
+    return not member.is_leader and member.node.raft.log.last_index() > member.committed_index + 1
 
 
 def _has_pending_change(engine: Engine) -> object:
@@ -108,8 +178,14 @@ def _has_pending_change(engine: Engine) -> object:
     return start < end and log.has_conf_change(start, end)
 
 
-def _has_changed_members(engine: Engine) -> object:
-    return engine.member.node.raft.tracker.config.voters.ids()
+def _awaits_promotion(engine: Engine) -> object:
+    member = engine.member
+    is_learner = any(m.id == member.id and m.is_learner for m in member.membership.members())
+    return is_learner and _has_pending_change(engine)
+
+
+def _has_changed_voters(engine: Engine) -> object:
+    return voters_of(engine.member.membership)
 
 
 def _sends_snapshot(engine: Engine) -> object:
@@ -145,6 +221,16 @@ def _mute(faults: Injector, slot: Slot) -> None:
     faults.cut(from_to([slot.id], faults.others(slot.id)), faults.random.uniform(1.0, 4.0))
 
 
+def _deafen(faults: Injector, slot: Slot) -> None:
+    faults.cut(from_to(faults.others(slot.id), [slot.id]), faults.random.uniform(3.0, 5.0))
+
+
+def _mute_the_candidates(faults: Injector, slot: Slot) -> None:
+    for each in faults.sim.slots:
+        if each.engine is not None and _campaigns(each.engine):
+            _mute(faults, each)
+
+
 def _delay(faults: Injector, slot: Slot) -> None:
     faults.delay(_one_direction(faults, slot), faults.random.uniform(0.1, 3.0), 1.0)
 
@@ -154,8 +240,21 @@ def _reboot(faults: Injector, slot: Slot) -> None:
     faults.sim.supervise(slot, faults.random.uniform(0.0, 0.1))
 
 
+def _reboot_all(faults: Injector, slot: Slot) -> None:
+    """Reboot all members and end the partition, so that every member may campaign."""
+    faults.cut(set())
+    for each in running(faults.sim.slots):
+        _reboot(faults, each)
+
+
 def _crash_in_a_write(faults: Injector, slot: Slot) -> None:
     slot.disk.crash_in = faults.random.randint(1, 5)
+
+
+def _stall_the_disk(faults: Injector, slot: Slot) -> None:
+    schedule = faults.sim.schedule
+    until_s = schedule.now_s + faults.random.uniform(1.0, 3.0)
+    slot.disk.sync_s = lambda: max(0.0, until_s - schedule.now_s)
 
 
 def _make_leader(faults: Injector, slot: Slot) -> None:
@@ -163,9 +262,19 @@ def _make_leader(faults: Injector, slot: Slot) -> None:
         faults.admin.transfer_leadership(slot)
 
 
+def _transfer_leadership(faults: Injector, slot: Slot) -> None:
+    _make_leader(faults, draw_follower(faults, slot) or slot)
+
+
 def _remove(faults: Injector, slot: Slot) -> None:
     if faults.admin is not None and not slot.is_retired:
         faults.admin.remove(slot)
+
+
+def _remove_a_successor(faults: Injector, slot: Slot) -> None:
+    """Remove a member while it becomes the leader. An established leader would resign first."""
+    _make_leader(faults, slot)
+    _remove(faults, slot)
 
 
 def _depose_the_leader(faults: Injector, slot: Slot) -> None:
@@ -174,7 +283,7 @@ def _depose_the_leader(faults: Injector, slot: Slot) -> None:
 
 
 STRIKES: tuple[Strike, ...] = (
-    *(_isolate, _mute, _delay, _reboot, _crash_in_a_write),
+    *(_isolate, _mute, _deafen, _delay, _reboot, _crash_in_a_write, _stall_the_disk),
     *(machines.slow_down_the_disk, machines.slow_down_applying),
     *(write_a_burst, _make_leader, _remove, _depose_the_leader),
 )
