@@ -59,11 +59,20 @@ def _disturbed(
     first: int, count: int, protocol: str, features: str = "none", bounds: str = ""
 ) -> list[Options]:
     """Return short runs with one fault of `sim.faults.reactions`, by default with a long log."""
-    load = {"duration_s": 20.0, "operations_per_s": 20.0, "watchers": 1, "interval_s": 3.0}
+    load = {"operations_per_s": 20.0, "watchers": 1, **_TIMINGS[protocol]}
     kind, bounds = f"disturbed-{protocol}", bounds or _LONG_LOG
     return seeds(count, first, kinds=kind, members=3, features=features, bounds=bounds, **load)
 
 
+# Elections and snapshots need several seconds without a further fault.
+_TIMINGS = {
+    "elections": {"duration_s": 30.0, "interval_s": 4.0},
+    "snapshots": {"duration_s": 30.0, "interval_s": 4.0},
+    "votes": {"duration_s": 20.0, "interval_s": 3.0},
+    "replication": {"duration_s": 14.0, "interval_s": 2.0},
+    "member-changes": {"duration_s": 20.0, "interval_s": 2.0},
+    "promotions": {"duration_s": 14.0, "interval_s": 1.0},
+}
 _SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=2"
 _LONG_LOG = "snapshot_count=300,snapshot_catchup_entries=300"
 _SMALL_APPENDS = f"{_LONG_LOG},opening.MESSAGE_BYTES_MAX=1"
@@ -72,7 +81,7 @@ SUITES = {
         "sim.cluster_suite",
         "clients and faults on a cluster, with invariants and history checks",
         ci=(
-            *seeds(75, duration_s=30.0, operations_per_s=20.0),
+            *seeds(70, duration_s=30.0, operations_per_s=20.0),
             *_staged(101, "snapshot-with-entries", 3, "none", bounds=_SHORT_LOG),
             *_staged(105, "replaced-while-writing", 5, "none"),
             *_staged(109, "reelected-after-long-tail", 3, "shared-leases", count=1),
@@ -88,13 +97,14 @@ SUITES = {
             *_staged(161, "deposed-during-expiry", 3, "v2", count=7),
             *_staged(171, "bit-rot,misplaced-write", 3, "none", count=6),
             *_staged(181, "two-leave", 4, "none", count=2),
-            *_disturbed(201, 8, "elections"),
-            *_disturbed(221, 14, "elections", "no-pre-vote"),
-            *_disturbed(241, 10, "votes", "no-pre-vote"),
-            *_disturbed(261, 10, "replication", bounds=_SMALL_APPENDS),
-            *_disturbed(281, 13, "member-changes"),
-            *_disturbed(301, 17, "promotions"),
-            *_disturbed(321, 8, "snapshots", "old-messages", _SHORT_LOG),
+            *_disturbed(201, 6, "elections"),
+            *_disturbed(221, 10, "elections", "no-pre-vote"),
+            *_disturbed(241, 12, "votes", "no-pre-vote"),
+            *_disturbed(261, 8, "replication", bounds=_SMALL_APPENDS),
+            *_disturbed(281, 18, "member-changes"),
+            *_disturbed(301, 20, "promotions"),
+            *_disturbed(321, 9, "snapshots", bounds=_SHORT_LOG),
+            *_disturbed(341, 4, "snapshots", "old-messages", _SHORT_LOG),
         ),
         options=(*Options._fields, "history"),
     ),
