@@ -2,31 +2,27 @@ r"""Request validation: the checks that do not depend on the contents of the sto
 
 Each check is a pure function that returns None or raises an exception from
 ``petcd.core.mvcc.errors``. The checks run in the same order as in etcd, because a client sees only
-the first error. For a transaction, the order is: list lengths, each operation's keys and options,
-duplicate keys in ``success``, and duplicate keys in ``failure``.
+the first error. A transaction's list lengths come first, then its comparisons and operations in
+their listed order, and the duplicate-key rule last.
 
-The duplicate-key rule: a branch may not put a key twice, or put a key that it also deletes. A
-delete also conflicts with the puts of transactions nested in its branch. The two branches of a
-nested transaction are mutually exclusive, so both may put the same key.
+The duplicate-key rule: no operation of a branch may put a key that another operation of that branch
+puts or deletes, where a nested transaction is one operation with the writes of both its branches.
 
-etcd's check of this rule misses two cases. petcd accepts these cases too, because in a mixed
-cluster it must apply every transaction that an etcd member accepted. First, an unbounded delete
-(range end ``\0``) is not considered to overlap anything. Second, a put in a nested transaction is
-not compared with the deletes of a *later* nested transaction. The store executes the conflicting
-operations of such a transaction in their listed order.
+etcd accepts two violations of this rule, and so does petcd, because in a mixed cluster it must
+apply every transaction that an etcd member accepted. An unbounded delete (range end ``\0``) covers
+no key, and a nested transaction may delete a key that an *earlier* nested transaction puts. The
+store executes the conflicting operations of such a transaction in their listed order.
 
 Unknown sort options are rejected, as in etcd 3.6. etcd 3.5 either crashes on them or ignores them.
-
-Source: etcd's server/etcdserver/api/v3rpc/key.go.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections.abc import Generator
+from bisect import bisect_left
+from collections.abc import Generator, Iterator
 from typing import Final
 
-from petcd.base.steps import StepBudget
+from petcd.base.steps import StepBudget, sort_steps
 from petcd.core.mvcc.errors import (
     DuplicateKey,
     EmptyKey,
@@ -50,6 +46,7 @@ from petcd.wire.kv import (
 )
 
 _Steps = Generator[None, None, None]
+_RankedDelete = tuple[int, DeleteRangeRequest]
 
 # The default of --max-txn-ops.
 TXN_OPERATIONS_MAX: Final = 128
@@ -125,10 +122,34 @@ def check_txn(request: TxnRequest, operations_max: int = TXN_OPERATIONS_MAX) -> 
 def check_txn_steps(request: TxnRequest, operations_max: int) -> _Steps:
     """Run the checks of `check_txn` in short steps."""
     budget = StepBudget()
-    yield from _check_lists(request, operations_max, budget)
-    for branch in (request.success, request.failure):
-        if len(branch) > 1 or (branch and branch[0].request_txn is not None):
-            yield from _check_branch(branch, _Writes(), budget)
+    branches: list[list[RequestOp]] = []  # at any depth, if they have several operations
+    interrupted: list[tuple[Iterator[RequestOp], int]] = []  # the rest of each enclosing level
+    txn: TxnRequest | None = request
+    limit = operations_max
+    while txn is not None or interrupted:
+        if txn is None:
+            ops, limit = interrupted.pop()
+        else:
+            limit = _limit_inside(txn, limit)
+            for compare in txn.compare:
+                if not compare.key:
+                    raise EmptyKey
+                if budget.spend():
+                    yield
+            if len(txn.success) > 1:
+                branches.append(txn.success)
+            if len(txn.failure) > 1:
+                branches.append(txn.failure)
+            ops, txn = iter(txn.success + txn.failure), None
+        for op in ops:
+            if budget.spend(2):
+                yield
+            if (txn := op.request_txn) is not None:
+                interrupted.append((ops, limit))
+                break
+            _check_op(op)
+    for branch in branches:
+        yield from _check_overlaps(branch, budget)
 
 
 def are_valid_puts(puts: Puts, operations_max: int) -> bool:
@@ -151,22 +172,12 @@ def is_serializable(request: TxnRequest) -> bool:
     return all(r is not None and r.serializable for r in ranges)
 
 
-def _check_lists(request: TxnRequest, operations_max: int, budget: StepBudget) -> _Steps:
-    operations = max(len(request.compare), len(request.success), len(request.failure))
-    if operations > operations_max:
-        raise TooManyOperations(operations, operations_max)
-    for compare in request.compare:
-        if not compare.key:
-            raise EmptyKey
-        if budget.spend():
-            yield
-    for op in request.success + request.failure:
-        if budget.spend(2):
-            yield
-        if op.request_txn is None:
-            _check_op(op)
-        else:
-            yield from _check_lists(op.request_txn, operations_max - operations, budget)
+def _limit_inside(txn: TxnRequest, limit: int) -> int:
+    """Return what the longest list of `txn` leaves of `limit`, or raise TooManyOperations."""
+    longest = max(len(txn.compare), len(txn.success), len(txn.failure))
+    if longest > limit:
+        raise TooManyOperations(longest, limit)
+    return limit - longest
 
 
 def _check_op(op: RequestOp) -> None:
@@ -180,85 +191,74 @@ def _check_op(op: RequestOp) -> None:
         raise KeyNotFound(b"")
 
 
-class _Intervals:
-    """A union of half-open key intervals, stored sorted and disjoint. Lookups take O(log n)."""
+def _check_overlaps(branch: list[RequestOp], budget: StepBudget) -> _Steps:
+    """Raise DuplicateKey if two operations of this one branch break the duplicate-key rule.
 
-    __slots__ = ("begins", "ends")
-
-    def __init__(self) -> None:
-        self.begins: list[bytes] = []
-        self.ends: list[bytes] = []
-
-    def add(self, begin: bytes, end: bytes) -> int:
-        """Add [begin, end), unless the interval is empty or inverted.
-
-        Returns the cost in items, which grows with the number of list elements that have to move.
-        """
-        if begin >= end:
-            return 1
-        low = bisect_left(self.ends, begin)
-        high = bisect_right(self.begins, end)
-        if low < high:
-            begin = min(begin, self.begins[low])
-            end = max(end, self.ends[high - 1])
-        self.begins[low:high] = [begin]
-        self.ends[low:high] = [end]
-        return 4 + (len(self.ends) - low) // 1000
-
-    def holds(self, key: bytes) -> bool:
-        """Return whether one of the intervals contains the key."""
-        i = bisect_right(self.begins, key) - 1
-        return i >= 0 and key < self.ends[i]
+    Each write gets a rank, such that a delete conflicts only with puts of a higher rank. A write in
+    a nested transaction has that transaction's position as its rank. The branch's own deletes rank
+    below all positions, and its own puts above them.
+    """
+    put_ranks: dict[bytes, int] = {}
+    own_deletes: list[_RankedDelete] = []
+    nested_deletes: list[_RankedDelete] = []
+    for position, op in enumerate(branch):
+        if (put := op.request_put) is not None:
+            if put.key in put_ranks:
+                raise DuplicateKey(put.key)
+            put_ranks[put.key] = len(branch)
+        elif (delete := op.request_delete_range) is not None:
+            own_deletes.append((-1, delete))
+        elif (txn := op.request_txn) is not None:
+            yield from _add_nested(txn, position, put_ranks, nested_deletes, budget)
+        if budget.spend(2):
+            yield
+    if put_ranks and (own_deletes or nested_deletes):
+        yield from _check_deletes(own_deletes + nested_deletes, put_ranks, budget)
 
 
-class _Writes:
-    """The keys that a branch puts and the ranges that the branch deletes."""
-
-    __slots__ = ("deletes", "puts")
-
-    def __init__(self) -> None:
-        self.puts: set[bytes] = set()
-        self.deletes = _Intervals()
-
-    def put(self, key: bytes) -> None:
-        """Add a put, or raise DuplicateKey if the branch already puts or deletes the key."""
-        if key in self.puts or self.deletes.holds(key):
-            raise DuplicateKey(key)
-        self.puts.add(key)
-
-
-def _check_branch(ops: list[RequestOp], writes: _Writes, budget: StepBudget) -> _Steps:
-    """Collect the writes of a branch in the empty `writes`, or raise DuplicateKey."""
-    for op in ops:
-        delete = op.request_delete_range
-        if delete is not None:
-            cost = writes.deletes.add(delete.key, delete.range_end or delete.key + b"\0")
-            if budget.spend(cost):
-                yield
-    for op in ops:
-        if op.request_txn is not None:
-            yield from _merge_inner(op.request_txn, writes, budget)
-    for op in ops:
-        if op.request_put is not None:
-            writes.put(op.request_put.key)
+def _add_nested(
+    txn: TxnRequest,
+    rank: int,
+    put_ranks: dict[bytes, int],
+    deletes: list[_RankedDelete],
+    budget: StepBudget,
+) -> _Steps:
+    """Add the writes of `txn` at any depth. Raises DuplicateKey for a key put at another rank."""
+    ops = txn.success + txn.failure
+    while ops:
+        op = ops.pop()
+        if (put := op.request_put) is not None:
+            if put_ranks.setdefault(put.key, rank) != rank:
+                raise DuplicateKey(put.key)
+        elif (delete := op.request_delete_range) is not None:
+            deletes.append((rank, delete))
+        elif (inner := op.request_txn) is not None:
+            ops += inner.success + inner.failure
         if budget.spend(2):
             yield
 
 
-def _merge_inner(inner: TxnRequest, writes: _Writes, budget: StepBudget) -> _Steps:
-    """Add a nested transaction's puts and deletes to the `writes` of the enclosing branch."""
-    then, otherwise = _Writes(), _Writes()
-    if budget.spend(8):
+def _check_deletes(
+    deletes: list[_RankedDelete], put_ranks: dict[bytes, int], budget: StepBudget
+) -> _Steps:
+    """Raise DuplicateKey if one of `deletes`, which ascend by rank, covers a put of higher rank."""
+    keys = list(put_ranks)
+    if budget.spend(len(keys)):
+        keys = yield from sort_steps(keys)
         yield
-    yield from _check_branch(inner.success, then, budget)
-    yield from _check_branch(inner.failure, otherwise, budget)
-    while then.puts or otherwise.puts:
-        key = (then.puts or otherwise.puts).pop()
-        otherwise.puts.discard(key)  # both branches may put a key
-        writes.put(key)
-        if budget.spend(2):
+    else:
+        keys.sort()
+    for rank, delete in deletes:
+        low = bisect_left(keys, delete.key)
+        high = bisect_left(keys, delete.range_end or delete.key + b"\0", low)
+        if low < high:
+            for index in range(low, high):
+                if put_ranks[keys[index]] > rank:
+                    raise DuplicateKey(keys[index])
+                if budget.spend():
+                    yield
+            # No remaining delete has a lower rank, so these keys need no second comparison.
+            del keys[low:high]
+            budget.charge((len(keys) - low) // 1000)
+        if budget.spend(4):
             yield
-    for deletes in (then.deletes, otherwise.deletes):
-        for begin, end in zip(deletes.begins, deletes.ends, strict=True):
-            if budget.spend(writes.deletes.add(begin, end)):
-                yield

@@ -1,5 +1,8 @@
 """Static checks, and the duplicate rule against an obvious one."""
 
+from itertools import permutations, product
+from random import Random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -18,6 +21,7 @@ from petcd.core.mvcc.validation import (
     check_put,
     check_range,
     check_txn,
+    check_txn_steps,
     is_readonly,
     is_serializable,
 )
@@ -187,6 +191,58 @@ def test_puts_meet_deletes_exactly_when_a_range_holds_the_key(deletes, puts):
             check(*ops)
     else:
         check(*ops)
+
+
+def writes_of(op):
+    """The puts and deletes of an operation, including nested ones."""
+    if (txn := op.request_txn) is None:
+        return [op]
+    return [write for part in txn.success + txn.failure for write in writes_of(part)]
+
+
+def breaks_the_rule(branch):
+    """Compares each put with each write of every other operation."""
+    for (i, first), (j, second) in permutations(enumerate(branch), 2):
+        keys = [op.request_put.key for op in writes_of(first) if op.request_put]
+        may_delete = first.request_txn and second.request_txn and i < j
+        for key, other in product(keys, writes_of(second)):
+            if other.request_put and other.request_put.key == key:
+                return True
+            gone = None if may_delete else other.request_delete_range
+            if gone and gone.key <= key < (gone.range_end or gone.key + b"\0"):
+                return True
+    nested = [op.request_txn for op in branch if op.request_txn]
+    return any(breaks_the_rule(txn.success) or breaks_the_rule(txn.failure) for txn in nested)
+
+
+def random_branch(random, depth):
+    def operation():
+        key = bytes([random.choice(b"abcdefgh")])
+        if depth and random.random() < 0.6:
+            return inner(random_branch(random, depth - 1), random_branch(random, depth - 1))
+        return random.choice([put(key), delete(key, random.choice([b"", b"", b"\0", b"c", b"g"]))])
+
+    return [operation() for _ in range(random.randrange(4))]
+
+
+def test_nested_transactions_are_rejected_exactly_when_a_pair_of_writes_breaks_the_rule():
+    for seed in range(2_000):
+        ops = random_branch(Random(seed), depth=2)
+        try:
+            check(*ops)
+        except DuplicateKey:
+            assert breaks_the_rule(ops), seed
+        else:
+            assert not breaks_the_rule(ops), seed
+
+
+def test_the_work_is_linear_if_each_of_many_deletes_may_cover_each_of_many_puts():
+    def steps(count):
+        puts = [put(b"k%d" % number) for number in range(count)]
+        txn = TxnRequest(success=[inner(puts), inner([delete(b"a", b"z")] * count)])
+        return sum(1 for _ in check_txn_steps(txn, count + 2))
+
+    assert 10 < steps(10_000) < 15 * steps(1_000)
 
 
 def test_only_ranges_make_a_transaction_read_only():
