@@ -17,8 +17,8 @@ import petcd
 from petcd.client.errors import Compacted
 
 KUBERNETES_OBJECTS = Path(__file__).parents[1] / "support/data/kubernetes_objects.tar.xz"
-"""Objects that Kubernetes encoded as protobuf and as JSON, with every field set. They are from
-`testdata/HEAD` of k8s.io/api v0.34.1 (Copyright The Kubernetes Authors, Apache License 2.0)."""
+"""One object of each known kind, with every field set, as protobuf and as JSON. The values are made
+up by `devtools/generators/kubernetes_objects.py`, and encoded by Kubernetes' Go modules."""
 LOCKS, QUEUES, SERVICES = (
     f"[aria-label='{name}']" for name in ("Locks and elections", "Queues", "Services")
 )
@@ -401,9 +401,9 @@ def test_kubernetes_objects_show_the_fields_of_their_json_form(
         files = {each.name: archive.extractfile(each).read() for each in archive}
     objects = {name.removesuffix(".pb"): data for name, data in files.items() if ".pb" in name}
     with petcd.Client(petcd_server.endpoint, codec=petcd.BYTES) as client:
-        client.put("service", objects["core.v1.Service"])
+        client.put("service", objects["Service"])
     visit(page, petcd_server, "keys/service")
-    page.wait("document.querySelector('textarea.value')?.value.includes('clusterIP: clusterIPV')")
+    page.wait("document.querySelector('textarea.value')?.value.includes('clusterIP: text-')")
 
     def describe(data: bytes) -> str:
         script = (
@@ -411,7 +411,7 @@ def test_kubernetes_objects_show_the_fields_of_their_json_form(
         )
         return str(page.run(script, base64.b64encode(data).decode()))
 
-    assert len(objects) == 10
+    assert len(objects) == 39
     for name, data in objects.items():
         assert yaml.safe_load(describe(data)) == json.loads(files[f"{name}.json"]), name
 
@@ -427,4 +427,4 @@ def test_kubernetes_objects_show_the_fields_of_their_json_form(
     assert "file: |" in text and "\u202e" not in text
     other = yaml.safe_load(describe(stored(b"Other", metadata, (2, encoded((1, 3))))))
     assert other == {**known, "kind": "Other", 2: {1: 3}}
-    assert describe(objects["core.v1.Pod"][:100]).startswith("6b 38 73 00")
+    assert describe(objects["Pod"][:100]).startswith("6b 38 73 00")
