@@ -30,9 +30,9 @@ class Event:
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(name)
-        if name.startswith("prev_"):
-            return getattr(self._event.prev_kv, name.removeprefix("prev_"))
-        return getattr(self._event.kv, name)
+        field = name.removeprefix("prev_")
+        state = self._event.kv if field == name else self._event.prev_kv
+        return getattr(state, field)
 
     def __str__(self) -> str:
         return f"{type(self)} key={self.key!r} value={self.value!r}"

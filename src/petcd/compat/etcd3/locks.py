@@ -103,12 +103,9 @@ class Lock:
 
         If another client holds the lock, return the store's revision at the time of this attempt.
         """
-        operations = self.etcd_client.transactions
-        free, responses = self.etcd_client.transaction(
-            compare=[operations.create(self.key) == 0],
-            success=[operations.put(self.key, self.uuid, lease=lease)],
-            failure=[operations.get(self.key)],
-        )
+        build = self.etcd_client.transactions
+        claim = build.put(self.key, self.uuid, lease=lease)
+        free, responses = self._write_if(build.create(self.key) == 0, claim, build.get(self.key))
         if free:
             return 0
         _, holder = responses[0][0]
@@ -116,6 +113,14 @@ class Lock:
         # revision, because the revision at which the key was written may have been compacted.
         revision: int = holder.response_header.revision
         return revision
+
+    def _write_if(
+        self, condition: BaseCompare, write: Operation, *otherwise: Operation
+    ) -> tuple[bool, list[Any]]:
+        """Run `write` if `condition` holds. Return whether it held, and the responses."""
+        return self.etcd_client.transaction(
+            compare=[condition], success=[write], failure=list(otherwise)
+        )
 
     def _wait(self, held_at: int, until: float | None) -> bool:
         """Wait until the lock may be free. Return False if the deadline passes first."""
@@ -141,13 +146,9 @@ class Lock:
         Returns:
             `True` if the lock was released, `False` if this object no longer held it.
         """
-        operations = self.etcd_client.transactions
-        was_ours, _ = self.etcd_client.transaction(
-            compare=[operations.value(self.key) == self.uuid],
-            success=[operations.delete(self.key)],
-            failure=[],
-        )
-        return was_ours
+        build = self.etcd_client.transactions
+        is_ours = build.value(self.key) == self.uuid
+        return self._write_if(is_ours, build.delete(self.key))[0]
 
     def refresh(self) -> list[LeaseKeepAliveResponse]:
         """Renew the lock's lease, so that the lock is held for another `ttl` seconds.
@@ -164,8 +165,7 @@ class Lock:
 
     def is_acquired(self) -> bool:
         """Ask the server whether this object currently holds the lock."""
-        holder, _ = self.etcd_client.get(self.key)
-        return holder == self.uuid
+        return self.etcd_client.get(self.key)[0] == self.uuid
 
     def __enter__(self) -> Self:
         if not self.acquire(TIMEOUT_S):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from petcd.client.transactions import HasId
@@ -12,17 +12,26 @@ from petcd.compat.etcd3.messages import from_wire, to_wire
 from petcd.wire import kv as wire
 
 Text = str | bytes
-_OPERATORS: dict[int | None, str] = {
-    wire.CompareResult.EQUAL: "==",
-    wire.CompareResult.NOT_EQUAL: "!=",
-    wire.CompareResult.LESS: "<",
-    wire.CompareResult.GREATER: ">",
-}
 
 
 def to_bytes(text: Text) -> bytes:
     """Encode a `str` as UTF-8. Bytes pass through unchanged."""
     return text if isinstance(text, bytes) else text.encode()
+
+
+_SYMBOLS: dict[int | None, str] = {}
+"""The Python operator of each `CompareResult`."""
+
+
+def _operator(symbol: str, result: int) -> Callable[[BaseCompare, object], BaseCompare]:
+    """Return the method for `symbol`, which records the comparison instead of evaluating it."""
+    _SYMBOLS[result] = symbol
+
+    def record(self: BaseCompare, other: object) -> BaseCompare:
+        self.op, self.value = result, other
+        return self
+
+    return record
 
 
 class BaseCompare:
@@ -42,37 +51,28 @@ class BaseCompare:
         self.value: Any = None
         self.op: int | None = None
 
-    def _compared(self, op: int, value: Any) -> BaseCompare:
-        self.op, self.value = op, value
-        return self
-
-    def __eq__(self, other: object) -> BaseCompare:  # type: ignore[override]
-        return self._compared(wire.CompareResult.EQUAL, other)
-
-    def __ne__(self, other: object) -> BaseCompare:  # type: ignore[override]
-        return self._compared(wire.CompareResult.NOT_EQUAL, other)
-
-    def __lt__(self, other: object) -> BaseCompare:
-        return self._compared(wire.CompareResult.LESS, other)
-
-    def __gt__(self, other: object) -> BaseCompare:
-        return self._compared(wire.CompareResult.GREATER, other)
-
+    __eq__ = _operator("==", wire.CompareResult.EQUAL)  # type: ignore[assignment]
+    __ne__ = _operator("!=", wire.CompareResult.NOT_EQUAL)  # type: ignore[assignment]
+    __lt__ = _operator("<", wire.CompareResult.LESS)
+    __gt__ = _operator(">", wire.CompareResult.GREATER)
     __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
-        keys = self.key if self.range_end is None else f"[{self.key!s}, {self.range_end!s})"
-        return f"{type(self)}: {keys!s} {_OPERATORS.get(self.op)} '{self.value}'"
+        subject = "{0!s}" if self.range_end is None else "[{0!s}, {1!s})"
+        condition = f"{_SYMBOLS.get(self.op)} '{self.value}'"
+        return f"{type(self)}: {subject.format(self.key, self.range_end)} {condition}"
 
     def build_message(self) -> etcdrpc.Compare:
         """Build the message. Raises ValueError if no comparison operator was applied."""
-        key = to_bytes(self.key)
-        end = b"" if self.range_end is None else to_bytes(self.range_end)
+        message = from_wire(etcdrpc.Compare, self._without_operand())
+        self.build_compare(message)
+        return message
+
+    def _without_operand(self) -> wire.Compare:
+        key, end = to_bytes(self.key), to_bytes(b"" if self.range_end is None else self.range_end)
         if self.op is None:
             raise ValueError("op must be one of =, !=, < or >")
-        compare = from_wire(etcdrpc.Compare, wire.Compare(key=key, range_end=end, result=self.op))
-        self.build_compare(compare)
-        return compare
+        return wire.Compare(key=key, range_end=end, result=self.op)
 
     def build_compare(self, compare: etcdrpc.Compare) -> None:
         """Set the target and the operand. A subclass can override this method.
