@@ -1,7 +1,4 @@
-"""`petcd config render` makes the same files from the real etcd and from petcd, and follows them.
-
-The template and the resource are those that confd's documentation shows for nginx.
-"""
+"""`petcd config render` makes the same files from etcd and from petcd, and follows them."""
 
 import io
 import subprocess
@@ -21,52 +18,36 @@ from testkit.polling import wait_until
 pytestmark = pytest.mark.real_etcd
 
 KEYS = {
-    "/myapp/subdomain": "myapp",
-    "/myapp/upstream/app2": "10.0.1.100:80",
-    "/myapp/upstream/app1": "10.0.1.101:80",
+    "/shop/name": "checkout",
+    "/shop/servers/green": "192.0.2.11:8000",
+    "/shop/servers/blue": "192.0.2.12:8000",
 }
 RESOURCE = """
 [template]
-prefix = "/myapp"
-src = "nginx.tmpl"
-dest = "{folder}/myapp.conf"
-mode = "0644"
+prefix = "/shop"
 keys = [
-  "/subdomain",
-  "/upstream",
+  "/name",
+  "/servers",
 ]
-check_cmd = "grep -q server_name {{{{.src}}}}"
+src = "shop.tmpl"
+dest = "{folder}/shop.conf"
+mode = "0644"
+check_cmd = "grep -q allow {{{{.src}}}}"
 reload_cmd = "echo reloaded >> {folder}/reloads"
 """
-TEMPLATE = """upstream {{getv "/subdomain"}} {
-{{range getvs "/upstream/*"}}
-    server {{.}};
+TEMPLATE = """[{{getv "/name"}}]
+{{range getvs "/servers/*"}}
+allow = {{.}}
 {{end}}
-}
-
-server {
-    server_name  {{getv "/subdomain"}}.example.com;
-    location / {
-        proxy_pass        http://{{getv "/subdomain"}};
-        proxy_set_header  Host             $host;
-   }
-}
+log = ${LOGS}/{{getv "/name"}}.log
 """
-WANTED = """upstream myapp {
+WANTED = """[checkout]
 
-    server 10.0.1.100:80;
+allow = 192.0.2.11:8000
 
-    server 10.0.1.101:80;
+allow = 192.0.2.12:8000
 
-}
-
-server {
-    server_name  myapp.example.com;
-    location / {
-        proxy_pass        http://myapp;
-        proxy_set_header  Host             $host;
-   }
-}
+log = ${LOGS}/checkout.log
 """
 
 
@@ -81,7 +62,7 @@ wait_for = partial(wait_until, timeout_s=20)
 
 
 @pytest.mark.parametrize("api", [2, 3])
-def test_documented_files_are_the_same_from_etcd_and_petcd_and_follow_their_keys(
+def test_files_are_the_same_from_etcd_and_petcd_and_follow_their_keys(
     start_server: StartServer, petcd_server: petcd.Server, tmp_path: Path, api: int
 ) -> None:
     real = f"http://127.0.0.1:{start_server('etcd', '--enable-v2').port}"
@@ -93,17 +74,17 @@ def test_documented_files_are_the_same_from_etcd_and_petcd_and_follow_their_keys
                 put(endpoint, api, key, value)
             for name in ("conf.d", "templates"):
                 (folder / name).mkdir(parents=True)
-            (folder / "conf.d" / "myapp.toml").write_text(RESOURCE.format(folder=folder))
-            (folder / "templates" / "nginx.tmpl").write_text(TEMPLATE)
+            (folder / "conf.d" / "shop.toml").write_text(RESOURCE.format(folder=folder))
+            (folder / "templates" / "shop.tmpl").write_text(TEMPLATE)
             words = ("config", "render", f"--confdir={folder}", f"--api={api}", "--debounce=0s")
             command = [sys.executable, "-m", "petcd.cli.petcd", *words, f"--endpoints={endpoint}"]
             programs.append(subprocess.Popen(command))
         for folder, endpoint in sides.items():
-            dest, reloads = folder / "myapp.conf", folder / "reloads"
+            dest, reloads = folder / "shop.conf", folder / "reloads"
             wait_for(reloads.exists, f"a reload in {folder}")
             assert dest.read_text() == WANTED
-            put(endpoint, api, "/myapp/upstream/app1", "10.0.9.9:80")
-            changed = WANTED.replace("10.0.1.101", "10.0.9.9")
+            put(endpoint, api, "/shop/servers/blue", "192.0.2.99:8000")
+            changed = WANTED.replace("192.0.2.12", "192.0.2.99")
             wait_for(lambda: dest.read_text() == changed, f"the change in {dest}")  # noqa: B023
             wait_for(lambda: reloads.read_text().count("\n") == 2, "the reload")  # noqa: B023
     finally:

@@ -94,21 +94,21 @@ def test_authentication_is_enabled(tmp_path: Path) -> None:
 
 def test_the_templates_are_rendered(tmp_path: Path) -> None:
     replace = {
-        "/etc/nginx": str(tmp_path),
-        "/usr/sbin/nginx -t -c": "test -s",
-        "/usr/sbin/service nginx reload": "touch reloaded",
+        "/etc/haproxy": str(tmp_path),
+        "haproxy -c -f": "test -s",
+        "systemctl reload haproxy": "touch reloaded",
         " petcd config render ": " petcd config render --confdir . ",
     }
     with follow("operating/config-files.md", tmp_path, replace) as page:
         resource, template, *_ = (each for each in blocks(page.text) if each.language != "sh")
         page.do("mkdir conf.d templates")
-        (tmp_path / "conf.d/nginx.toml").write_text(resource.text)
-        (tmp_path / "templates/nginx.conf.tmpl").write_text(template.text)
+        (tmp_path / "conf.d/shop.toml").write_text(resource.text)
+        (tmp_path / "templates/shop.tmpl").write_text(template.text)
         page.embed_member()
         page.run_until("until interrupted")
-        page.do("grep 'server 10.0.1.101:80;' nginx.conf && rm reloaded")
-        page.start("", after="etcdctl put /nginx/workers 3")
-        page.wait_for("grep 'worker_processes 3;' nginx.conf")
+        page.do("grep 'server green 192.0.2.12:8000 check' haproxy.cfg && rm reloaded")
+        page.start("", after="etcdctl put /shop/connections 300")
+        page.wait_for("grep 'maxconn 300' haproxy.cfg")
 
 
 def test_the_deployment_files_are_generated(tmp_path: Path) -> None:

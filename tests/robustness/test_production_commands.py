@@ -196,12 +196,12 @@ def authentication(page: ProductionPage) -> None:
 
 def config_files(page: ProductionPage) -> None:
     resource, template, *_ = (each for each in blocks(page.text) if each.language != "sh")
-    page.cluster.members["m1"].write("/etc/confd/conf.d/nginx.toml", resource.text)
-    page.cluster.members["m1"].write("/etc/confd/templates/nginx.conf.tmpl", template.text)
-    page.do("mkdir /etc/nginx")
+    page.cluster.members["m1"].write("/etc/confd/conf.d/shop.toml", resource.text)
+    page.cluster.members["m1"].write("/etc/confd/templates/shop.tmpl", template.text)
+    page.do("mkdir -p /etc/haproxy")
     page.run_until("until interrupted")
-    page.start("", after="etcdctl put /nginx/workers 3")
-    page.wait_for("grep 'worker_processes 3;' /etc/nginx/nginx.conf")
+    page.start("", after="etcdctl put /shop/connections 300")
+    page.wait_for("grep 'maxconn 300' /etc/haproxy/haproxy.cfg")
 
 
 def dns(page: ProductionPage) -> None:
@@ -291,7 +291,7 @@ REPLACEMENTS = {
         "backup --data-dir /var/lib/etcd": "backup --data-dir m1.etcd",
         "prune /srv/etcd": f"prune /srv/etcd --key-file {FILES}/backup.key",
     },
-    "config-files.md": {"/usr/sbin/nginx -t -c": "test -s", "/usr/sbin/service nginx": "echo"},
+    "config-files.md": {"haproxy -c -f": "test -s", "systemctl reload haproxy": "echo"},
     "disaster-recovery.md": {
         "after revision 2,": "after revision ...,",
         "is in m1.etcd": "is in .../m1.etcd",
