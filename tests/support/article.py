@@ -1,4 +1,7 @@
-"""The commands of a well-known introduction to etcd, in its order, with the outputs it shows.
+"""The commands of an introduction to etcd, in its order, with the etcdctl outputs that it shows.
+
+Source: "From 0 to 1, hand in hand to teach you how to get to etcd", by kaliarch, as posted on 29
+June 2020. Only its command lines and etcdctl's outputs are used here, and none of its prose.
 
 It was written for etcd 3.3 and the v2 API. In outputs `<id>`, `<n>`, `<url>` and `<time>` stand for
 what differs from run to run. Where its text is garbled or blank the real etcd 3.5.1 has been asked.
