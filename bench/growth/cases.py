@@ -287,6 +287,7 @@ REQUESTS: dict[str, Run] = {
     ),
     **{f"Console {name}": as_json(f"Console/{name}") for name in CONSOLE_PAGES},
     "Console AuditLog": as_json("Console/AuditLog", limit=10),
+    "Console CheckYaml": as_json("Console/CheckYaml", value=b"a: 1"),
     "Console Children": as_json("Console/Children", **PAGE, prefix=APP, separator=b"/"),
     "Console Search": as_json("Console/Search", **PAGE, text=b"quiet"),
     "JSON page": as_json("KV/Range", **PAGE),

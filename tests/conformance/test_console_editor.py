@@ -138,6 +138,17 @@ def test_yaml_is_highlighted_and_validated(page: Browser, petcd_client: Client) 
     page.see("new.yml", "h2.key")
 
 
+def test_yaml_that_is_too_large_to_check_can_be_saved(page: Browser, petcd_client: Client) -> None:
+    petcd_client["a.yml"] = "id: 80\ntext: " + "x " * 300_000
+    open_key(page, "a.yml")
+    replace_text(page, "80", "81")
+    page.see("The syntax could not be checked: the value has more than", ".editor .fault")
+    page.click("Save")
+    page.click("Write anyway")
+    page.wait("!document.querySelector('dialog')")
+    assert petcd_client["a.yml"].startswith("id: 81")
+
+
 def test_line_endings_are_preserved(page: Browser, petcd_client: Client) -> None:
     cases = {  # "x" is replaced by the two lines "y" and "z"
         "crlf": ("a\r\nx\r\n", "a\r\ny\r\nz\r\n"),

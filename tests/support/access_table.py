@@ -20,6 +20,7 @@ from petcd.wire import maintenance as m
 from petcd.wire.codec import Message
 from petcd.wire.console import (
     AuditLogRequest,
+    CheckYamlRequest,
     ChildrenRequest,
     MembersRequest,
     SamplesRequest,
@@ -262,6 +263,7 @@ CONSOLE = (
     Row("Console/Children", ChildrenRequest(range_end=BEHIND, prefix=b"w/"), ONLY_ROOT),
     Row("Console/Search", SearchRequest(range_end=BEHIND), ONLY_ROOT),
     Row("Console/Search", SearchRequest(key=b"a", in_values=True), (READER, ROOT)),
+    Row("Console/CheckYaml", CheckYamlRequest(value=b"a: 1"), USERS),
     Row("Console/Doctor", DoctorRequest(), USERS),
     Row("Console/Members", MembersRequest(), USERS),
     Row("Console/MoveLeader", m.MoveLeaderRequest(targetID=1), ONLY_ROOT, "bad leader"),
@@ -274,7 +276,7 @@ JSON_PATHS |= {
     f"/console/api/{path}": f"Console/{name}"
     for path, name in (
         *(("children", "Children"), ("search", "Search")),
-        ("doctor", "Doctor"),
+        *(("doctor", "Doctor"), ("check-yaml", "CheckYaml")),
         *(("audit-log", "AuditLog"), ("members", "Members")),
         *(("samples", "Samples"), ("move-leader", "MoveLeader")),
     )

@@ -69,7 +69,7 @@ def test_a_wheel_serves_outside_the_checkout(made: Path | None, tmp_path: Path) 
         [programs / "petcd", "version"], cwd=tmp_path, capture_output=True, text=True, check=True
     )
     assert (REASON in own.stderr and "petcd compile" in own.stderr) == (not made)
-    for name in ("index.html", "vendor/js-yaml.mjs", "vendor/js-yaml.LICENSE"):
+    for name in ("index.html", "main.js"):
         assert list(programs.parent.glob(f"lib/*/site-packages/petcd/api/console/web/{name}"))
     for name in ("host_setup.sh", "host_unit.sh"):
         assert list(programs.parent.glob(f"lib/*/site-packages/petcd/doctor/{name}"))

@@ -15,6 +15,7 @@ from petcd.api.console.lookups import Lookups
 from petcd.api.console.members import OtherMembers, move_leader
 from petcd.api.console.routes import ConsoleRoutes
 from petcd.api.console.samples import Samples
+from petcd.api.console.yaml_check import check_yaml
 from petcd.api.http import Handler
 from petcd.api.interceptors import Interceptor, intercepted
 from petcd.api.interceptors.leader_gate import Gate
@@ -197,6 +198,7 @@ class ClientServices:
             rpcs.CONSOLE,
             Children=lookups.children,
             Search=lookups.search,
+            CheckYaml=check_yaml,
             Members=OtherMembers(host, self._ask_status).show,
             MoveLeader=partial(move_leader, host),
             Samples=samples.show,

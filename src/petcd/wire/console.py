@@ -140,6 +140,20 @@ class DefragmentMemberRequest(Message):
     ID: int = field(1, UINT64)
 
 
+class CheckYamlRequest(Message):
+    """Check the syntax of a YAML text in UTF-8."""
+
+    value: bytes = field(1, BYTES)
+
+
+class CheckYamlResponse(Message):
+    """The first error, whose ``line`` and ``column`` start at 1. Empty if the text is valid."""
+
+    reason: str = field(1, STRING)
+    line: int = field(2, INT64)
+    column: int = field(3, INT64)
+
+
 class SamplesRequest(Message):
     """Get the member's samples whose ``time_ms`` is greater than ``after_ms``."""
 

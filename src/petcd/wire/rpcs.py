@@ -327,6 +327,8 @@ CONSOLE: Final = _service(
         UNARY, READ, USER, LIMITED, REJECTED, UNAUDITED, ANY, NORMAL, ["/console/api/doctor"]),
     Top=(usage.TopRequest, usage.TopResponse,
         UNARY, READ, USER, LIMITED, REJECTED, UNAUDITED, ANY, NORMAL, ["/console/api/top"]),
+    CheckYaml=(console.CheckYamlRequest, console.CheckYamlResponse,
+        UNARY, READ, USER, LIMITED, REJECTED, UNAUDITED, ANY, NORMAL, ["/console/api/check-yaml"]),
     AuditLog=(console.AuditLogRequest, console.AuditLogResponse,
         UNARY, READ, ROOT, LIMITED, REJECTED, AUDITED, ANY, NORMAL, ["/console/api/audit-log"]),
 )  # fmt: skip

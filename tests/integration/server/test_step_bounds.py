@@ -122,6 +122,7 @@ GATEWAY = json_routes(PREFIX)
 CONSOLE: dict[str, type[Message]] = {
     "/console/api/children": console.ChildrenRequest,
     "/console/api/search": console.SearchRequest,
+    "/console/api/check-yaml": console.CheckYamlRequest,
     "/console/api/members": console.MembersRequest,
     "/console/api/samples": console.SamplesRequest,
     "/console/api/move-leader": MoveLeaderRequest,

@@ -7,6 +7,8 @@
     audit_page    serves a member's audit log
     members       collects the status of all members, and transfers leadership
     samples       keeps the last hour of a member's rates, latencies and sizes
+    yaml_syntax   finds the first error in a YAML text, without I/O
+    yaml_check    serves that check to the editor
     routes        the HTTP routes under /console
     forwarding    forwards console and v3 requests to a remote cluster, for `petcd console`
     local_users   finds the user of this machine who opened a connection

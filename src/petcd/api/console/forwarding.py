@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, Final, cast
 
 from petcd.api.console.walks import Read, Walk, children, search
+from petcd.api.console.yaml_check import check_yaml
 from petcd.api.errors import CallError
 from petcd.api.json_gateway.routes import PREFIX
 from petcd.api.tasks import Promise, Tasks
@@ -84,6 +85,7 @@ def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding], tasks:
         status=error_status,
         Children=partial(_read_all, read, children),
         Search=partial(_read_all, read, search),
+        CheckYaml=check_yaml,
         AuditLog=partial(_read_audit_log, forwarding, statuses),
         Members=partial(_show_members, statuses),
         MoveLeader=partial(_move_leader, statuses),

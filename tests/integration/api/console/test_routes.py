@@ -3,14 +3,13 @@
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Callable
-from hashlib import sha256
 from http.client import HTTPConnection, HTTPResponse
 
 import pytest
 
 import petcd
 from petcd.api.console import samples
-from petcd.api.console.files import FOLDER, files
+from petcd.api.console.files import files
 from petcd.server.metrics import chart_samples
 from testkit.polling import wait_until
 
@@ -68,22 +67,27 @@ def test_unknown_files_return_404(petcd_server: petcd.Server, path: str) -> None
 
 
 def test_the_console_is_small_and_never_builds_html_from_strings() -> None:
-    own = [file for name, file in files().items() if not name.startswith("vendor/")]
-    assert sum(len(file.body) for file in own) < 410_000
+    assert sum(len(file.body) for file in files().values()) < 410_000
     for name, file in files().items():
-        if name.endswith((".js", ".mjs")):
+        if name.endswith(".js"):
             assert not any(
                 word in file.body for word in (b"innerHTML", b"insertAdjacent", b"eval(")
             )
 
 
-def test_vendored_libraries_are_unmodified_and_have_their_license() -> None:
-    table = (FOLDER / "vendor" / "README.md").read_text()
-    vendored = [name for name in files() if name.startswith("vendor/")]
-    assert vendored
-    for name in vendored:
-        assert sha256(files()[name].body).hexdigest() in table
-        assert "Copyright" in (FOLDER / name).with_suffix(".LICENSE").read_text()
+def test_yaml_is_checked_up_to_a_size(petcd_server: petcd.Server) -> None:
+    def check(value: bytes) -> tuple[int, dict]:
+        body = {"value": b64encode(value).decode()}
+        response, data = ask(petcd_server, "POST", "/console/api/check-yaml", body)
+        return response.status, json.loads(data)
+
+    assert check(b"a: 1\n") == (200, {})
+    assert check(b"a: 1\nb: *c\n") == (
+        200,
+        {"reason": "undefined alias", "line": "2", "column": "4"},
+    )
+    status, error = check(b"a" * 600_000)
+    assert status == 400 and "the value has more than" in error["message"]
 
 
 def test_cross_origin_requests_are_rejected(petcd_server: petcd.Server) -> None:

@@ -205,6 +205,7 @@ def test_read_only_mode_rejects_changes_on_the_server_side(petcd_server: petcd.S
                 ("/v3/maintenance/alarm", {"action": "GET"}, 200),
                 ("/v3/maintenance/alarm", {"action": "DEACTIVATE"}, 403),
                 ("/console/api/members", {}, 200),
+                ("/console/api/check-yaml", {"value": "YQ=="}, 200),
                 ("/console/api/defragment", {"ID": 1}, 403),
             ):
                 answer = await asyncio.to_thread(ask, served.address, path, body, **key)

@@ -2,10 +2,11 @@
 //
 //   read(bytes)          returns the text to show, or null if the format cannot show the value
 //   write(text, before)  returns the bytes of an edited text; a read-only format has no `write`
-//   check(text)          returns a syntax error or "", possibly as a promise
+//   check(text)          returns a syntax error or "", or a promise of it that fails if the check fails
 //   syntax               selects the syntax highlighting
 
-import { bytesOf, fromHex, textOf, toHex } from "./bytes.js";
+import { call } from "./api.js";
+import { bytesOf, fromHex, textOf, toBase64, toHex } from "./bytes.js";
 import { flatten, jsonError, prettyPrint } from "./json_text.js";
 import { KUBERNETES, describe } from "./kubernetes.js";
 import { t } from "./words.js";
@@ -50,12 +51,18 @@ export const formatsOf = (bytes) =>
     .filter(([name, { read }]) => (name === "kubernetes" ? bytes.startsWith(KUBERNETES) : read(bytes) !== null))
     .map(([name, { name: title }]) => [name, title]);
 
-/** Return a warning if a value is not valid in the format `name`, or "" otherwise. */
+export const uncheckedWarning = (error) => t("The syntax could not be checked: {error}", { error: error.message });
+
+/** Return a warning if a value is not valid in the format `name` or cannot be checked, or "" otherwise. */
 export async function syntaxWarning(name, bytes) {
   if (name !== "json" && name !== "yaml") return "";
   const text = textOf(bytes);
-  const error = text === null ? t("The value is not UTF-8 text") : await FORMATS[name].check(text);
-  return error && t("This value is not valid {format}: {error}", { format: FORMATS[name].name, error });
+  try {
+    const error = text === null ? t("The value is not UTF-8 text") : await FORMATS[name].check(text);
+    return error && t("This value is not valid {format}: {error}", { format: FORMATS[name].name, error });
+  } catch (error) {
+    return uncheckedWarning(error);
+  }
 }
 
 const isFlatJson = (text) => !/[\r\n]/.test(text.trim()) && !jsonError(text);
@@ -75,17 +82,10 @@ function writeJson(text, before) {
   return bytesOf((isUnchanged ? was.trimEnd() : flatten(text, space)) + text.slice(text.trimEnd().length));
 }
 
-/** Return the first YAML syntax error, or "". The parser is loaded on first use. */
-async function yamlError(text) {
-  const { CORE_SCHEMA, Type, loadAll } = await import("./vendor/js-yaml.mjs");
-  // Applications define their own tags, such as `!Ref`, so every tag is accepted.
-  const anyTag = ["scalar", "sequence", "mapping"].map((kind) => new Type("", { kind, multi: true }));
-  try {
-    loadAll(text, null, { schema: CORE_SCHEMA.extend(anyTag) });
-    return "";
-  } catch ({ reason, mark, message }) {
-    return mark ? t("{reason} (line {line}, column {column})", { reason, line: mark.line + 1, column: mark.column + 1 }) : message;
-  }
+/** Return the first YAML syntax error, or "". The server parses the text. `options` are those of `call`. */
+async function yamlError(text, options) {
+  const { reason, line, column } = await call("console/api/check-yaml", { value: toBase64(bytesOf(text)) }, options);
+  return reason ? t("{reason} (line {line}, column {column})", { reason, line, column }) : "";
 }
 
 /** Convert JSON to YAML for display. Returns null unless the value is a JSON object or array. */

@@ -11,7 +11,7 @@ import { fromBase64, show, size, textOf, toBase64 } from "./bytes.js";
 import { showDiff } from "./diff.js";
 import { ask, attempt, button, changeButton, fill, h, iconButton, note, select, toClipboard } from "./dom.js";
 import { confirmDeletion } from "./folders.js";
-import { FORMATS, diffText, formatFor, formatsOf, syntaxWarning } from "./formats.js";
+import { FORMATS, diffText, formatFor, formatsOf, syntaxWarning, uncheckedWarning } from "./formats.js";
 import { highlighted } from "./highlight.js";
 import { showHistory } from "./history.js";
 import { largest, toJson } from "./integers.js";
@@ -240,7 +240,7 @@ export class KeyPane {
     const { input, fault } = this;
     const showFault = async () => {
       const { value } = input;
-      const error = await check(value);
+      const error = await Promise.resolve(check(value, { isBackground: true })).catch(uncheckedWarning);
       if (value === input.value) fault.textContent = error;
     };
     clearTimeout(this.checking);
@@ -287,7 +287,7 @@ export class KeyPane {
     const lease = base ? "0" : this.lease;
     // Switching to the text or hex view does not turn off validation.
     const format = FORMATS[this.format].syntax && FORMATS[this.format].write ? this.format : formatFor(this.key, base?.value ?? draft);
-    const invalid = await syntaxWarning(format, draft).catch((error) => t("The syntax could not be checked: {error}", { error: error.message }));
+    const invalid = await syntaxWarning(format, draft);
     const isExpired = lease !== "0" && !(await isLeaseAlive(lease));
     const warnings = [invalid, isExpired && t("This key had a lease, which has expired. If you recreate the key, it will never expire, and a lock would be held forever.")].filter(Boolean);
     const body = h("div", { class: "plan" }, warnings.map((warning) => h("p", { class: "notice", role: "alert" }, warning)),
