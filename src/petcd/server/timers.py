@@ -218,7 +218,7 @@ class Timers:
         return (
             len(member.lessor) > 0
             or self._has_expired_v2_node(self._wall_ns())
-            or member.applied_index < member.node.raft.log.last_index()
+            or member.applied_index < member.log.last
             or self._loop.time() - self._committed_s < IDLE_AFTER_S
         )
 

@@ -75,7 +75,7 @@ class Gate:
         """
         member = self._host.member
         is_leaderless = not member.leader_id
-        is_restricted = is_leaderless or member.node.raft.is_learner
+        is_restricted = is_leaderless or member.is_learner
         checks_auth = self._access.checks_auth
         if is_restricted != self._is_restricted or checks_auth != self._checks_auth:
             self._is_restricted, self._checks_auth = is_restricted, checks_auth
@@ -116,7 +116,7 @@ class Gate:
             rejection = self._rejection(method, call, RPCS[method.path].served_by is ANY)
             if rejection is not None:
                 call.finish(*rejection)
-                if self._host.member.node.raft.is_learner:
+                if self._host.member.is_learner:
                     self._reconnect_go_client(call)
                 return
             if needs_leader(call):
@@ -152,7 +152,7 @@ class Gate:
     ) -> tuple[int, str] | None:
         """Return the gRPC status with which to reject the call, or None to serve the call."""
         member = self._host.member
-        if member.node.raft.is_learner and not is_for_learners:
+        if member.is_learner and not is_for_learners:
             code, text = status_of(NotServedByLearner())
             # etcd 3.6 changed the code. The Go client retries a write on another endpoint only if
             # the code is that of its own version. That rule does not apply to streams.

@@ -48,7 +48,7 @@ class Responses:
 
     def headers(self, index: int, more: Sequence[Header]) -> list[Header]:
         """Return the headers of a successful response."""
-        applied, term = self._member.applied_index, self._member.node.raft.term
+        applied, term = self._member.applied_index, self._member.term
         if term != self._term:
             self._applied, self._term = -1, term
             self._of_raft = [None, (b"x-raft-term", b"%d" % term)]

@@ -111,14 +111,14 @@ class KvService:
         )
 
     def _header(self, revision: int) -> bytes:
-        return header_bytes(self._header_prefix, revision, self._member.node.raft.term)
+        return header_bytes(self._header_prefix, revision, self._member.term)
 
     def _header_now(self) -> bytes:
         """Return the encoded `header` field of a response, with the current revision and Raft term.
 
         The encoding is cached until the revision or the term changes.
         """
-        revision, term = self._store.revision, self._member.node.raft.term
+        revision, term = self._store.revision, self._member.term
         if revision != self._last_revision or term != self._last_term:
             self._last_revision, self._last_term = revision, term
             self._last_header = self._header_fields.at(revision, term)
@@ -290,7 +290,7 @@ class KvService:
     def _respond_put(self, context: tuple[UnaryCall, bytes], outcome: Outcome) -> None:
         call, body = context
         if type(outcome) is int:
-            call.reply(self._header_fields.at(outcome, self._member.node.raft.term))
+            call.reply(self._header_fields.at(outcome, self._member.term))
         elif isinstance(outcome, PutOutcome):
             self._reply_write(call, put_response(self._header(outcome.revision), outcome.prev))
         elif self._host.callers.should_retry(call, outcome):

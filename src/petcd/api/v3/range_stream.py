@@ -172,7 +172,7 @@ class RangeStreamSender:
 
     def _send_last(self, kvs: bytes, revision: int, more: bool, count: int) -> None:
         host = self._host
-        header = header_bytes(host.header_prefix, revision, host.member.node.raft.term)
+        header = header_bytes(host.header_prefix, revision, host.member.term)
         response = range_response(header, [], more, count) + kvs  # field order is irrelevant
         self._is_open = False
         self._call.send(_RANGE_RESPONSE + uvarint(len(response)) + response)

@@ -14,8 +14,7 @@ from petcd.core.member.member import Member
 from petcd.core.member.timeline import is_forced_removal
 from petcd.core.member.user_requests import AUTHENTICATE
 from petcd.core.raft.changes import decode_conf_change
-from petcd.core.raft.kinds import NO_LIMIT
-from petcd.core.raft.types import ConfChange, Entry, EntryType
+from petcd.core.raft.types import Entry, EntryType
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
 
@@ -38,12 +37,12 @@ def provisional_removals(member: Member) -> frozenset[int]:
     if member.membership.local is None:  # A joining member replays another member's recovery.
         return frozenset()
     changes = takewhile(is_forced_removal, map(decode_conf_change, _changes_backwards(member)))
-    return frozenset(change.node_id for change in changes if isinstance(change, ConfChange))
+    return frozenset(change.node_id for change in changes if change is not None)
 
 
 def has_writes(member: Member) -> bool:
     """Whether the member may hold a client's write. Only a complete log can rule that out."""
-    return member.node.raft.log.first_index() > 1 or shows_writes(member)
+    return member.log.compacted > 0 or shows_writes(member)
 
 
 def shows_writes(member: Member) -> bool:
@@ -52,22 +51,22 @@ def shows_writes(member: Member) -> bool:
         return True
     term, index = last_write(member)
     # Only a bootstrap writes entries in term 1.
-    return term > 1 and index >= member.node.raft.log.first_index()
+    return term > 1 and index > member.log.compacted
 
 
 def last_write(member: Member) -> tuple[int, int]:
     """Return the term and index of the last write, or of the log's start if that is later."""
-    log = member.node.raft.log
+    log = member.log
     writes = (entry.index for entry in _changes_backwards(member) if entry.type == EntryType.NORMAL)
-    index = next(writes, log.first_index() - 1)
+    index = next(writes, log.compacted)
     return log.term(index), index
 
 
 def _changes_backwards(member: Member) -> Iterator[Entry]:
-    log = member.node.raft.log
-    for index in range(log.last_index(), log.first_index() - 1, -1):
-        (entry,) = log.slice(index, index + 1, NO_LIMIT)
-        if not _is_no_change(entry) or log.last_index() - index >= _SEARCHED_ENTRIES_MAX:
+    log = member.log
+    for index in range(log.last, log.compacted, -1):
+        entry = log.entry(index)
+        if not _is_no_change(entry) or log.last - index >= _SEARCHED_ENTRIES_MAX:
             yield entry
 
 

@@ -13,6 +13,7 @@ import json
 from typing import Final
 
 from petcd.base.buckets import Buckets, Lookup
+from petcd.core.raft.errors import JointConsensus
 from petcd.core.raft.types import ConfState
 
 META: Final = b"meta"
@@ -39,11 +40,11 @@ def load_applied(backend: Lookup) -> tuple[int, int]:
 def save_conf_state(backend: Buckets, state: ConfState) -> None:
     """Record the Raft configuration in etcd's JSON format."""
     fields: dict[str, object] = {}
-    for name in ("voters", "learners", "voters_outgoing", "learners_next"):
-        ids = getattr(state, name)
-        if ids:
-            fields[name] = ids
-    fields["auto_leave"] = state.auto_leave
+    if state.voters:
+        fields["voters"] = state.voters
+    if state.learners:
+        fields["learners"] = state.learners
+    fields["auto_leave"] = False
     backend.put(META, CONF_STATE, json.dumps(fields, separators=(",", ":")).encode())
 
 
@@ -53,13 +54,9 @@ def load_conf_state(backend: Lookup) -> ConfState:
     if data is None:
         return ConfState()
     fields = json.loads(data)
-    return ConfState(
-        voters=list(fields.get("voters", ())),
-        learners=list(fields.get("learners", ())),
-        voters_outgoing=list(fields.get("voters_outgoing", ())),
-        learners_next=list(fields.get("learners_next", ())),
-        auto_leave=bool(fields.get("auto_leave", False)),
-    )
+    if fields.get("voters_outgoing"):
+        raise JointConsensus("the database's configuration")
+    return ConfState(list(fields.get("voters", ())), list(fields.get("learners", ())))
 
 
 def save_wal_start(backend: Buckets, index: int, term: int) -> None:

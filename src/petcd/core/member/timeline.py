@@ -42,7 +42,7 @@ from petcd.core.cluster.kinds import DIRECTORY_ID_LEVEL, RECONCILER_LEVEL, level
 from petcd.core.cluster.membership import CLUSTER, MEMBERS_REMOVED
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.member import directory_ids
-from petcd.core.raft.types import ConfChange, ConfChangeType, ConfChangeV2
+from petcd.core.raft.types import ConfChange, ConfChangeType
 
 TIMELINE_KEY: Final = b"petcdTimeline"
 SHARED_KEY: Final = b"petcdTimelineShared"
@@ -66,9 +66,9 @@ def are_conflicting(one: str, other: str) -> bool:
     return kinds in ({"="}, {"=", "~"})
 
 
-def is_forced_removal(change: ConfChange | ConfChangeV2 | None) -> bool:
+def is_forced_removal(change: ConfChange | None) -> bool:
     """Whether --force-new-cluster made `change`: it derives the request ID from the member ID."""
-    if not isinstance(change, ConfChange) or change.type != ConfChangeType.REMOVE_NODE:
+    if not change is not None or change.type != ConfChangeType.REMOVE_NODE:
         return False
     return change.id == change.node_id | 1
 

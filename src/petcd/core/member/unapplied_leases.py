@@ -12,8 +12,8 @@ Each entry is examined at most once per term, and only if a renewal or an expiry
 from typing import Final
 
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE
-from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import EntryType
+from petcd.core.raft.state import State
 from petcd.core.raft.types import Entry
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
@@ -31,7 +31,7 @@ _ANY_LEASE: Final = 0
 class UnappliedLeases:
     """An index of the grants and revocations after the applied index."""
 
-    def __init__(self, raft: Raft) -> None:
+    def __init__(self, raft: State) -> None:
         self._raft = raft
         self._term = 0
         self._examined_index = 0
@@ -50,7 +50,7 @@ class UnappliedLeases:
 
     def examine_log(self) -> bool:
         """Examine a bounded number of entries, and return whether the whole log is examined."""
-        return self._examine_through(self._raft.log.last_index())
+        return self._examine_through(self._raft.log.last)
 
     def _has(self, kind: int, lease_id: int) -> bool:
         indexes = self._indexes
@@ -66,10 +66,10 @@ class UnappliedLeases:
             if indexes[oldest] > log.applied:
                 break
             del indexes[oldest]
-        start = max(self._examined_index, log.applied) + 1
-        if start > last_index:
+        after = max(self._examined_index, log.applied, log.compacted)
+        if after >= last_index:
             return True
-        for entry in log.slice(start, min(last_index + 1, start + ENTRIES_MAX), BYTES_MAX):
+        for entry in log.batch(after, min(last_index, after + ENTRIES_MAX), BYTES_MAX):
             self._examine(entry)
         return self._examined_index == last_index
 

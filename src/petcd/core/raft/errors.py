@@ -1,12 +1,9 @@
-"""Exceptions of the raft package.
+"""The exceptions of Raft.
 
-A `RaftError` is an expected outcome that the caller must handle, such as a
-dropped proposal or a compacted index. `InvariantBroken` indicates a bug or a corrupt log.
-`InvariantBroken` is never caught, so the process exits instead of writing wrong data.
-`OtherHistory` is neither: the node is intact, but must not follow this leader.
+A `RaftError` rejects an input, and leaves the node unchanged. `InvariantBroken` indicates a bug or
+a corrupt log, and ends the process before it writes wrong data. `OtherHistory` is neither: the node
+is intact, but must not follow this leader.
 """
-
-from __future__ import annotations
 
 from typing import NoReturn
 
@@ -14,74 +11,33 @@ from petcd.base.reasons import ANOTHER_HISTORY
 
 
 class RaftError(Exception):
-    """Base class of expected errors. The texts that begin with `raft` occur in etcd's traces."""
+    """The base class of the errors that reject an input."""
 
 
 class ProposalDropped(RaftError):
-    """The proposal was dropped.
-
-    Possible causes: there is no leader, forwarding is disabled, a leadership transfer is in
-    progress, or too many bytes are uncommitted.
-    """
-
-    def __init__(self) -> None:
-        super().__init__("raft proposal dropped")
-
-
-class StepLocalMessage(RaftError):
-    """A message of a local-only type was received from another node."""
-
-    def __init__(self) -> None:
-        super().__init__("another node sent a local-only message")
+    """There is no leader, or the leader is transferring its leadership or has been removed."""
 
 
 class StepPeerNotFound(RaftError):
-    """A response arrived from a node that is not in the configuration."""
-
-    def __init__(self, peer: int) -> None:
-        self.peer = peer
-        super().__init__("raft: cannot step as peer not found")
-
-
-class Compacted(RaftError):
-    """The requested index precedes the first entry that the log still holds."""
-
-    def __init__(self) -> None:
-        super().__init__("the entry has been compacted")
-
-
-class Unavailable(RaftError):
-    """The requested index is past the last entry of the log."""
-
-    def __init__(self) -> None:
-        super().__init__("the log ends before the entry")
-
-
-class SnapshotOutOfDate(RaftError):
-    """The snapshot is not newer than the existing snapshot."""
-
-    def __init__(self) -> None:
-        super().__init__("the storage has a snapshot that is at least as new")
-
-
-class SnapshotTemporarilyUnavailable(RaftError):
-    """The storage needs time to prepare a snapshot. Raft retries later."""
-
-    def __init__(self) -> None:
-        super().__init__("the storage is still preparing a snapshot")
-
-
-class ConfChangeRejected(RaftError):
-    """The configuration change would violate a configuration invariant."""
+    """A response came from a sender outside the configuration."""
 
 
 class ConfChangeCorrupt(RaftError):
-    """The payload of a configuration change entry cannot be decoded."""
+    """A membership change cannot be decoded."""
+
+
+class JointConsensus(ConfChangeCorrupt):
+    """An entry or a stored configuration uses joint consensus."""
+
+    def __init__(self, where: str) -> None:
+        super().__init__(
+            f"{where} uses joint consensus, which neither petcd nor etcd 3.5 to 3.7 supports; "
+            "check that every member runs one of these versions"
+        )
 
 
 class InvariantBroken(AssertionError):
-    """An internal Raft invariant was violated, which indicates a bug or a corrupt log. This
-    exception is never caught, so the process exits."""
+    """The node's state is impossible."""
 
 
 class AcknowledgedEntriesLost(InvariantBroken):

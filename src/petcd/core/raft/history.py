@@ -12,7 +12,8 @@ trigger them:
   Two histories can repeat an index and a term, but not a stamp (`petcd.wire.stamp`).
 
 A probe therefore carries the index and stamp of a recent entry in its context, which etcd ignores.
-So does the first append afterwards, because a follower may acknowledge more than the probe covered.
+So does the first append afterwards. A follower that acknowledges its commit index instead of the
+leader's entries describes its own entry in the same way, and the leader checks that entry.
 
 The *last stamp* at an index is that of the last stamped entry up to the index. Log matching makes
 the last stamps of one history equal. Each node knows the exact value or none, so a log can keep the
@@ -24,8 +25,7 @@ from __future__ import annotations
 from typing import Final
 
 from petcd.core.raft.errors import OtherHistory
-from petcd.core.raft.kinds import NO_LIMIT
-from petcd.core.raft.log import RaftLog
+from petcd.core.raft.log import Log
 from petcd.core.raft.types import Message
 from petcd.wire.stamp import stamp_of
 
@@ -33,58 +33,64 @@ from petcd.wire.stamp import stamp_of
 _SEARCHED_ENTRIES_MAX: Final = 16
 
 
-def append_context(log: RaftLog, index: int) -> bytes:
+def append_context(log: Log, index: int) -> bytes:
     """Return the last stamp at `index`, or b"" if it is unknown.
 
     The stamp has its entry's index as a prefix, which followers up to petcd 0.5.0 read.
     """
-    first = log.first_index()
-    if not first - 1 <= index <= log.last_index():
+    if not log.compacted <= index <= log.last:
         return b""
-    for each in range(index, max(index - _SEARCHED_ENTRIES_MAX, first - 2), -1):
-        if stamp := _stamp_at(log, each):
+    for each in range(index, max(index - _SEARCHED_ENTRIES_MAX, log.compacted - 1), -1):
+        if stamp := log.stamp(each):
             return each.to_bytes(8, "big") + stamp
     return b""
 
 
-def last_stamp(log: RaftLog, index: int) -> bytes:
+def last_stamp(log: Log, index: int) -> bytes:
     """Return the last stamp at `index`, or b"" if it is unknown."""
     return stamp_of(append_context(log, index))
 
 
-def check_append(log: RaftLog, m: Message) -> None:
+def describe_entry(log: Log, message: Message) -> None:
+    """Add the term and the last stamp at `message.index` to the message."""
+    message.log_term = log.term(message.index)
+    message.context = append_context(log, message.index)
+
+
+def is_foreign(log: Log, acknowledgement: Message) -> bool:
+    """Return whether a follower acknowledges an entry that the leader's `log` does not have."""
+    index, term = acknowledgement.index, acknowledgement.log_term
+    if index > log.last:
+        return True
+    if term == 0 or index < log.compacted:
+        return False
+    return log.term(index) != term or _differs(log, index, stamp_of(acknowledgement.context))
+
+
+def check_append(log: Log, append: Message) -> None:
     """Raise OtherHistory if the leader's append contradicts `log`."""
-    check_term(log, m.from_, m.index, m.log_term)
-    if m.context and log.match_term(m.index, m.log_term):
-        _check_stamp(log, m.from_, m.index, stamp_of(m.context))
-    for entry in m.entries:
-        check_term(log, m.from_, entry.index, entry.term)
-        if log.match_term(entry.index, entry.term):
-            _check_stamp(log, m.from_, entry.index, stamp_of(entry.data))
+    leader_id = append.from_
+    _check_entry(log, leader_id, append.index, append.log_term, append.context)
+    for entry in append.entries:
+        if entry.index > log.last:
+            break
+        _check_entry(log, leader_id, entry.index, entry.term, entry.data)
 
 
-def check_snapshot(log: RaftLog, m: Message, index: int, term: int) -> None:
+def check_snapshot(log: Log, message: Message, index: int, term: int) -> None:
     """Raise OtherHistory if the leader's snapshot at (index, term) contradicts `log`."""
-    check_term(log, m.from_, index, term)
-    if log.match_term(index, term):
-        _check_stamp(log, m.from_, index, stamp_of(m.context))
+    _check_entry(log, message.from_, index, term, message.context)
 
 
-def check_term(log: RaftLog, leader_id: int, index: int, term: int) -> None:
-    """Raise OtherHistory if the leader's entry (index, term) contradicts a committed entry."""
-    nearest = min(max(index, log.first_index() - 1), log.committed)
+def _check_entry(log: Log, leader_id: int, index: int, term: int, stamped: bytes) -> None:
+    """Check the leader's entry (index, term). `stamped` may end with its last stamp."""
+    nearest = min(max(index, log.compacted), log.committed)
     own = log.term(nearest)
     if (own > term and nearest <= index) or (own < term and nearest >= index):
         raise OtherHistory(leader_id, f"log entry {nearest}")
-
-
-def _check_stamp(log: RaftLog, leader_id: int, index: int, stamp: bytes) -> None:
-    if stamp and last_stamp(log, index) not in (b"", stamp):
+    if stamped and log.has(index, term) and _differs(log, index, stamp_of(stamped)):
         raise OtherHistory(leader_id, f"log entry {index}")
 
 
-def _stamp_at(log: RaftLog, index: int) -> bytes:
-    """The last compacted entry has the last stamp of all compacted entries."""
-    if log.first_index() <= index <= log.last_index():
-        return stamp_of(log.slice(index, index + 1, NO_LIMIT)[0].data)
-    return log.storage.compacted_stamp() if index == log.storage.first_index() - 1 else b""
+def _differs(log: Log, index: int, stamp: bytes) -> bool:
+    return bool(stamp) and last_stamp(log, index) not in (b"", stamp)

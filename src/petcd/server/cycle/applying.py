@@ -134,4 +134,4 @@ class Applying:
     def _entries(self) -> list[Entry]:
         """Return the entries that the last step completed."""
         member = self._member
-        return member.raft_storage.entries(self._first_index, member.applied_index + 1)
+        return member.log.between(self._first_index - 1, member.applied_index)

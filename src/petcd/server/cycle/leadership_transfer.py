@@ -12,9 +12,8 @@ This module does not start or supervise transfers. Source: Raft dissertation, se
 
 from petcd.core.member import Member
 from petcd.core.raft.kinds import NONE, MessageType
-from petcd.core.raft.roles.election import TRANSFER
-from petcd.core.raft.sizes import payloads_size
-from petcd.core.raft.types import Message
+from petcd.core.raft.types import Message, payloads_size
+from petcd.core.raft.voting import TRANSFER
 
 # Limits on the buffer of forwarded proposals. A transfer completes after a few messages or fails
 # within an election timeout, and each follower forwards a bounded amount of data in that time. The
@@ -53,8 +52,8 @@ class LeadershipTransfer:
         Either this member is the leader and is transferring its leadership, or this member has
         entered the term that a transfer started and does not know that term's leader yet.
         """
-        raft = self._member.node.raft
-        return raft.lead_transferee != NONE or (raft.lead == NONE and raft.term == self._term)
+        node = self._member.node
+        return node.successor_id != NONE or (node.leader_id == NONE and self.has_started_term)
 
     @property
     def has_started_term(self) -> bool:

@@ -234,7 +234,7 @@ class Proposals:
             elif proposal.stage != DONE:
                 stamp = self.ids.stamp()
                 self._member.propose_conf_change(change, stamp)
-                self._mark_proposed(proposal, encode_conf_change(change)[1] + stamp)
+                self._mark_proposed(proposal, encode_conf_change(change) + stamp)
             del self._changes[0]
 
     def _mark_proposed(self, proposal: Proposal, stamped: bytes) -> None:

@@ -130,11 +130,9 @@ class RaftCycles:
 
     def _has_more(self) -> bool:
         """Whether another cycle would make progress without any new event."""
-        if self._member.has_unapplied or self._reads.has_work:
+        if self._member.has_unapplied or self._reads.has_work or self._effects.has_work:
             return True
-        if not self._wal_writer.is_free:
-            return self._effects.has_urgent
-        return self._proposals.can_flush or self._member.node.has_ready()
+        return self._wal_writer.is_free and self._proposals.can_flush
 
     def fail(self, error: BaseException) -> None:
         """Run no further cycle, and report a fatal error."""

@@ -36,12 +36,12 @@ def fatal_errors(opened: Opened, network: Network, loop: Loop, die: Die) -> Die:
 
 def resign(member: Member, network: Network) -> None:
     """If `member` leads, tell the connected voter with the longest log to start an election."""
-    progress = member.node.raft.tracker.progress
+    replicas = member.node.replicas
     voters = {voter.id for voter in voters_of(member.membership.members())} - {member.id}
-    connected = [to for to in progress if to in voters and network.active_since_s(to) is not None]
-    if member.is_leader and connected:
+    connected = [to for to in replicas if to in voters and network.active_since_s(to) is not None]
+    if connected:
         message = Message(
-            MessageType.TIMEOUT_NOW, max(connected, key=lambda to: progress[to].match)
+            MessageType.TIMEOUT_NOW, max(connected, key=lambda to: replicas[to].match)
         )
         message.from_, message.term = member.id, member.term
         network.send([message])

@@ -27,7 +27,7 @@ def gauges(engine: Engine) -> list[Family]:
         gauge(
             "etcd_server_is_learner",
             "1 on a learner, and 0 on a voter.",
-            int(member.node.raft.is_learner),
+            int(member.is_learner),
         ),
         gauge(
             "etcd_server_proposals_committed_total",

@@ -103,7 +103,7 @@ class MemberState:
             return StateFacts(
                 phase=str(self._phase), reason=reason, set_aside_for=str(self.repaired)
             )
-        log = member.node.raft.log
+        log = member.log
         return StateFacts(
             phase=str(self._phase),
             reason=reason,
@@ -112,8 +112,8 @@ class MemberState:
             cluster_id=member.membership.cluster_id,
             timeline_id=member.timeline_id,
             timeline_claim=member.applier.timeline.claim(),
-            last_term=log.last_term(),
-            last_index=log.last_index(),
+            last_term=log.last_term,
+            last_index=log.last,
             revision=member.store.revision,
             runs_raft=self._network is not None,
             has_leader=bool(member.leader_id),
@@ -131,14 +131,14 @@ class MemberState:
         member = self.member
         if member is None:
             return body
-        log = member.node.raft.log
+        log = member.log
         body.update(
             cluster_id=format_id(member.membership.cluster_id),
             member_id=format_id(member.id),
             raft_running=self._network is not None,
             has_leader=bool(member.leader_id),
-            last_term=log.last_term(),
-            last_index=log.last_index(),
+            last_term=log.last_term,
+            last_index=log.last,
             applied_index=member.applied_index,
         )
         is_forming = not all(peer.client_urls for peer in member.membership.members())
@@ -168,7 +168,9 @@ def _about_requester(
 ) -> dict[str, object]:
     asked_id, membership = parse_id(query["member"][0]), member.membership
     applicant = Applicant(query.get("name", [""])[0], tuple(query.get("peer", ())))
-    progress = member.node.raft.tracker.progress.get(asked_id) if member.is_leader else None
+    replica = member.node.replicas.get(asked_id)
+    # A clone of the leader asks with the leader's ID.
+    own_match = member.log.durable if asked_id == member.id and member.is_leader else 0
     standing = standing_of(membership, asked_id, applicant)
     claim = " ".join(query.get(name, [""])[0] for name in ("timeline", "directories")).rstrip()
     if member.applier.timeline.rejects(asked_id, claim):
@@ -180,6 +182,6 @@ def _about_requester(
         "has_writes": has_writes(member),
         "shares_timeline": standing in REMOVALS and not is_provisional,  # makes petcd 0.4.0 stop
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
-        "acknowledged": 0 if progress is None else progress.match,
+        "acknowledged": own_match if replica is None else replica.match,
         "voters": [format_id(voter.id) for voter in voters_of(membership.members())],
     }

@@ -14,8 +14,8 @@ LOG_POSITION_PATH = "/petcd/log-position"
 
 def serve_log_position(member: Member, request: HttpRequest, respond: HttpResponder) -> None:
     """Respond with JSON such as `{"term": 7, "index": 5120, "empty": false}`."""
-    log = member.node.raft.log
+    log = member.log
     # Only a bootstrap writes entries in term 1, and only a restore adds keys to them.
-    is_empty = log.last_term() <= 1 and member.store.revision == 1
-    body = json.dumps({"term": log.last_term(), "index": log.last_index(), "empty": is_empty})
+    is_empty = log.last_term <= 1 and member.store.revision == 1
+    body = json.dumps({"term": log.last_term, "index": log.last, "empty": is_empty})
     respond.send(200, [(b"content-type", b"application/json")], body.encode())

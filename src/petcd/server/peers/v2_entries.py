@@ -29,8 +29,8 @@ from petcd.core.cluster.versions import Minor, major_minor
 from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET, V2
 from petcd.core.member.publishing import PublishRequest
 from petcd.core.raft.changes import decode_conf_change
-from petcd.core.raft.storage import MemoryStorage
-from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType, Message
+from petcd.core.raft.log import Log
+from petcd.core.raft.types import ConfChangeType, Entry, EntryType, Message
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.membership import ClusterVersionSetRequest
@@ -85,29 +85,28 @@ class Withholding:
 
 
 def _has_raised_limit(entry: Entry) -> bool:
-    change = None if entry.type == EntryType.NORMAL else decode_conf_change(entry)
+    change = decode_conf_change(entry)
     return change is not None and (annotation(change.context, LEARNERS_MAX) or 0) > 1
 
 
-def _newest_first(log: MemoryStorage, applied_index: int) -> Iterator[Entry]:
-    first = log.first_index()
-    return reversed(log.entries(first, applied_index + 1) if first <= applied_index else [])
+def _newest_first(log: Log, applied_index: int) -> Iterator[Entry]:
+    return reversed(log.between(log.compacted, applied_index))
 
 
-def last_v2_entry(log: MemoryStorage, applied_index: int) -> int:
+def last_v2_entry(log: Log, applied_index: int) -> int:
     """Return the index of the last v2 entry up to `applied_index`, or 0 if the log has none."""
     return next((entry.index for entry in _newest_first(log, applied_index) if is_v2(entry)), 0)
 
 
-def last_unlimited_learner_entry(log: MemoryStorage, applied_index: int) -> int:
+def last_unlimited_learner_entry(log: Log, applied_index: int) -> int:
     """Return the index of the last applied entry that adds a learner without a limit, or 0.
 
     Such entries date from older members. A member applies its own `--max-learners` to them.
     """
     for entry in _newest_first(log, applied_index):
-        change = None if entry.type == EntryType.NORMAL else decode_conf_change(entry)
+        change = decode_conf_change(entry)
         if (
-            isinstance(change, ConfChange)
+            change is not None
             and change.type == ConfChangeType.ADD_LEARNER_NODE
             and annotation(change.context, LEARNERS_MAX) is None
         ):
@@ -115,7 +114,7 @@ def last_unlimited_learner_entry(log: MemoryStorage, applied_index: int) -> int:
     return 0
 
 
-def last_higher_version_entry(log: MemoryStorage, applied_index: int, version: Minor) -> int:
+def last_higher_version_entry(log: Log, applied_index: int, version: Minor) -> int:
     """Return the index of the last applied entry that set a cluster version above `version`, or 0.
 
     After a downgrade, a new etcd member of the lower version would exit when applying that entry.

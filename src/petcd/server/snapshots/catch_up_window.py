@@ -8,9 +8,8 @@ snapshot fit into the window. Otherwise it gets another snapshot.
 
 from typing import Final
 
-from petcd.core.raft.sizes import payloads_size
-from petcd.core.raft.storage import MemoryStorage
-from petcd.core.raft.types import Entry
+from petcd.core.raft.log import Log
+from petcd.core.raft.types import Entry, payloads_size
 
 # The window has this size, plus a multiple of the size of the data. A link that can carry the
 # writes transfers a snapshot before they add up to its size. The rest is for the installation.
@@ -30,23 +29,22 @@ class CatchUpWindow:
     def __init__(self) -> None:
         self._after = self._last = self._size_bytes = 0
 
-    def slide(self, log: MemoryStorage, *, applied: int, data_bytes: int, free_bytes: int) -> int:
+    def slide(self, log: Log, *, applied: int, data_bytes: int, free_bytes: int) -> int:
         """Move the window's end to the index `applied`, and return the last index before it."""
-        if self._after < log.first_index() - 1:
-            self._after = self._last = log.first_index() - 1
+        if self._after < log.compacted:
+            self._after = self._last = log.compacted
             self._size_bytes = 0
-        last = min(applied, log.last_index())
-        if last > self._last:
-            self._size_bytes += _memory_bytes(log.entries(self._last + 1, last + 1))
-            self._last = last
+        if applied > self._last:
+            self._size_bytes += _memory_bytes(log.between(self._last, applied))
+            self._last = applied
         affordable_bytes = (free_bytes + self._size_bytes) // FREE_MEMORY_PARTS
         self._shrink(log, min(BASE_BYTES + DATA_MULTIPLE * data_bytes, affordable_bytes))
         return self._after
 
-    def _shrink(self, log: MemoryStorage, bytes_max: int) -> None:
+    def _shrink(self, log: Log, bytes_max: int) -> None:
         while self._size_bytes > bytes_max and self._after < self._last:
             end = min(self._after + READ_ENTRIES, self._last)
-            for entry in log.entries(self._after + 1, end + 1):
+            for entry in log.between(self._after, end):
                 self._size_bytes -= len(entry.data) + ENTRY_OVERHEAD_BYTES
                 self._after = entry.index
                 if self._size_bytes <= bytes_max:

@@ -11,12 +11,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster import format_id
 from petcd.core.cluster.startup import Silence, bootstrap_obstacle
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.initial_auth import LOCKED, auth_entries
-from petcd.core.raft.changes import encode_conf_change
-from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry
+from petcd.core.raft.types import ConfState
 from petcd.server.config.bcrypt_hashes import hash_at
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
@@ -28,6 +27,7 @@ from petcd.server.start.bootstrap_expect import was_in_cluster
 from petcd.server.start.first_start import first_start_in
 from petcd.server.start.initial_cluster import bootstrap_members
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
+from petcd.server.start.opening import founding_entries
 from petcd.storage.datadir import DataDir, remove_unfinished, remove_unused_member
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.transport.http1.client import HttpClient
@@ -61,7 +61,7 @@ async def _bootstrap(
     await _check_no_cluster(config, data_dir, peers)
     start = await first_start_in(data_dir, config, peers, log)
     remove_unused_member(data_dir)
-    identity, entries = start.identity, _first_entries(start.initial_members)
+    identity, entries = start.identity, founding_entries(start.initial_members)
     password, root_hash = config.initial_root_password, LOCKED
     if password and len(start.initial_members) == 1:
         root_hash = hash_at(password, config.auth.bcrypt_cost)
@@ -80,17 +80,6 @@ async def _bootstrap(
         member_id=format_id(identity.NodeID),
         cluster_id=format_id(identity.ClusterID),
     )
-
-
-def _first_entries(members: Sequence[MemberInfo]) -> list[Entry]:
-    """Return the log with which every initial member starts, as `raft.start.bootstrap` does."""
-    entries = []
-    for index, member in enumerate(sorted(members, key=lambda member: member.id), 1):
-        kind, data = encode_conf_change(
-            ConfChange(ConfChangeType.ADD_NODE, member.id, member.to_json())
-        )
-        entries.append(Entry(kind, 1, index, data))
-    return entries
 
 
 async def _check_no_cluster(config: ServerConfig, data_dir: DataDir, peers: HttpClient) -> None:

@@ -37,7 +37,7 @@ from petcd.core.member.membership_changes import (
 from petcd.core.member.meta import load_applied
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.errors import RaftError
-from petcd.core.raft.types import ConfChange, ConfState, Entry, EntryType
+from petcd.core.raft.types import ConfState, Entry, EntryType
 from petcd.server.start.member_directory import Position
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
@@ -262,7 +262,7 @@ def _apply_entry(membership: Membership, entry: Entry) -> None:
     """Apply a Raft entry only if it changes the membership or the cluster version."""
     if entry.type != EntryType.NORMAL:
         change = decode_conf_change(entry)
-        assert isinstance(change, ConfChange), entry
+        assert change is not None, entry
         with suppress(ChangeRejected):
             change_membership(membership, change)
         return

@@ -99,7 +99,7 @@ def _last_version(tree: Tree, entries: Iterable[Entry]) -> str:
 def _apply_entry(tree: Tree, entry: Entry) -> None:
     if entry.type != EntryType.NORMAL:
         change = decode_conf_change(entry)
-        assert isinstance(change, ConfChange), entry
+        assert change is not None, entry
         _change_members(tree, change)
         return
     number, body = request_in(entry)

@@ -157,7 +157,7 @@ async def check_restored(opened: Opened, client: HttpClient) -> None:
     """
     backend, membership = opened.backend, opened.member.membership
     voters = load_conf_state(backend).voters
-    last_index = opened.member.node.raft.log.last_index()
+    last_index = opened.member.log.last
     if load_wal_start(backend) != (len(voters), 1) or last_index != len(voters):
         return
     others = [member for member in membership.members() if member.id != membership.local_id]

@@ -21,7 +21,7 @@ from petcd.core.cluster import MemberInfo, format_id, promotion
 from petcd.core.member import Member
 from petcd.core.member.timeline import is_forced_removal
 from petcd.core.raft.changes import decode_conf_change, encode_conf_change
-from petcd.core.raft.kinds import NO_LIMIT
+from petcd.core.raft.kinds import EntryType
 from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
 
 
@@ -44,8 +44,7 @@ def force_single_member(
     first = max(stored.commit, kept[-1].index if kept else 0) + 1
     added = []
     for index, change in enumerate(changes, first):
-        kind, data = encode_conf_change(change)
-        added.append(Entry(kind, stored.term, index, data))
+        added.append(Entry(EntryType.CONF_CHANGE, stored.term, index, encode_conf_change(change)))
     commit = first - 1 + len(added)
     return [*kept, *added], added, HardState(stored.term, stored.vote, commit)
 
@@ -53,22 +52,22 @@ def force_single_member(
 def removed_by(entry: Entry) -> int:
     """Return the ID of the member that `entry` removes, or 0."""
     change = decode_conf_change(entry)
-    if isinstance(change, ConfChange) and change.type == ConfChangeType.REMOVE_NODE:
+    if change is not None and change.type == ConfChangeType.REMOVE_NODE:
         return change.node_id
     return 0
 
 
 def is_forcing(member: Member) -> bool:
     """Whether the member has yet to apply a removal that --force-new-cluster has appended."""
-    entries = member.node.raft.log.entries(member.applied_index + 1, NO_LIMIT)
+    entries = member.log.between(member.applied_index, member.log.last)
     return any(is_forced_removal(decode_conf_change(entry)) for entry in entries)
 
 
 def _possible_members(applied: ConfState, entries: Iterable[Entry]) -> list[int]:
     """Return the IDs in `applied` and in `entries`, each of which can be rejected on apply."""
     changes = (decode_conf_change(entry) for entry in entries)
-    named = (change.node_id for change in changes if isinstance(change, ConfChange))
-    return sorted({*applied.voters, *applied.voters_outgoing, *applied.learners, *named})
+    named = (change.node_id for change in changes if change is not None)
+    return sorted({*applied.voters, *applied.learners, *named})
 
 
 def _changes(

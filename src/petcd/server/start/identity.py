@@ -8,7 +8,6 @@ URLs have changed, and only whether the original still runs at the stored URLs.
 """
 
 import asyncio
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -37,7 +36,7 @@ from petcd.core.member import Member
 from petcd.core.member.forced_recovery import last_write
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.errors import ConfChangeCorrupt
-from petcd.core.raft.types import ConfChange, ConfChangeType, Entry
+from petcd.core.raft.types import ConfChangeType, Entry
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
@@ -203,7 +202,7 @@ def stored_identity(member: Member, applicant: Applicant) -> Stored:
         cluster_id=membership.cluster_id,
         member_id=member.id,
         standing=standing,
-        last_index=member.node.raft.log.last_index(),
+        last_index=member.log.last,
         term=member.term,
         voters=frozenset({voter.id for voter in voters_of(known)} | added),
         is_alone={each.id for each in known} == {member.id},
@@ -222,12 +221,10 @@ def voters_added_by(entries: Sequence[Entry]) -> set[int]:
     for entry in entries:
         with suppress(ConfChangeCorrupt):
             change = decode_conf_change(entry)
-            if isinstance(change, ConfChange) and change.type == ConfChangeType.ADD_NODE:
+            if change is not None and change.type == ConfChangeType.ADD_NODE:
                 added.add(change.node_id)
     return added
 
 
 def _unapplied(member: Member) -> Sequence[Entry]:
-    log = member.node.raft.log
-    first = max(member.applied_index + 1, log.first_index())
-    return log.slice(first, log.last_index() + 1, sys.maxsize >> 2)
+    return member.log.between(member.applied_index, member.log.last)

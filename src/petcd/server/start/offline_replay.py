@@ -43,12 +43,7 @@ def apply_committed(backend: Backend, wal_dir: str) -> None:
 def apply_up_to(member: Member, index: int) -> None:
     """Apply the committed entries up to `index` on a member that is not running."""
     while member.applied_index < index:
-        if member.has_unapplied:
-            member.apply_some(0.0, lambda: 0.0, 0.0)
-        else:
-            ready = member.take_ready()
-            assert ready is not None, (member.applied_index, index)
-            member.complete(ready, 0.0)
+        member.apply_some(0.0, lambda: 0.0, 0.0)
 
 
 def wal_beside(database: str) -> str:

@@ -5,7 +5,7 @@
     restart       the backend as of its applied index, plus the later WAL entries
 
 On a restart, leases are loaded before keys, because each key is attached to its lease while the key
-index is built. Raft starts last and redelivers the entries that the backend has not applied.
+index is built. Raft starts last, with the entries that the backend has not applied.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -22,12 +22,12 @@ from petcd.core.member.initial_auth import auth_entries
 from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
 from petcd.core.member.quota import Quota
 from petcd.core.mvcc.store import Store
-from petcd.core.raft.config import Config
-from petcd.core.raft.kinds import ReadOnlyOption
-from petcd.core.raft.rawnode import RawNode
-from petcd.core.raft.start import Peer
-from petcd.core.raft.storage import MemoryStorage
-from petcd.core.raft.types import ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.configuration import Configuration
+from petcd.core.raft.log import Log
+from petcd.core.raft.node import Node
+from petcd.core.raft.state import State
+from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState
 from petcd.server.config.bcrypt_hashes import hash_password
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.force_new_cluster import force_single_member, removed_by
@@ -37,15 +37,6 @@ from petcd.storage.files import Files
 from petcd.storage.reserve import Reserve
 from petcd.storage.wal.reader import Replay, valid_snapshots
 from petcd.wire.internal import Metadata
-
-HEARTBEAT_TICKS = 1
-# `MESSAGE_BYTES_MAX` limits the total size of the entries in one Raft append message.
-# `INFLIGHT_MESSAGES_MAX` limits the unacknowledged append messages per follower. etcd uses the same
-# values.
-MESSAGE_BYTES_MAX = 1024 * 1024
-INFLIGHT_MESSAGES_MAX = 512
-# Limit on the committed entry bytes applied at once. It bounds the work of one Raft cycle.
-COMMITTED_BYTES_MAX = 64 * 1024 * 1024
 
 
 class DataUnusable(Exception):
@@ -144,13 +135,13 @@ class Opening:
 
         All initial members must be started with the same `members`.
         """
-        member = self._assemble(backend, MemoryStorage(), identity)
+        member = self._assemble(backend, Log(), HardState(), identity)
         bootstrap(member, members)
         return Opened(member, wal, backend, 0, True)
 
     def join(self, wal: WriteAheadLog, backend: Backend, identity: Metadata) -> Opened:
         """Build a member that has been added to a running cluster."""
-        member = self._assemble(backend, MemoryStorage(), identity)
+        member = self._assemble(backend, Log(), HardState(), identity)
         return Opened(member, wal, backend, 0, True)
 
     def reopen(
@@ -180,7 +171,6 @@ class Opening:
                 "has lost entries or belongs to other data; check --wal-dir, and if it is correct, "
                 f"{REPLACE}"
             )
-        storage = MemoryStorage()
         conf_state = load_conf_state(backend)
         identity = Metadata.decode(replay.metadata)
         held = replay.hard_state
@@ -204,11 +194,9 @@ class Opening:
             entries, added, hard_state = force_single_member(
                 entries, hard_state, applied, identity.NodeID, urls
             )
-        position = SnapshotMetadata(conf_state, *start)
-        storage.apply_snapshot(Snapshot(b"", position), replay.start_stamp)
-        storage.append(entries)
-        storage.set_hard_state(hard_state)
-        member = self._assemble(backend, storage, identity)
+        log = Log(*start, replay.start_stamp)
+        log.load(entries, hard_state.commit, applied_index)
+        member = self._assemble(backend, log, hard_state, identity)
         # Write to the WAL only after the database has been loaded, so that the WAL (including a
         # torn tail) stays untouched if the database turns out to be unreadable.
         if self._config.force_new_cluster or hard_state.term > held.term:
@@ -222,7 +210,7 @@ class Opening:
             member, wal, backend, start[0], is_new, forced_out=removed, restored_checksum=checksum
         )
 
-    def _assemble(self, backend: Backend, storage: MemoryStorage, identity: Metadata) -> Member:
+    def _assemble(self, backend: Backend, log: Log, held: HardState, identity: Metadata) -> Member:
         """Load the state machines and create the Raft node."""
         config = self._config
         election_ticks = config.election_ms // config.heartbeat_ms
@@ -252,29 +240,22 @@ class Opening:
             users=users,
             directory_id=identity.directory_id or 0,
         )
-        applied = load_applied(backend)
-        node = RawNode(
-            Config(
-                id=identity.NodeID,
-                election_tick=election_ticks,
-                heartbeat_tick=HEARTBEAT_TICKS,
-                storage=storage,
-                random=self._randrange,
-                applied=applied[0],
-                max_size_per_msg=MESSAGE_BYTES_MAX,
-                max_committed_size_per_ready=COMMITTED_BYTES_MAX,
-                max_inflight_msgs=INFLIGHT_MESSAGES_MAX,
-                check_quorum=True,
-                read_only_option=ReadOnlyOption.SAFE_LEAN,
-                pre_vote=config.pre_vote,
-            )
+        conf_state = load_conf_state(backend)
+        state = State(
+            id=identity.NodeID,
+            term=held.term,
+            vote=held.vote,
+            log=log,
+            config=Configuration(conf_state.voters, conf_state.learners),
+            election_ticks=election_ticks,
+            pre_vote=config.pre_vote,
+            random=self._randrange,
         )
         return Member(
-            node=node,
-            raft_storage=storage,
+            node=Node(state),
             applier=applier,
             backend=backend,
-            applied=applied,
+            applied=load_applied(backend),
             election_timeout_s=config.election_timeout_s,
         )
 
@@ -318,9 +299,15 @@ def wal_start(backend: Backend, directory: str, files: Files | None = None) -> t
 
 def bootstrap(member: Member, members: Sequence[MemberInfo]) -> None:
     """Append the committed entries with which all initial members start to the Raft log."""
+    entries = founding_entries(members) + auth_entries(member.membership.cluster_id, members)
+    member.node.bootstrap(entries)
+
+
+def founding_entries(members: Sequence[MemberInfo]) -> list[Entry]:
+    """Return the entries that add the initial members, in the same order on every member."""
     by_id = sorted(members, key=lambda info: info.id)
-    member.node.bootstrap([Peer(info.id, info.to_json()) for info in by_id])
-    if entries := auth_entries(member.membership.cluster_id, members):
-        log = member.node.raft.log
-        log.append(entries)
-        log.commit_to(entries[-1].index)
+    changes = (ConfChange(ConfChangeType.ADD_NODE, info.id, info.to_json()) for info in by_id)
+    return [
+        Entry(EntryType.CONF_CHANGE, 1, index, encode_conf_change(change))
+        for index, change in enumerate(changes, 1)
+    ]

@@ -115,7 +115,7 @@ class Recovery:
         An earlier removal stays final, because this member may have acknowledged writes since.
         """
         member = self._member
-        last_index = member.node.raft.log.last_index()
+        last_index = member.log.last
         if _NEXT[self._state] and self._read_index != last_index:
             self._removed, self._read_index = provisional_removals(member), last_index
             if not self._removed:

@@ -35,6 +35,7 @@ from typing import Final
 
 from google_crc32c import extend
 
+from petcd.core.raft.changes import conf_state_from_wire, conf_state_to_wire
 from petcd.core.raft.types import ConfState, Entry, HardState
 from petcd.wire import raftpb, walpb
 from petcd.wire.varint import MORE, uvarint
@@ -167,15 +168,7 @@ def encode_hard_state(state: HardState) -> bytes:
 
 def encode_snapshot(index: int, term: int, conf_state: ConfState | None) -> bytes:
     """Encode the data of a SNAPSHOT record."""
-    conf = None
-    if conf_state is not None:
-        conf = raftpb.ConfState(
-            voters=conf_state.voters,
-            learners=conf_state.learners,
-            voters_outgoing=conf_state.voters_outgoing,
-            learners_next=conf_state.learners_next,
-            auto_leave=conf_state.auto_leave,
-        )
+    conf = None if conf_state is None else conf_state_to_wire(conf_state)
     return walpb.Snapshot(index=index, term=term, conf_state=conf).encode()
 
 
@@ -216,14 +209,4 @@ def parse_snapshot(data: bytes) -> SnapshotRecord:
     conf = snapshot.conf_state
     if conf is None:
         return SnapshotRecord(snapshot.index, snapshot.term)
-    return SnapshotRecord(
-        snapshot.index,
-        snapshot.term,
-        ConfState(
-            list(conf.voters),
-            list(conf.learners),
-            list(conf.voters_outgoing),
-            list(conf.learners_next),
-            conf.auto_leave,
-        ),
-    )
+    return SnapshotRecord(snapshot.index, snapshot.term, conf_state_from_wire(conf))

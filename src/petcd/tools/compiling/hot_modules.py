@@ -4,7 +4,6 @@ The list excludes modules that are not performance-critical, and modules whose c
 compiled or must stay open to subclassing and patching:
 
     core/raft/errors.py     a compiled class cannot derive from AssertionError, as its exceptions do
-    core/raft/logger.py     the server's logger derives from its class
     api/v3/lease.py    its handlers also get the JSON gateway's calls, which are not of type `Call`
 
 A module with a class that derives from a compiled class must be compiled too.
@@ -29,11 +28,9 @@ HOT: dict[str, tuple[str, ...]] = {
     ),
     "core/mvcc/watch": ("events", "groups", "hub", "ranges", "stream", "delivery", "output"),
     "core/raft": (
-        "config", "core", "history", "kinds", "log", "membership", "rawnode", "read_only", "ready",
-        "sizes", "step", "storage", "storage_acks", "two_voters", "types", "unstable",
+        "configuration", "follower", "history", "kinds", "leader", "log", "node", "reads",
+        "replica", "state", "two_voters", "types", "candidate", "voting",
     ),
-    "core/raft/roles": ("candidate", "election", "follower", "leader", "reads", "replication"),
-    "core/raft/tracking": ("inflights", "progress", "quorum", "tracker"),
     "storage": ("overlay", "pending_writes", "memory", "journal", "checksums", "data_size"),
     "storage/bbolt": ("reader", "writer"),
     "storage/lmdb": ("backend", "database_file", "file_space", "pages", "tables", "views"),
@@ -90,7 +87,7 @@ HOTTEST: dict[str, tuple[str, ...]] = {
         "revision", "entry", "index", "key_map", "keyspace", "loading", "range", "store", "txn",
         "txn_plan", "walk", "sorted_keys",
     ),
-    "core/raft": ("sizes",),
+    "core/raft": ("log",),
     "storage": ("pending_writes", "checksums", "data_size"),
     "storage/lmdb": ("tables",),
     "storage/wal": ("record",),

@@ -46,8 +46,7 @@ from petcd.core.cluster.kinds import IN_ORDER_LEVEL
 from petcd.core.member.apply import V2, Applier
 from petcd.core.member.meta import META
 from petcd.core.member.v2 import paths
-from petcd.core.raft.core import Raft
-from petcd.core.raft.kinds import NO_LIMIT
+from petcd.core.raft.state import State
 from petcd.wire.v2request import Request
 from petcd.wire.varint import read_varint, uvarint
 
@@ -87,7 +86,7 @@ def is_post(data: bytes) -> bool:
 class InOrderNames:
     """The leader's choice of names, and every member's record of them."""
 
-    def __init__(self, raft: Raft, applier: Applier, backend: Buckets) -> None:
+    def __init__(self, raft: State, applier: Applier, backend: Buckets) -> None:
         self._raft = raft
         self._applier = applier
         self._store = applier.store
@@ -108,7 +107,7 @@ class InOrderNames:
             return payloads
         self._examine_log()
         result: list[bytes] = []
-        for index, proposed in enumerate(payloads, self._raft.log.last_index() + 1):
+        for index, proposed in enumerate(payloads, self._raft.log.last + 1):
             result.append(self._named(proposed, index))
             self._note_unapplied(result[-1], index)
         return result
@@ -179,9 +178,9 @@ class InOrderNames:
             if index > log.applied:
                 break
             del unapplied[oldest]
-        for entry in log.entries(max(self._examined_index, log.applied) + 1, NO_LIMIT):
+        for entry in log.between(max(self._examined_index, log.applied), log.last):
             self._note_unapplied(entry.data, entry.index)
-        self._examined_index = log.last_index()
+        self._examined_index = log.last
 
     def _note_unapplied(self, data: bytes, index: int) -> None:
         directory = _path_after(_POST, data)

@@ -13,9 +13,7 @@ the field order above, which etcd and petcd members both use, and falls back to 
 codec in `wire.raftpb` for any other input.
 
 Invariants: the encoder produces the same bytes as `wire.raftpb`, and any input either decodes or
-raises `MalformedPeerData`. The decoder rejects the message types that Raft uses only within one
-member, because a peer could use them to control this member's storage. The `vote` and `responses`
-fields are also used only within one member, and are neither encoded nor decoded.
+raises `MalformedPeerData`. The decoder rejects the message types that no member sends.
 
 Validating a message's content is left to Raft. The module avoids dynamic features so that mypyc can
 compile it. Source: raft.proto of etcd 3.5.
@@ -25,32 +23,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from petcd.core.raft.types import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
+from petcd.core.raft.changes import conf_state_from_wire, conf_state_to_wire
+from petcd.core.raft.errors import JointConsensus
+from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES
+from petcd.core.raft.types import Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from petcd.server.peers.rafthttp.errors import MalformedPeerData
 from petcd.wire import raftpb
 from petcd.wire.fast.hot import parse_raft_entry, raft_entry
 from petcd.wire.varint import DecodeError, read_varint, uvarint
-
-NETWORK_TYPES: Final = frozenset(
-    (
-        MessageType.PROP,
-        MessageType.APP,
-        MessageType.APP_RESP,
-        MessageType.VOTE,
-        MessageType.VOTE_RESP,
-        MessageType.SNAP,
-        MessageType.HEARTBEAT,
-        MessageType.HEARTBEAT_RESP,
-        MessageType.TRANSFER_LEADER,
-        MessageType.TIMEOUT_NOW,
-        MessageType.READ_INDEX,
-        MessageType.READ_INDEX_RESP,
-        MessageType.PRE_VOTE,
-        MessageType.PRE_VOTE_RESP,
-        MessageType.FORGET_LEADER,
-    )
-)
-"""The message types that one member may send to another."""
 
 _EMPTY_SNAPSHOT: Final = raftpb.Snapshot().encode()
 _NO_SNAPSHOT: Final = b"\x4a" + uvarint(len(_EMPTY_SNAPSHOT)) + _EMPTY_SNAPSHOT
@@ -122,17 +102,10 @@ def encode_message(m: Message) -> bytes:
 
 def _encode_snapshot(snapshot: Snapshot) -> bytes:
     metadata = snapshot.metadata
-    state = metadata.conf_state
     body = raftpb.Snapshot(
         data=snapshot.data or None,
         metadata=raftpb.SnapshotMetadata(
-            conf_state=raftpb.ConfState(
-                voters=state.voters,
-                learners=state.learners,
-                voters_outgoing=state.voters_outgoing,
-                learners_next=state.learners_next,
-                auto_leave=state.auto_leave,
-            ),
+            conf_state=conf_state_to_wire(metadata.conf_state),
             index=metadata.index,
             term=metadata.term,
         ),
@@ -146,8 +119,7 @@ def _encode_snapshot(snapshot: Snapshot) -> bytes:
 def decode_message(data: bytes, route: Route | None = None) -> Message:
     """Decode a raftpb.Message. Messages whose receiver and sender match `route` take a fast path.
 
-    Raises `MalformedPeerData` if the data is invalid or has a message type that is local to a
-    member.
+    Raises `MalformedPeerData` if the data is invalid or has an unknown message type.
     """
     message = None
     if route is not None:
@@ -157,7 +129,7 @@ def decode_message(data: bytes, route: Route | None = None) -> Message:
             message = None
     if message is None:
         message = _decode_any(data)
-    if message.type not in NETWORK_TYPES:
+    if message.type not in MESSAGE_TYPE_NAMES:
         raise MalformedPeerData(f"message type {message.type} is not allowed from a peer")
     return message
 
@@ -266,18 +238,8 @@ def _decoded_snapshot(snapshot: raftpb.Snapshot | None, kind: int) -> Snapshot |
     metadata = snapshot.metadata or raftpb.SnapshotMetadata()
     if kind != _SNAPSHOT and not (snapshot.data or metadata.index or metadata.term):
         return None
-    state = metadata.conf_state or raftpb.ConfState()
-    return Snapshot(
-        snapshot.data or b"",
-        SnapshotMetadata(
-            ConfState(
-                state.voters,
-                state.learners,
-                state.voters_outgoing,
-                state.learners_next,
-                state.auto_leave,
-            ),
-            metadata.index,
-            metadata.term,
-        ),
-    )
+    try:
+        state = conf_state_from_wire(metadata.conf_state or raftpb.ConfState())
+    except JointConsensus as error:
+        raise MalformedPeerData(str(error)) from None
+    return Snapshot(snapshot.data or b"", SnapshotMetadata(state, metadata.index, metadata.term))

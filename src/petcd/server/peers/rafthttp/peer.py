@@ -17,7 +17,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 
-from petcd.core.raft.types import MESSAGE_TYPE_NAMES, Message, MessageType
+from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES
+from petcd.core.raft.types import Message, MessageType
 from petcd.server.peers.rafthttp.context import Context, PeerStatus
 from petcd.server.peers.rafthttp.pipeline import Pipeline
 from petcd.server.peers.rafthttp.prober import Prober

@@ -1,1 +1,0 @@
-"""Tracks the voters, each follower's progress, and the quorum."""
