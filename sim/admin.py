@@ -29,6 +29,7 @@ from petcd.wire.cluster import (
     MemberUpdateRequest,
 )
 from petcd.wire.maintenance import DefragmentRequest, MoveLeaderRequest
+from sim.check.raft_state import has_change
 from sim.cluster import Slot, leader_of, running
 from sim.joiner import Joiner
 from sim.state import SimulationState
@@ -135,9 +136,8 @@ class Admin:
         for slot in self._sim.slots:
             assert slot.engine is not None, slot
             member = slot.engine.member
-            log = member.node.raft.log
-            start, end = max(member.applied_index + 1, log.first_index()), log.last_index() + 1
-            if start < end and log.has_conf_change(start, end):
+            log = member.log
+            if has_change(log, member.applied_index, log.last):
                 return True
         return False
 

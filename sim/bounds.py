@@ -104,6 +104,7 @@ TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
         "BACKLOG_MAX": (1, 4),
     },
     "core.mvcc.watch.ranges": {"PREFIX_LENGTHS_MAX": (0, 1)},
+    "core.raft.replica": {"MESSAGE_BYTES_MAX": (1, 1, 300), "INFLIGHT_MESSAGES_MAX": (2, 4, 16)},
     "server.cycle.applying": {"PAUSED_MAX": (2, 20)},
     "server.cycle.leadership_transfer": {"KEPT_MAX": (1, 3), "KEPT_BYTES_MAX": (200,)},
     "server.cycle.linear_reads": {"ASKING_MAX": (1, 2)},
@@ -135,11 +136,6 @@ TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
     "server.snapshots.catch_up_window": {"BASE_BYTES": (0, 2000), "READ_ENTRIES": (1, 3)},
     "server.snapshots.sender": {"IN_FLIGHT_MAX": (1, 2), "TRIES_OF_A_BODY_MAX": (1, 2)},
     "server.space_quota": {"POLL_BYTES": (1, 1000)},
-    "server.start.opening": {
-        "MESSAGE_BYTES_MAX": (1, 1, 300),
-        "INFLIGHT_MESSAGES_MAX": (2, 4, 16),
-        "COMMITTED_BYTES_MAX": (1, 300),
-    },
     "server.timers": {"REVOKES_MAX": (3, 10), "CHECKPOINTS_MAX": (2, 20)},
     "storage.wal.scrubbing": {"STEP_BYTES": (300, 4096)},
 }

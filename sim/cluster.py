@@ -232,9 +232,9 @@ class Run:
         """Check the step that the process has just taken. Raises InvariantViolation."""
         assert self.engine and self.checks and self._restart_checks
         member, invariants = self.engine.member, self.slot.invariants
-        raft = member.node.raft
-        invariants.observe(raft.id, raft)
-        invariants.compare(raft.id, raft, member.membership)
+        raft = member.node
+        invariants.observe(raft.state.id, raft)
+        invariants.compare(raft.state.id, raft, member.membership)
         if self._lease_checks is not None:
             self._lease_checks.observe()
         self.checks.observe()

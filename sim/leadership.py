@@ -84,7 +84,7 @@ class DegradingDisks:
 
 
 def _is_voter(slot: Slot) -> bool:
-    return slot.engine is not None and not slot.engine.member.node.raft.is_learner
+    return slot.engine is not None and not slot.engine.member.is_learner
 
 
 def _set_sync(slot: Slot, sync_s: float) -> None:

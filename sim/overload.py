@@ -13,10 +13,10 @@ from functools import partial
 
 from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
 from petcd.client import methods
-from petcd.core import raft
 from petcd.core.lease.lessor import EXAMINED_MAX
 from petcd.core.member.apply import REMEMBERED_BYTES_MAX
 from petcd.core.member.unapplied_leases import ENTRIES_MAX
+from petcd.core.raft.types import Message as RaftMessage
 from petcd.server.cycle import pending_requests
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES, PAUSED_BYTES
 from petcd.server.durability.committer import BACKLOG_BYTES
@@ -318,7 +318,7 @@ class Overload(Bursts):
     def unfinished_snapshots(self, leader: Slot, follower: Slot) -> None:
         """A follower that installs nothing costs a bounded log, and catches up afterwards."""
         assert leader.engine is not None
-        log = leader.engine.member.raft_storage
+        log = leader.engine.member.log
         follower.end(power_lost=False)
         self._put(leader, 30)
         self._pause(1.0)
@@ -332,16 +332,16 @@ class Overload(Bursts):
         for _ in range(20):
             self._put(leader, 30)
             self._pause(0.5)
-        held = log.last_index() - log.first_index()
+        held = log.last - log.compacted - 1
         _require(held < 400, "a follower fills the leader's memory", f"{held} entries")
-        member, index = follower.engine.member, log.last_index()
+        member, index = follower.engine.member, log.last
         self._wait("a follower does not catch up", lambda: member.applied_index >= index)
 
     def slow_snapshot(self, leader: Slot, follower: Slot) -> None:
         """A silent follower falls behind, and then loads a snapshot until the sender's removal."""
         observe = self.wires.observe
 
-        def forbid_snapshots(sender: int, message: raft.Message) -> None:
+        def forbid_snapshots(sender: int, message: RaftMessage) -> None:
             _require(message.snapshot is None, "a silent member gets a snapshot", message.to)
             observe(sender, message)
 
@@ -457,7 +457,7 @@ _CHECKPOINTS = f"lessor.CHECKPOINT_INTERVAL_S={CHECKPOINT_INTERVAL_S}"
 # With these bounds, a thousand simultaneous writes are replicated without a delay or a loss.
 _THROUGHPUT = at_production(
     *("proposal_queue.GUARANTEED_BYTES", "proposal_queue.WINDOW_BYTES_MAX", "mailbox.INBOX_MAX"),
-    *("opening.MESSAGE_BYTES_MAX", "opening.INFLIGHT_MESSAGES_MAX", "opening.COMMITTED_BYTES_MAX"),
+    *("replica.MESSAGE_BYTES_MAX", "replica.INFLIGHT_MESSAGES_MAX"),
     *("committer.BACKLOG_BYTES", "steps.STEP_ITEMS"),
 )
 # The bounds that a scenario depends on.

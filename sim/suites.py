@@ -75,7 +75,7 @@ _TIMINGS = {
 }
 _SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=2"
 _LONG_LOG = "snapshot_count=300,snapshot_catchup_entries=300"
-_SMALL_APPENDS = f"{_LONG_LOG},opening.MESSAGE_BYTES_MAX=1"
+_SMALL_APPENDS = f"{_LONG_LOG},replica.MESSAGE_BYTES_MAX=1"
 SUITES = {
     "cluster": Suite(
         "sim.cluster_suite",

@@ -18,7 +18,7 @@ from petcd.core.member.apply import Applier
 from petcd.core.member.bare_requests import bare_publication
 from petcd.core.member.publishing import PublishRequest
 from petcd.core.member.v2.expiry import LEASE_BASE
-from petcd.core.raft import ConfChange, ConfChangeType
+from petcd.core.raft.types import ConfChange, ConfChangeType
 from petcd.wire import auth, kv, lease, membership
 from petcd.wire.codec import Message
 from petcd.wire.fast.hot import internal_request

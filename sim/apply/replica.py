@@ -17,7 +17,7 @@ from petcd.core.mvcc.store import DeleteOutcome, PutOutcome
 from petcd.core.mvcc.txn import delete_response
 from petcd.core.mvcc.txn_response import TxnResult
 from petcd.core.mvcc.watch.hub import WatchHub
-from petcd.core.raft import Entry, Message, MessageType, Snapshot, SnapshotMetadata
+from petcd.core.raft.types import Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from petcd.server.config.settings import default_config
 from petcd.server.cycle.change_listeners import ChangeListeners
 from petcd.server.snapshots.receiver import SnapshotReceiver, _write_metadata
@@ -73,8 +73,7 @@ class Replica:
         append = Message(MessageType.APP, member.id, LEADER_ID, TERM, term, index, [log[index]])
         append.commit = index + 1
         member.step(append)
-        while ready := member.take_ready():
-            member.complete(ready, 0.0)
+        member.node.end_write(member.node.begin_write())
         while not (applied := member.apply_some(0.0, lambda: 0.0, 0.0)):
             pass
         [(request_id, _, outcome)] = applied
@@ -124,10 +123,10 @@ class Replica:
         steps: Any = receiver._read_steps(copy.snapshot, staged)
         receiver._prepared = finish(steps)
         member.step(message)
-        ready = member.take_ready()
-        assert ready is not None and ready.snapshot is not None
-        receiver.install(ready.snapshot)
-        member.complete(ready, 0.0)
+        write = member.node.begin_write()
+        assert write.snapshot is not None
+        receiver.install(write.snapshot)
+        member.node.end_write(write)
         return self._take_events()
 
     def compact_step(self) -> bool:

@@ -13,7 +13,8 @@ from petcd.core.auth import AuthError
 from petcd.core.cluster import MemberInfo
 from petcd.core.member import Member
 from petcd.core.member.v2.nodes import Event
-from petcd.core.raft import ConfChange, ConfChangeType, Entry, EntryType, encode_conf_change
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 from petcd.storage.memory import MemoryStore
 from petcd.wire.kv import KeyValue
 from sim.apply.entries import Entries
@@ -61,7 +62,7 @@ def _generate(reference: Replica, random: Random, counts: Counter[str]) -> _Reco
         if isinstance(drawn, bytes):
             kind, data = EntryType.NORMAL, drawn
         else:
-            kind, data = encode_conf_change(drawn)
+            kind, data = EntryType.CONF_CHANGE, encode_conf_change(drawn)
         record.log.append(Entry(kind, TERM, index, data))
         before = _summary(member)
         outcome, result, seen = reference.apply_next(record.log)
@@ -131,11 +132,12 @@ def _summary(member: Member) -> object:
 
 
 def _check_membership(member: Member) -> None:
-    members, config = member.membership.members(), member.node.raft.tracker.config
+    members, config = member.membership.members(), member.node.state.config
     voters = {each.id for each in members if not each.is_learner}
     learners = {each.id for each in members if each.is_learner}
     if (
-        (voters, learners) != (config.voters.ids(), config.learners)
+        voters != config.voters
+        or learners != config.learners
         or len(learners) > 1
         or len({each.peer_urls for each in members}) < len(members)
         or any(member.membership.is_removed(each.id) for each in members)

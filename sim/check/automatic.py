@@ -23,7 +23,7 @@ from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.reconciling import Observed, Step
 from petcd.core.member import Member
 from petcd.core.raft.changes import decode_conf_change
-from petcd.core.raft.kinds import NO_LIMIT, EntryType, MessageType
+from petcd.core.raft.kinds import EntryType, MessageType
 from petcd.core.raft.types import ConfChange, Message
 from petcd.server.config.settings import ServerConfig
 from petcd.server.peers.rafthttp.events import PeerEvents
@@ -121,13 +121,13 @@ class AutomaticChanges:
             raise self._violation
         if not member.is_leader:
             return
-        log, membership, now_s = member.node.raft.log, member.membership, self._schedule.now_s
+        log, membership, now_s = member.log, member.membership, self._schedule.now_s
         if (term := self._terms.get((member.id, member.term))) is None:
             term = _Leadership(now_s, log.committed, membership.members(), membership.changes)
             self._terms[member.id, member.term] = term
-        first, term.checked_index = term.checked_index + 1, log.last_index()
+        first, term.checked_index = term.checked_index + 1, log.last
         if first <= term.checked_index:
-            for entry in log.slice(max(first, log.first_index()), term.checked_index + 1, NO_LIMIT):
+            for entry in log.between(first - 1, term.checked_index):
                 if entry.type == EntryType.CONF_CHANGE and entry.term == member.term:
                     change = decode_conf_change(entry)
                     assert isinstance(change, ConfChange), change

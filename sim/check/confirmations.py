@@ -16,11 +16,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from petcd.core.raft.core import Raft
-from petcd.core.raft.kinds import MessageType, StateType
-from petcd.core.raft.tracking.tracker import GroupConfig
+from petcd.core.raft.configuration import Configuration
+from petcd.core.raft.kinds import MessageType
+from petcd.core.raft.node import Node
 from petcd.core.raft.types import Message
 from sim.check.invariants import has_majorities
+from sim.check.raft_state import Role, role_of
 
 HeardFrom = dict[int, float]
 """Maps a voter to the latest time at which it is known to have confirmed the term."""
@@ -32,14 +33,14 @@ class Confirmations:
     def __init__(self) -> None:
         self._known: defaultdict[int, dict[int, HeardFrom]] = defaultdict(dict)  # member, term
         # For each term, the leader's configurations, each with the time of its first use.
-        self._configs: defaultdict[int, list[tuple[float, GroupConfig]]] = defaultdict(list)
+        self._configs: defaultdict[int, list[tuple[float, Configuration]]] = defaultdict(list)
 
-    def follow(self, raft: Raft, now_s: float) -> None:
+    def follow(self, raft: Node, now_s: float) -> None:
         """Record the configuration of a leader, which determines its quorums."""
-        if raft.state == StateType.LEADER:
+        if role_of(raft) == Role.LEADER:
             configs = self._configs[raft.term]
-            if not configs or configs[-1][1] is not raft.tracker.config:
-                configs.append((now_s, raft.tracker.config))
+            if not configs or configs[-1][1] is not raft.state.config:
+                configs.append((now_s, raft.state.config))
 
     def carried_by(self, message: Message, now_s: float) -> HeardFrom | None:
         """Return the evidence in a message that is being sent."""

@@ -32,21 +32,20 @@ from bisect import insort
 from typing import Final
 
 from petcd.core.cluster import Membership
-from petcd.core.raft.core import Raft
-from petcd.core.raft.kinds import NO_LIMIT, EntryType, MessageType, StateType
-from petcd.core.raft.tracking.tracker import GroupConfig
-from petcd.core.raft.types import Entry, Message
+from petcd.core.raft.candidate import Candidate
+from petcd.core.raft.configuration import Configuration
+from petcd.core.raft.kinds import EntryType, MessageType
+from petcd.core.raft.node import Node
+from petcd.core.raft.types import ConfState, Entry, Message
 from sim.check.durable import Durable
 from sim.check.history import Violation
 from sim.check.lease_ends import LeaseEnds
+from sim.check.raft_state import Role, role_of, term_at
 from sim.check.sampler import Sampler
 
-_LEADER: Final = StateType.LEADER
-_CAMPAIGNING: Final = (StateType.PRE_CANDIDATE, StateType.CANDIDATE)
+_LEADER: Final = Role.LEADER
 _VOTE_RESP: Final = MessageType.VOTE_RESP
 _APP_RESP: Final = MessageType.APP_RESP
-
-Configuration = tuple[tuple[int, ...], ...]
 
 
 class InvariantViolation(Exception):
@@ -61,23 +60,36 @@ class _View:
     """One member's state at the previous check. `terms` has the terms of its log entries."""
 
     __slots__ = (
-        "applied", "base", "committed", "compared", "conf_index", "config", "durable", "last_index",
-        "last_term", "raft", "stable", "state", "term", "terms", "vote",
+        "applied",
+        "base",
+        "committed",
+        "compared",
+        "conf_index",
+        "config",
+        "durable",
+        "last_index",
+        "last_term",
+        "raft",
+        "role",
+        "stable",
+        "term",
+        "terms",
+        "vote",
     )  # fmt: skip
 
     def __init__(self) -> None:
         self.durable = Durable()
-        self.raft: Raft | None = None
+        self.raft: Node | None = None
         self.term = 0
         self.vote = 0
-        self.state = 0
+        self.role = Role.FOLLOWER
         self.committed = 0
         self.applied = 0
         self.stable = 0
         self.last_index = 0
         self.last_term = 0
-        self.config: GroupConfig | None = None
-        self.compared: GroupConfig | None = None
+        self.config: Configuration | None = None
+        self.compared: Configuration | None = None
         self.base = 0
         self.terms: list[int] = []
         self.conf_index = 0
@@ -96,8 +108,8 @@ class Invariants:
     """
 
     def __init__(self, lease_ends: LeaseEnds | None = None, initial_members: int = 0) -> None:
-        # An initial member's Raft knows all initial members before it applies their entries, so
-        # configurations are comparable only from the last of those entries on.
+        # A restored cluster starts after the entries of its initial members, so configurations are
+        # comparable only from the last of those entries on.
         self._bootstrap_index = initial_members
         self._lease_ends = lease_ends
         self.sampler = Sampler()
@@ -129,7 +141,7 @@ class Invariants:
         self.last_committed = 0
         self._conf_indexes: list[int] = []
         """Committed configuration changes, ascending."""
-        self._configurations: dict[int, Configuration] = {}
+        self._configurations: dict[int, ConfState] = {}
         """Index of a configuration change -> the resulting configuration."""
 
     def durable(self, member: int) -> Durable:
@@ -158,7 +170,7 @@ class Invariants:
 
     # ---- after every step ----
 
-    def observe(self, member: int, raft: Raft) -> None:
+    def observe(self, member: int, raft: Node) -> None:
         """Check a member that has taken a step or has just started."""
         if self._found is not None:
             raise self._found
@@ -170,71 +182,70 @@ class Invariants:
         if raft is not view.raft:
             self._check_start(member, view, raft)
         log = raft.log
-        if raft.term != view.term or raft.vote != view.vote:
+        if raft.term != view.term or raft.state.vote != view.vote:
             self._check_vote(member, view, raft)
-        last = log.last_index()
-        if last != view.last_index or log.last_term() != view.last_term:
+        last = log.last
+        if last != view.last_index or log.last_term != view.last_term:
             self._check_log(member, view, raft, last)
-        if raft.state == _LEADER and (view.state != _LEADER or raft.term != view.term):
+        role = role_of(raft)
+        if role == _LEADER and not _has_led(view, raft):
             self._check_new_leader(member, view, raft)
-        elif raft.state in _CAMPAIGNING:
-            self._check_candidate(member, view, raft)
-        elif view.state == _LEADER != raft.state and raft.read_only.waiting_count():
-            broken("a deposed leader keeps its read indexes", f"{member:x} in term {raft.term}")
-        if log.unstable.offset != view.stable + 1 and log.unstable.snapshot is None:
+        elif isinstance(raft.role, Candidate):
+            self._check_candidate(member, view, raft, raft.role)
+        if log.durable != view.stable and log.snapshot is None:
             self._check_stable(member, view, raft)
         if log.committed != view.committed:
             self._check_commit(member, view, raft)
-        if log.applied != view.applied or raft.tracker.config is not view.config:
+        if log.applied != view.applied or raft.state.config is not view.config:
             self._check_applied(member, view, raft)
-        view.term, view.vote, view.state = raft.term, raft.vote, raft.state
+        view.term, view.vote, view.role = raft.term, raft.state.vote, role
 
-    def _check_start(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_start(self, member: int, view: _View, raft: Node) -> None:
         """Check that a restarted member has all the data that it had synced."""
         durable = view.durable
         if raft.term < durable.term:
             broken("a term went back", f"{member:x} had synced {durable.term}, has {raft.term}")
-        if raft.term == durable.term and durable.vote not in (0, raft.vote):
+        if raft.term == durable.term and durable.vote not in (0, raft.state.vote):
             detail = f"{member:x} had synced a vote for {durable.vote:x} in term {raft.term}"
-            broken("a vote was changed", f"{detail}, has {raft.vote:x}")
+            broken("a vote was changed", f"{detail}, has {raft.state.vote:x}")
         log = raft.log
         last = durable.last_index
-        if last and last >= log.first_index() and log.maybe_term(last) != durable.term_at(last):
+        if last and last > log.compacted and term_at(log, last) != durable.term_at(last):
             detail = f"{member:x} had synced entry {last} of term {durable.term_at(last)}"
-            broken("what was synced is forgotten", f"{detail}, has up to {log.last_index()}")
+            broken("what was synced is forgotten", f"{detail}, has up to {log.last}")
         view.raft = raft
-        view.term, view.vote, view.state = raft.term, raft.vote, StateType.FOLLOWER
+        view.term, view.vote, view.role = raft.term, raft.state.vote, Role.FOLLOWER
         view.committed = view.applied = view.last_index = view.last_term = 0
-        view.base, view.terms = log.first_index() - 1, []
-        view.config, view.stable = None, log.unstable.offset - 1
+        view.base, view.terms = log.compacted, []
+        view.config, view.stable = None, log.durable
 
-    def _check_vote(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_vote(self, member: int, view: _View, raft: Node) -> None:
         if raft.term < view.term:
             broken("a term went back", f"{member:x}: {view.term} to {raft.term}")
         if raft.term == view.term and view.vote != 0:
-            detail = f"{member:x}: {view.vote:x} to {raft.vote:x} in term {raft.term}"
+            detail = f"{member:x}: {view.vote:x} to {raft.state.vote:x} in term {raft.term}"
             broken("a vote was changed", detail)
-        own = (raft.log.last_term(), raft.log.last_index())
-        candidate = self._candidates.get((raft.vote, raft.term), own)
-        if raft.vote != member and candidate < own == (view.last_term, view.last_index):
+        own = (raft.log.last_term, raft.log.last)
+        candidate = self._candidates.get((raft.state.vote, raft.term), own)
+        if raft.state.vote != member and candidate < own == (view.last_term, view.last_index):
             broken("a vote for a less recent log", f"{member:x} with {own} for {candidate}")
 
     # ---- the log ----
 
-    def _check_log(self, member: int, view: _View, raft: Raft, last: int) -> None:
+    def _check_log(self, member: int, view: _View, raft: Node, last: int) -> None:
         """Scan the log backwards to the last unchanged entry, and check the entries after it."""
         log = raft.log
-        first = log.first_index()
+        first = log.compacted + 1
         start = last + 1
         while start > first:
             known = view.term_at(start - 1)
-            if known >= 0 and known == log.maybe_term(start - 1):
+            if known >= 0 and known == term_at(log, start - 1):
                 break
             start -= 1
         if start <= view.last_index and _has_led(view, raft):
             detail = f"{member:x} replaced {start} to {view.last_index} in term {raft.term}"
             broken("a leader changed its own log", detail)
-        if last < view.last_index and view.term_at(last) == log.last_term():
+        if last < view.last_index and view.term_at(last) == log.last_term:
             detail = f"{member:x} dropped {last + 1} to {view.last_index} in term {raft.term}"
             broken("entries were discarded without a conflict", detail)
         if start <= view.conf_index:
@@ -245,18 +256,18 @@ class Invariants:
             del view.terms[start - view.base - 1 :]
         if start <= last:
             self._check_entries(member, view, raft, start, last)
-        view.last_index, view.last_term = last, log.last_term()
+        view.last_index, view.last_term = last, log.last_term
 
-    def _check_stable(self, member: int, view: _View, raft: Raft) -> None:
-        before, index = view.stable, raft.log.unstable.offset - 1
+    def _check_stable(self, member: int, view: _View, raft: Node) -> None:
+        before, index = view.stable, raft.log.durable
         view.stable = index
-        if index > before and not view.durable.holds(index, raft.log.maybe_term(index)):
+        if index > before and not view.durable.holds(index, term_at(raft.log, index)):
             broken("an entry counts as stable before it is on disk", f"{member:x}: {index}")
 
-    def _check_entries(self, member: int, view: _View, raft: Raft, lo: int, hi: int) -> None:
+    def _check_entries(self, member: int, view: _View, raft: Node, lo: int, hi: int) -> None:
         log = raft.log
-        before = max(log.maybe_term(lo - 1), 0)
-        for index, entry in enumerate(log.slice(lo, hi + 1, NO_LIMIT), lo):
+        before = max(term_at(log, lo - 1), 0)
+        for index, entry in enumerate(log.between(lo - 1, hi), lo):
             term = entry.term
             if entry.index != index or term < before or term > raft.term:
                 detail = f"{member:x} in term {raft.term} holds {entry} at {index} after {before}"
@@ -276,32 +287,32 @@ class Invariants:
             view.terms.append(term)
             before = term
 
-    def _check_change(self, member: int, view: _View, raft: Raft, index: int, term: int) -> None:
+    def _check_change(self, member: int, view: _View, raft: Node, index: int, term: int) -> None:
         """Check that a leader proposes a configuration change only after applying the previous one.
 
         The bootstrap entries have term 1, and no leader has proposed them.
         """
         before, view.conf_index = view.conf_index, index
-        if term == raft.term and raft.state == _LEADER and raft.log.applied < before < index:
+        if term == raft.term and role_of(raft) == _LEADER and raft.log.applied < before < index:
             detail = f"{member:x} proposed {index} and had applied {raft.log.applied}"
             broken("two changes of the configuration under way", f"{detail}, after {before}")
 
     # ---- candidates and leaders ----
 
-    def _check_candidate(self, member: int, view: _View, raft: Raft) -> None:
-        if view.state == StateType.FOLLOWER and view.config is not None:
+    def _check_candidate(self, member: int, view: _View, raft: Node, role: Candidate) -> None:
+        if view.role == Role.FOLLOWER and view.config is not None:
             change = self.last_change(view.committed)
             if change > raft.log.applied:
                 detail = f"{member:x} has applied {raft.log.applied}, but not {change}"
                 broken("a campaign with an unapplied membership change", detail)
-            if member not in view.config.voters.ids() | raft.tracker.config.voters.ids():
-                broken("a campaign by a non-voter", f"{member:x} in {raft.tracker.config}")
-        if raft.state == StateType.CANDIDATE:
-            counted = {voter for voter, is_granted in raft.tracker.votes.items() if is_granted}
+            if member not in view.config.voters | raft.state.config.voters:
+                broken("a campaign by a non-voter", f"{member:x} in {raft.state.config}")
+        if not role.is_pre_vote:
+            counted = {voter for voter, is_granted in role.votes.items() if is_granted}
             if uncast := counted - self._voted_for(member, raft.term):
                 broken("a vote was counted but not cast", f"{member:x} counts {uncast}")
 
-    def _check_new_leader(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_new_leader(self, member: int, view: _View, raft: Node) -> None:
         term = raft.term
         other = self._leaders.setdefault(term, member)
         if other != member:
@@ -310,18 +321,18 @@ class Invariants:
         self._inherited[term] = view.base, view.terms.copy()
         earlier = (e.index for e in reversed(self.committed) if self._committed[e.index][1] < term)
         index = next(earlier, 0)
-        if index and index >= log.first_index():
-            held, wanted = log.maybe_term(index), self._committed[index][0]
+        if index and index > log.compacted:
+            held, wanted = term_at(log, index), self._committed[index][0]
             if held != wanted:
                 detail = f"{member:x} leads term {term} without entry {index} of term {wanted}"
                 broken("a leader lacks a committed entry", f"{detail}; its own is of {held}")
-        if view.conf_index > max(log.applied, raft.pending_conf_index):
+        if view.conf_index > log.applied and raft.leader and raft.leader.may_change:
             detail = f"{member:x} leads term {term}, and would not wait for {view.conf_index}"
             broken("a new leader overlooks a membership change", detail)
-        if not self._is_quorum(raft.tracker.config, view.config, self._voted_for(member, term)):
+        if not self._is_quorum(raft.state.config, view.config, self._voted_for(member, term)):
             voters = sorted(self._voted_for(member, term))
             detail = f"{member:x} leads term {term} with the votes of {voters}"
-            broken("a leader without a majority", f"{detail} in {raft.tracker.config}")
+            broken("a leader without a majority", f"{detail} in {raft.state.config}")
 
     def _voted_for(self, candidate: int, term: int) -> set[int]:
         found = set(self.foreign)
@@ -336,7 +347,7 @@ class Invariants:
         return found
 
     def _is_quorum(
-        self, config: GroupConfig, before: GroupConfig | None, members: set[int]
+        self, config: Configuration, before: Configuration | None, members: set[int]
     ) -> bool:
         """Whether `members` are a quorum now, or in the configuration at the previous check."""
         return has_majorities(config, members) or (
@@ -345,17 +356,17 @@ class Invariants:
 
     # ---- committing and applying ----
 
-    def _check_commit(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_commit(self, member: int, view: _View, raft: Node) -> None:
         log = raft.log
         committed = log.committed
-        if committed < view.committed or committed > log.last_index():
-            detail = f"{member:x}: {view.committed} to {committed} of {log.last_index()}"
+        if committed < view.committed or committed > log.last:
+            detail = f"{member:x}: {view.committed} to {committed} of {log.last}"
             broken("a commit index out of order", detail)
-        is_following = view.config is not None and view.state == raft.state == StateType.FOLLOWER
+        is_following = view.config is not None and view.role == role_of(raft) == Role.FOLLOWER
         if is_following and committed > self._announced.get(member, 0):
             broken("a follower committed without evidence", f"{member:x}: {committed}")
-        for index in range(max(view.committed + 1, log.first_index()), committed + 1):
-            term = log.maybe_term(index)
+        for index in range(max(view.committed + 1, log.compacted + 1), committed + 1):
+            term = term_at(log, index)
             known = self._committed.get(index)
             if known is None:
                 self._committed[index] = (term, raft.term)
@@ -373,28 +384,28 @@ class Invariants:
             self._check_quorum(member, view, raft)
         view.committed = committed
 
-    def _check_quorum(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_quorum(self, member: int, view: _View, raft: Node) -> None:
         """Check that the on-disk state justifies the commit index that this leader has advanced."""
         index = raft.log.committed
-        term = raft.log.maybe_term(index)
+        term = term_at(raft.log, index)
         if term != raft.term:
             detail = f"{member:x} in term {raft.term} committed entry {index} of term {term}"
             broken("an old entry was committed by counting", detail)
         held = {one for one, each in self._views.items() if each.durable.holds(index, term)}
         held |= self.foreign
-        held -= {one for one, progress in raft.tracker.progress.items() if progress.match < index}
-        if not self._is_quorum(raft.tracker.config, view.config, held):
+        held -= {one for one, progress in raft.replicas.items() if progress.match < index}
+        if not self._is_quorum(raft.state.config, view.config, held):
             detail = f"{member:x} committed entry {index}, which only {sorted(held)} hold"
-            broken("committed without a majority", f"{detail} of {raft.tracker.config}")
-        for peer, progress in raft.tracker.progress.items():
+            broken("committed without a majority", f"{detail} of {raft.state.config}")
+        for peer, progress in raft.replicas.items():
             is_recorded = peer != member and peer not in self.foreign
             if is_recorded and progress.match > self._acknowledged.get((peer, term), 0):
                 detail = f"{member:x} in term {term} has {progress} for {peer:x}"
                 broken("an acknowledgement was counted but not sent", detail)
 
-    def _check_applied(self, member: int, view: _View, raft: Raft) -> None:
+    def _check_applied(self, member: int, view: _View, raft: Node) -> None:
         log = raft.log
-        applied, config = log.applied, raft.tracker.config
+        applied, config = log.applied, raft.state.config
         if applied < view.applied or applied > log.committed:
             detail = f"{member:x}: {view.applied} to {applied}, committed {log.committed}"
             broken("an applied index out of order", detail)
@@ -402,12 +413,12 @@ class Invariants:
         if config is view.config:
             return
         view.config = config
-        snapshot = log.unstable.snapshot
+        snapshot = log.snapshot
         index = applied if snapshot is None else max(applied, snapshot.metadata.index)
         change = self.last_change(index)
         if index < self._bootstrap_index:
             return
-        found = _plain(config)
+        found = config.to_state()
         if change and found != self._configurations.setdefault(change, found):
             wanted = self._configurations[change]
             detail = f"{member:x} has {found} at {index}, others had {wanted} since {change}"
@@ -420,17 +431,17 @@ class Invariants:
                 return change
         return 0
 
-    def configurations_until(self, index: int) -> list[Configuration]:
+    def configurations_until(self, index: int) -> list[ConfState]:
         """Return the configurations that members have had up to `index`."""
         return [each for change, each in self._configurations.items() if change <= index]
 
-    def compare(self, member: int, raft: Raft, membership: Membership) -> None:
+    def compare(self, member: int, raft: Node, membership: Membership) -> None:
         """Check that Raft and the member list agree on the voters and learners.
 
         The check runs after a configuration change, unless a snapshot is being installed.
         """
-        view, config = self._views.get(member) or self._view(member), raft.tracker.config
-        if config is view.compared or raft.log.unstable.snapshot is not None:
+        view, config = self._views.get(member) or self._view(member), raft.state.config
+        if config is view.compared or raft.log.snapshot is not None:
             return
         if raft.log.applied < self._bootstrap_index:
             return
@@ -438,7 +449,7 @@ class Invariants:
         listed = membership.members()
         voters = {one.id for one in listed if not one.is_learner}
         learners = {one.id for one in listed if one.is_learner}
-        if voters != config.voters.ids() or learners != config.learners | config.learners_next:
+        if voters != config.voters or learners != config.learners:
             detail = f"{member:x} has {config}, listed are {listed}"
             broken("raft and the list of members disagree", detail)
 
@@ -496,10 +507,7 @@ class Invariants:
         if durable.term < message.term:
             detail = f"{member:x} sends {message} and has synced term {durable.term}"
             broken("an acknowledgement before the term is on disk", detail)
-        # A later leader may have replaced the entries in the same Raft cycle. Its voters had not
-        # acknowledged them, so this acknowledgment cannot be part of a majority.
-        is_replaced = durable.term_at(durable.last_index) > message.term
-        if durable.last_index < message.index and not is_replaced:
+        if durable.last_index < message.index:
             detail = f"{member:x} sends {message} and has synced up to {durable.last_index}"
             broken("an acknowledgement before the entries are on disk", detail)
         base, terms = self._inherited.get(message.term, (message.index, []))
@@ -515,21 +523,11 @@ def broken(invariant: str, detail: str) -> None:
     raise InvariantViolation(invariant, detail)
 
 
-def _has_led(view: _View, raft: Raft) -> bool:
+def _has_led(view: _View, raft: Node) -> bool:
     """Whether the member has been the leader of one term since the previous check."""
-    return raft.state == _LEADER and view.state == _LEADER and raft.term == view.term
+    return role_of(raft) == _LEADER and view.role == _LEADER and raft.term == view.term
 
 
-def has_majorities(config: GroupConfig, members: set[int]) -> bool:
+def has_majorities(config: Configuration, members: set[int]) -> bool:
     """Whether `members` are a quorum. Deliberately independent of the code under test."""
-    return all(
-        2 * sum(voter in members for voter in half) > len(half)
-        for half in (config.voters.incoming, config.voters.outgoing)
-        if half
-    )
-
-
-def _plain(config: GroupConfig) -> Configuration:
-    voters = config.voters
-    parts = (voters.incoming, voters.outgoing, config.learners, config.learners_next)
-    return tuple(tuple(sorted(part)) for part in parts)
+    return 2 * len(members & config.voters) > len(config.voters)

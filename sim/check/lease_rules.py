@@ -35,6 +35,7 @@ from petcd.wire.stamp import STAMP_BYTES
 from petcd.wire.v2request import Request
 from sim.check.invariants import Invariants, broken
 from sim.check.member import MemberChecks
+from sim.check.raft_state import term_at
 from sim.loop import Process
 from sim.situations.leases import LeaseObserver
 
@@ -198,8 +199,8 @@ class LeaseChecks:
         """Check the step that the member has just taken. Raises InvariantViolation."""
         self._situations.observe()
         member, now_s = self._member, self._process.schedule.now_s
-        raft = member.node.raft
-        if raft.lead == raft.id and raft.term != self._led_term:
+        raft = member.node
+        if raft.leader_id == raft.state.id and raft.term != self._led_term:
             self._led_term, self._elected_s, self._renewed_s = member.term, now_s, {}
         for entry in self._record.follow(self._process, self._check_expiry):
             if entry.term == self._led_term:
@@ -210,11 +211,11 @@ class LeaseChecks:
             self._compare_leases()
 
     def _check_index(self) -> None:
-        index, raft = self._member.unapplied_leases, self._member.node.raft
+        index, raft = self._member.unapplied_leases, self._member.node
         if index._term != raft.term or not self._member.is_leader:
             return
         last = index._examined_index
-        term = raft.log.maybe_term(last)
+        term = term_at(raft.log, last)
         change = self._record.changes.get((last, term))
         kind = LEASE_GRANT if change and change.ttl_s else LEASE_REVOKE
         if term < 0 or (change and not index._has(kind, change.lease_id)):
@@ -309,8 +310,8 @@ class LeaseChecks:
             report("a checkpoint shortens a lease", detail)
 
     def _unapplied(self) -> list[tuple[int, int]]:
-        log = self._member.node.raft.log
-        return [(i, log.maybe_term(i)) for i in range(log.applied + 1, log.last_index() + 1)]
+        log = self._member.log
+        return [(i, term_at(log, i)) for i in range(log.applied + 1, log.last + 1)]
 
     def _revocations(self, lease_id: int) -> list[_Change]:
         """Return the recorded revocations of a lease among this member's unapplied entries."""

@@ -13,10 +13,11 @@ from inspect import isdatadescriptor
 
 from petcd.core.lease.attached_keys import AttachedKeys
 from petcd.core.member import Member
-from petcd.core.member.meta import load_applied, load_conf_state
+from petcd.core.member.meta import load_applied
 from petcd.core.mvcc.key_map import KeyMap
 from petcd.core.mvcc.sorted_keys import SortedKeys
-from petcd.core.raft import MemoryStorage, Snapshot, SnapshotMetadata
+from petcd.core.raft.log import Log
+from petcd.core.raft.types import HardState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.opening import Opening
 from petcd.storage.backend import Backend
@@ -61,10 +62,8 @@ _POSITION = ("is_sole_voter", "applied_index", "applied_term")
 
 def load_member(config: ServerConfig, backend: Backend, identity: Metadata) -> Member:
     """Load a member from its database as a new process does, with an empty Raft log."""
-    storage = MemoryStorage()
-    position = SnapshotMetadata(load_conf_state(backend), *load_applied(backend))
-    storage.apply_snapshot(Snapshot(b"", position))
-    return Opening(config, lambda limit: 0)._assemble(backend, storage, identity)
+    log = Log(*load_applied(backend))
+    return Opening(config, lambda limit: 0)._assemble(backend, log, HardState(), identity)
 
 
 def identity_of(member: Member) -> Metadata:
@@ -84,9 +83,8 @@ def check_database(member: Member, store: MemoryStore, config: ServerConfig) -> 
     _hide_first_tombstones(member, loaded)
     compacted = _COMPACTED if member.store.compacting else {}
     found = differences(member, loaded, LOCAL, TRANSIENT, compacted)
-    own, stored = (each.node.raft.tracker.config for each in (member, loaded))
-    # The initial members are in Raft's configuration before the member applies their entries.
-    if str(own) != str(stored) and member.applied_index >= len(own.voters.ids()):
+    own, stored = (each.node.state.config for each in (member, loaded))
+    if own.to_state() != stored.to_state():
         found.append(f"the Raft configuration is {own} instead of {stored}")
     if found:
         detail = f"{member.id:x} at {member.applied_index}: {'; '.join(found[:3])}"

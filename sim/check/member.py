@@ -25,8 +25,8 @@ from functools import lru_cache, partial
 from typing import NamedTuple, TypeVar
 
 from petcd.client import methods
+from petcd.core.raft.configuration import Configuration
 from petcd.core.raft.kinds import ConfChangeType, EntryType, MessageType
-from petcd.core.raft.tracking.tracker import GroupConfig
 from petcd.core.raft.types import Entry, Message
 from petcd.server.cycle import mailbox
 from petcd.server.cycle.proposal_queue import DONE
@@ -60,14 +60,14 @@ class MemberChecks:
     ) -> None:
         self._engine = engine
         self._member = member = engine.member
-        self._raft = member.node.raft
+        self._raft = member.node
         self._process = process
         self._invariants = invariants
         self._confirmations = confirmations
         self._durable = invariants.durable(member.id)
         self.situations = MemberObserver(engine, self._durable)
         self._applied = member.applied_index
-        self._config: GroupConfig | None = None  # at the last check
+        self._config: Configuration | None = None  # at the last check
         self._due: list[Callable[[], None]] = []
         self._delivered_indexes: set[int] = set()  # the entries whose results clients received
         self._forwarded: list[tuple[int, Message]] = []  # in the inbox, with the leader's term
@@ -78,7 +78,7 @@ class MemberChecks:
         """Check the step that the member has just taken. Raises InvariantViolation."""
         self.situations.observe()
         raft, applied = self._raft, self._member.applied_index
-        if raft.lead == raft.id:
+        if raft.leader_id == raft.state.id:
             self._confirmations.follow(raft, self._process.now_s())
         if self._forwarded:
             self._check_forwarded()
@@ -88,7 +88,7 @@ class MemberChecks:
             self.report("Raft counts an entry as applied too early", f"{raft.log.applied}")
         if applied != self._applied:
             self._check_applied()
-        if raft.tracker.config is not self._config and not raft.log.unstable.snapshot:
+        if raft.state.config is not self._config and not raft.log.snapshot:
             self._check_membership()
         while self._due:
             self._due.pop(0)()
@@ -164,8 +164,7 @@ class MemberChecks:
         elif message.type == MessageType.VOTE:
             is_stored = durable.term >= message.term and (
                 durable.holds(message.index, message.log_term)
-                or durable.term_at(durable.last_index) > message.log_term
-                or self._raft.lead != 0  # the winner may have replaced the entry
+                or self._raft.leader_id != 0  # the winner may have replaced the entry
             )
             if not is_stored:
                 self.report("a vote request before it is on disk", f"{message}")
@@ -184,8 +183,8 @@ class MemberChecks:
     def _must_accept(self, term: int, proposal: Message) -> bool:
         raft = self._raft
         return (
-            (raft.lead, raft.term, raft.lead_transferee) == (raft.id, term, 0)
-            and {raft.id, proposal.from_} <= raft.tracker.progress.keys()
+            (raft.leader_id, raft.term, raft.successor_id) == (raft.state.id, term, 0)
+            and {raft.state.id, proposal.from_} <= raft.state.config.members
             and not self._engine.context.trigger.is_stopped
         )
 
@@ -206,7 +205,7 @@ class MemberChecks:
         if not durable.holds(index, member.applied_term):
             detail = f"applied {index}, synced {durable.last_index}"
             self.report("an entry was applied before it is on disk", detail)
-        for each in range(max(before + 1, self._raft.log.first_index()), index + 1):
+        for each in range(max(before + 1, self._raft.log.compacted + 1), index + 1):
             entry = self._invariants.committed_entry(each)
             if entry and entry.data and self._invariants.first_indexes[entry.data] != each:
                 self.report("a proposal was applied twice", f"{entry}")
@@ -220,7 +219,7 @@ class MemberChecks:
     def _check_change(self, entry: Entry, applied_before: int) -> None:
         if self._config is None or self._invariants.last_change(entry.index - 1) > applied_before:
             return  # the voters before this change were not observed
-        voters = sorted(self._config.voters.ids())
+        voters = sorted(self._config.voters)
         own_id, change = self._member.id, ConfChange.decode(entry.data)
         if len(voters) == 2 and change.node_id == own_id and self._member.is_removed:
             commit = min(self._invariants.durable(each).commit for each in voters)
@@ -231,16 +230,14 @@ class MemberChecks:
             self.report("a membership change was checked with other voters", f"{entry}, {voters}")
 
     def _check_membership(self) -> None:
-        member, tracker = self._member, self._raft.tracker
-        self._config = tracker.config
-        if member.applied_term <= 1:
-            return  # Raft knows the initial members before the member applies their entries
-        if member.is_sole_voter and tracker.config.voters.ids() != {member.id}:
-            self.report("one of several voters acts as the only voter", f"{tracker.config}")
+        member = self._member
+        self._config = config = self._raft.state.config
+        if member.is_sole_voter and config.voters != {member.id}:
+            self.report("one of several voters acts as the only voter", f"{config}")
         earlier = self._invariants.configurations_until(member.applied_index)
-        for former in {one for each in earlier for part in each for one in part}:
-            if member.membership.is_removed(former) == (former in tracker.progress):
-                self.report("a removal is forgotten", f"{former:x} in {tracker.config}")
+        for former in {one for each in earlier for one in each.voters + each.learners}:
+            if member.membership.is_removed(former) == (former in config.members):
+                self.report("a removal is forgotten", f"{former:x} in {config}")
 
 
 def _on_success(check: Callable[[_T], None], argument: _T) -> Callable[[bool], None]:

@@ -14,7 +14,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from petcd.core.member import Member
-from petcd.core.raft import NO_LIMIT, ConfChangeType, Entry, decode_conf_change
+from petcd.core.raft.changes import decode_conf_change
+from petcd.core.raft.types import ConfChangeType, Entry
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.start.offline_replay import apply_up_to
@@ -24,6 +25,7 @@ from petcd.storage.wal.log import SEGMENT_BYTES
 from petcd.tools.recover.survivor import apply_whole_log
 from sim.check.invariants import Invariants, InvariantViolation, broken
 from sim.check.loaded_state import check_database
+from sim.check.raft_state import term_at
 from sim.disk import Disk
 from sim.member_files import open_wal
 
@@ -60,7 +62,7 @@ class RestartChecks:
             return
         self._commits = store.commits
         is_current = self._engine.storage.committer.synced_index == member.applied_index
-        is_changing = member.is_entry_unfinished or member.node.raft.log.unstable.snapshot
+        is_changing = member.is_entry_unfinished or member.log.snapshot
         if not is_current or is_changing or self._engine.opened.backend.pending:
             return
         before, self._counters = self._counters, self._read_counters()
@@ -108,20 +110,23 @@ class RestartChecks:
             _check_recovered(survivor.member, stored)
 
     def _check_raft(self, member: Member, stored: list[Entry]) -> None:
-        raft, durable, name = member.node.raft, self._durable, f"{member.id:x}"
-        has_vote = raft.term > durable.term or durable.vote in (0, raft.vote)
+        raft, durable, name = member.node, self._durable, f"{member.id:x}"
+        has_vote = raft.term > durable.term or durable.vote in (0, raft.state.vote)
         if raft.term < durable.term or not has_vote or entries_of(member) != stored:
-            detail = f"{name} would start in term {raft.term} with the vote {raft.vote:x}"
-            broken("what was synced is forgotten", f"{detail} and {raft.log}")
-        index, running = raft.log.committed, self._member.node.raft.log
-        if index > running.committed or running.maybe_term(index) not in (-1, raft.log.term(index)):
-            broken("a restart would commit an entry", f"{name}: {index}, but it has {running}")
+            detail = f"{name} would start in term {raft.term} with the vote {raft.state.vote:x}"
+            broken("what was synced is forgotten", f"{detail} and the log up to {raft.log.last}")
+        index, running = raft.log.committed, self._member.log
+        if index > running.committed or term_at(running, index) not in (-1, raft.log.term(index)):
+            broken(
+                "a restart would commit an entry",
+                f"{name}: {index}, not {running.committed}",
+            )
 
 
 def entries_of(member: Member) -> list[Entry]:
     """Return the entries in a member's Raft log."""
-    log = member.node.raft.log
-    return log.entries(log.first_index(), NO_LIMIT)
+    log = member.log
+    return log.between(log.compacted, log.last)
 
 
 def _check_recovered(member: Member, stored: list[Entry]) -> None:
@@ -133,15 +138,13 @@ def _check_recovered(member: Member, stored: list[Entry]) -> None:
 
 
 def _check_alone(member: Member) -> None:
-    config, listed = member.node.raft.tracker.config, member.membership.members()
+    config, listed = member.node.state.config, member.membership.members()
     ids = {each.id for each in listed} | config.learners
-    if not ids == config.voters.ids() == {member.id}:
+    if not ids == config.voters == {member.id}:
         broken("a recovery would leave other members", f"{member.id:x} has {config}, {listed}")
 
 
 def _removes(entry: Entry, member_id: int) -> bool:
     change = decode_conf_change(entry)
-    parts = () if change is None else change.as_v2().changes
-    return any(
-        (each.type, each.node_id) == (ConfChangeType.REMOVE_NODE, member_id) for each in parts
-    )
+    removal = ConfChangeType.REMOVE_NODE, member_id
+    return change is not None and (change.type, change.node_id) == removal

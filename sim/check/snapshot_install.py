@@ -10,7 +10,7 @@ from __future__ import annotations
 from functools import partial
 
 from petcd.core.member import Member
-from petcd.core.raft import Snapshot
+from petcd.core.raft.types import Snapshot
 from petcd.server.config.settings import ServerConfig
 from petcd.server.snapshots.receiver import SnapshotReceiver
 from petcd.storage.backend import Backend

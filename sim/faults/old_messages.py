@@ -26,6 +26,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from random import Random
 
+from sim.check.raft_state import role_of
 from sim.cluster import Slot
 from sim.faults.injector import Injector
 from sim.network import Delivery
@@ -61,7 +62,7 @@ class OldMessages:
         self._interval_s = random.choice(INTERVALS_S)
         self._next_s: dict[tuple[Hashable, int], float] = {}
         self._kept: defaultdict[int, list[_Kept]] = defaultdict(list)  # by receiver
-        self._states: dict[int, tuple[int, ...]] = {}
+        self._states: dict[int, tuple[object, ...]] = {}
         faults.wires.keep = self._keep
         faults.sim.triggers.append(self._observe)
 
@@ -82,11 +83,11 @@ class OldMessages:
     def _observe(self, slot: Slot) -> bool:
         engine = slot.engine
         if engine is not None and not self._faults.is_stopped:
-            raft = engine.member.node.raft
-            state = (slot.runs, raft.term, raft.state, raft.lead)
-            if state != self._states.get(raft.id):
-                self._states[raft.id] = state
-                for kept in tuple(self._kept[raft.id]):
+            raft = engine.member.node
+            state = (slot.runs, raft.term, role_of(raft), raft.leader_id)
+            if state != self._states.get(raft.state.id):
+                self._states[raft.state.id] = state
+                for kept in tuple(self._kept[raft.state.id]):
                     if self._random.random() < AT_CHANGE_CHANCE:
                         self._release(kept)
         return self._faults.is_stopped

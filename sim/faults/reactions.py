@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from petcd.server.engine import Engine
 from sim.admin import voters_of
+from sim.check.raft_state import has_change
 from sim.cluster import Slot, running
 from sim.faults import machines
 from sim.faults.injector import Injector, Links, between, from_to
@@ -152,7 +153,7 @@ def _campaigns(engine: Engine) -> object:
 
 def _has_voted(engine: Engine) -> object:
     member = engine.member
-    return member.node.raft.vote not in (0, member.id) and member.term
+    return member.node.state.vote not in (0, member.id) and member.term
 
 
 def _follows(engine: Engine) -> object:
@@ -169,13 +170,12 @@ def _has_applied_its_term(engine: Engine) -> object:
 
 def _has_uncommitted_entries(engine: Engine) -> object:
     member = engine.member
-    return not member.is_leader and member.node.raft.log.last_index() > member.committed_index + 1
+    return not member.is_leader and member.log.last > member.committed_index + 1
 
 
 def _has_pending_change(engine: Engine) -> object:
-    log = engine.member.node.raft.log
-    start, end = max(log.applied + 1, log.first_index()), log.last_index() + 1
-    return start < end and log.has_conf_change(start, end)
+    log = engine.member.log
+    return has_change(log, log.applied, log.last)
 
 
 def _awaits_promotion(engine: Engine) -> object:

@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from petcd.core.raft.core import Raft
 from petcd.core.raft.kinds import MessageType
+from petcd.core.raft.node import Node
 from petcd.core.raft.types import Message, Snapshot
 from sim.admin import Admin
+from sim.check.raft_state import has_change
 from sim.cluster import Slot, running
 from sim.faults import links, machines
 from sim.faults.injector import TRIGGER_S_MAX, Injector, between, from_to
@@ -20,8 +21,8 @@ from sim.small_steps import prolong_entry
 
 CHANGES = (Admin.add_learner, Admin.add_voter, Admin.remove, Admin.update)
 # The steps of a membership change on one member, each as the index that passes the change's entry.
-CHANGE_STEPS: tuple[Callable[[Raft], int], ...] = (
-    lambda raft: raft.log.last_index(),
+CHANGE_STEPS: tuple[Callable[[Node], int], ...] = (
+    lambda raft: raft.log.last,
     lambda raft: raft.log.committed,
     lambda raft: raft.log.applied,
 )
@@ -52,15 +53,14 @@ def crash_after_a_membership_change(faults: Injector, leader: Slot) -> bool:
 
     The administrator then requests the next change, which waits for the next leader.
     """
-    random, first = faults.random, raft_of(leader).log.last_index() + 1
+    random, first = faults.random, raft_of(leader).log.last + 1
     index_of = random.choices(CHANGE_STEPS, (2, 1, 1))[0]
     watched = random.choice((leader, random.choice(faults.sim.slots)))
     victims = random.choice(([leader], [watched], list(faults.sim.slots)))
 
     def has_passed(slot: Slot) -> bool:
         raft = raft_of(slot)
-        start, end = max(first, raft.log.first_index()), index_of(raft) + 1
-        return slot is watched and start < end and raft.log.has_conf_change(start, end)
+        return slot is watched and has_change(raft.log, first - 1, index_of(raft))
 
     def crash(_: Slot) -> None:
         for slot in victims:
@@ -86,9 +86,12 @@ def overlap_membership_changes(faults: Injector, leader: Slot) -> bool:
 
 def depose_the_next_leader(faults: Injector, leader: Slot) -> bool:
     """Replace two leaders in a row, the second before it commits (figure 8 of the Raft paper)."""
-    term, delay_s = raft_of(leader).term, faults.random.choice((0.0, 0.01)) * faults.random.random()
+    term, delay_s = (
+        raft_of(leader).term,
+        faults.random.choice((0.0, 0.01)) * faults.random.random(),
+    )
     faults.when(
-        lambda slot: raft_of(slot).term > term and raft_of(slot).lead == slot.id,
+        lambda slot: raft_of(slot).term > term and raft_of(slot).leader_id == slot.id,
         lambda slot: faults.after(delay_s, depose, faults, slot),
     )
     depose(faults, leader)
@@ -101,7 +104,7 @@ def reelect_a_deposed_leader(faults: Injector, leader: Slot) -> bool:
     if admin is None:
         return False
     faults.when(
-        lambda slot: slot is leader and raft_of(slot).log.last_term() > term,
+        lambda slot: slot is leader and raft_of(slot).log.last_term > term,
         admin.transfer_leadership,
     )
     return faults.cut(between([leader.id], faults.others(leader.id)), faults.random.uniform(1.5, 3))
@@ -119,7 +122,7 @@ def overtake_a_snapshot(faults: Injector, leader: Slot) -> bool:
     faults.delay(from_to(faults.others(), [leader.id]), faults.random.uniform(0.2, 0.6), 3.0)
 
     def has_uncommitted(slot: Slot) -> bool:
-        return slot is follower and raft_of(slot).log.last_index() > raft_of(slot).log.committed + 1
+        return slot is follower and raft_of(slot).log.last > raft_of(slot).log.committed + 1
 
     def stall_appends(_: Slot) -> None:
         committed = raft_of(follower).log.committed
@@ -130,7 +133,7 @@ def overtake_a_snapshot(faults: Injector, leader: Slot) -> bool:
     def send(_: Slot) -> None:
         assert leader.run is not None and leader.engine is not None
         raft = raft_of(leader)
-        if raft.lead == leader.id and follower.id in raft.tracker.progress:
+        if raft.leader_id == leader.id and follower.id in raft.replicas:
             message = Message(MessageType.SNAP, follower.id, leader.id, raft.term)
             message.snapshot = Snapshot()
             leader.run.process.call_soon(leader.engine.snapshots.sender.send, message)
@@ -145,7 +148,7 @@ def force_a_snapshot(faults: Injector, leader: Slot) -> bool:
     follower = draw_follower(faults, leader)
     if follower is None:
         return False
-    last = raft_of(follower).log.last_index()
+    last = raft_of(follower).log.last
 
     def is_installing(slot: Slot) -> bool:
         return (
@@ -159,9 +162,7 @@ def force_a_snapshot(faults: Injector, leader: Slot) -> bool:
         fault = random.choice((machines.crash_in_a_disk_call, machines.slow_down_the_disk))
         faults.when(is_installing, partial(fault, faults))
 
-    faults.when(
-        lambda slot: slot is leader and raft_of(slot).log.first_index() > last + 2, reconnect
-    )
+    faults.when(lambda slot: slot is leader and raft_of(slot).log.compacted > last + 1, reconnect)
     return faults.cut(between([follower.id], faults.others(follower.id)), TRIGGER_S_MAX)
 
 
@@ -206,7 +207,7 @@ def draw_follower(faults: Injector, leader: Slot) -> Slot | None:
     return faults.random.choice(followers) if followers else None
 
 
-def raft_of(slot: Slot) -> Raft:
+def raft_of(slot: Slot) -> Node:
     """Return the Raft state of a running member."""
     assert slot.engine is not None
-    return slot.engine.member.node.raft
+    return slot.engine.member.node

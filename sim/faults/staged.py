@@ -7,6 +7,7 @@ runs that select them. Each function returns whether it applied.
 from __future__ import annotations
 
 from petcd.client import methods
+from petcd.core.raft.replica import SNAPSHOT
 from petcd.wire.cluster import MemberRemoveRequest
 from sim.cluster import Slot
 from sim.faults.injector import TRIGGER_S_MAX, Injector, between
@@ -22,14 +23,14 @@ def deliver_entries_with_a_snapshot(faults: Injector, leader: Slot) -> bool:
     follower, wires = draw_follower(faults, leader), faults.wires
     if follower is None or wires.cut:
         return False
-    port, last = wires.ports[follower.id], raft_of(follower).log.last_index()
+    port, last = wires.ports[follower.id], raft_of(follower).log.last
 
     def needs_snapshot(slot: Slot) -> bool:
-        return slot is leader and raft_of(slot).log.first_index() > last + 2
+        return slot is leader and raft_of(slot).log.compacted > last + 1
 
     def is_sending(slot: Slot) -> bool:
-        progress = raft_of(slot).tracker.progress.get(follower.id)
-        return progress is not None and progress.pending_snapshot > 0
+        progress = raft_of(slot).replicas.get(follower.id)
+        return progress is not None and progress.flow is SNAPSHOT
 
     def is_prepared(slot: Slot) -> bool:
         return (

@@ -28,7 +28,7 @@ class MemberObserver:
     def __init__(self, engine: Engine, durable: Durable) -> None:
         self._member = member = engine.member
         self._durable = durable
-        self._raft = RaftObserver(member.node.raft, durable)
+        self._raft = RaftObserver(member.node, durable)
         self._reads = engine.requests.reads
         self._pending = engine.requests.proposals.pending
         self._writer = engine.replication.wal_writer
@@ -127,7 +127,7 @@ class MemberObserver:
         """Look at the state in which the process has ended."""
         if self._member.is_entry_unfinished:
             Situation.EXIT_IN_ENTRY.count()
-        if self._member.applied_index < self._member.node.raft.log.first_index() - 1:
+        if self._member.applied_index < self._member.log.compacted:
             Situation.EXIT_IN_INSTALL.count()
 
 

@@ -107,7 +107,7 @@ class Evidence:
         if life.facts.is_foreign:
             self._foreign_s = self._network.schedule.now_s
         elif self.violation is None and (member := life.member) is not None:
-            self.raft.observe(member.id, member.node.raft)
+            self.raft.observe(member.id, member.node)
             self._commit_index = max(self._commit_index, member.committed_index)
             changes, promotions = self.automatic.changes, self.automatic.promotions
             self.automatic.observe(member, life.config)

@@ -275,7 +275,7 @@ class Faults:
             if leader := cluster.leader():
                 cluster.call(leader, methods.MOVE_LEADER, MoveLeaderRequest(targetID=member_id))
             # After a repair, the log may be incomplete. A snapshot would have the wrong value too.
-            if (member := member_of(wrong)) and member.node.raft.log.first_index() == 1:
+            if (member := member_of(wrong)) and member.log.compacted == 0:
                 learner = cluster.add_host()
                 cluster.expect("a host must join", lambda: member_of(learner))
                 cluster.wait(2 * ELECTION_S)

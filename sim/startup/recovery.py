@@ -14,10 +14,11 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from petcd.core.member import Member
-from petcd.core.raft.core import Raft
+from petcd.core.raft.node import Node
 from petcd.tools.recover.directory import locked_survivor
 from sim.bounds import WHOLE_LOG_NEEDS, with_bounds
 from sim.check.invariants import broken
+from sim.check.raft_state import term_at
 from sim.options import Options
 from sim.outcome import Outcome
 from sim.startup.cluster import COMMIT_S, ELECTION_S, Cluster, member_of
@@ -125,8 +126,8 @@ class Recoveries(Faults):
                 else:
                     self._write(1)
                 self._cluster.wait(COMMIT_S)
-                raft = _member(intact).node.raft
-                images.append(Image(intact.volume.copy(), raft.term, raft.log.last_index()))
+                raft = _member(intact).node
+                images.append(Image(intact.volume.copy(), raft.term, raft.log.last))
         return images
 
     def _catch_up_by_snapshot(self, host: Host) -> None:
@@ -136,7 +137,7 @@ class Recoveries(Faults):
         self._write(MISSED_WRITES)
         cluster.wait(COMMIT_S)
         cluster.network.partition(set())
-        last = self._leader().log.last_index()
+        last = self._leader().log.last
         cluster.expect("a catch-up", lambda: _member(host).applied_index >= last)
 
     def _begin_term(self, hosts: list[Host], log: tuple[int, int]) -> None:
@@ -147,17 +148,17 @@ class Recoveries(Faults):
             )
         self._cluster.expect("a start", lambda: all(host.serves for host in hosts))
 
-    def _leader(self) -> Raft:
+    def _leader(self) -> Node:
         self._cluster.expect("an election", self._cluster.leader)
-        return _member(self._cluster.leader() or self._hosts[0]).node.raft
+        return _member(self._cluster.leader() or self._hosts[0]).node
 
     def _acknowledged(self, image: Image) -> int:
-        return self._leader().tracker.progress[image.volume.facts.member_id].match
+        return self._leader().replicas[image.volume.facts.member_id].match
 
     def _meet(self, host: Host, image: Image, is_over: Callable[[], bool]) -> None:
         """Run `host` on a disk of the first history, which must notice the second history."""
         cluster, written = self._cluster, self._evidence.written
-        is_alike = self._leader().log.maybe_term(image.last_index) == image.term
+        is_alike = term_at(self._leader().log, image.last_index) == image.term
         self._evidence.counts["meetings at an equal term" if is_alike else "other meetings"] += 1
         host.volume = image.volume.copy()
         host.volume.facts.is_foreign = True
@@ -165,15 +166,15 @@ class Recoveries(Faults):
         host.start()
         cluster.expect("a start", lambda: member_of(host))
         member, own = _member(host), image.volume.stored(written)
-        log = member.node.raft.log
-        end = log.last_index(), log.last_term()
+        log = member.log
+        end = log.last, log.last_term
 
         def has_ended() -> bool:
             # A member that wins an election appends its own entries.
             has_led = any(
                 f"{member.id:x} elected leader {member.id:x}" in x for x in host.log.lines
             )
-            is_continued = (log.last_index(), log.last_term()) != end and not has_led
+            is_continued = (log.last, log.last_term) != end and not has_led
             if is_continued or host.volume.stored(written) != own:
                 broken("two histories merge", f"{host.name} at {image.term}/{image.last_index}")
             return is_over()
@@ -212,9 +213,7 @@ INCIDENTS: tuple[tuple[Callable[[Recoveries], None], int], ...] = (
 )
 
 
-# A follower answers a probe below its commit index with that index. It therefore acknowledges
-# another history if the probe is too short to include a write, and notices only the next append.
-@with_bounds(lambda _: f"{WHOLE_LOG_NEEDS},opening.MESSAGE_BYTES_MAX=production")
+@with_bounds(lambda _: WHOLE_LOG_NEEDS)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run, and write its server logs if a path is given."""
     incident, size = INCIDENTS[options.seed % len(INCIDENTS)]

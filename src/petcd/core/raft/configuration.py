@@ -27,6 +27,9 @@ class Configuration:
         self.members = self.voters | self.learners
         self.quorum = len(self.voters) // 2 + 1
 
+    def __repr__(self) -> str:
+        return repr(self.to_state())
+
     def to_state(self) -> ConfState:
         """Return the configuration in its stored form."""
         return ConfState(sorted(self.voters), sorted(self.learners))

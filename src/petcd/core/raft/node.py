@@ -84,6 +84,11 @@ class Node:
     # -- status ------------------------------------------------------------------------------------
 
     @property
+    def term(self) -> int:
+        """The current term."""
+        return self.state.term
+
+    @property
     def leader(self) -> Leader | None:
         """The role, if this node leads."""
         return self.role if isinstance(self.role, Leader) else None
