@@ -156,6 +156,8 @@ DEFAULT_PINS = (
 )
 # With this pin, only --snapshot-count decides when a small log is truncated.
 WHOLE_LOG_NEEDS = "wal_truncation.SPAN_BYTES=production"
+# A snapshot upload to a host that dies takes minutes to fail, and must not block all others.
+SERVER_NEEDS = "sender.IN_FLIGHT_MAX=production"
 
 
 class Bound(NamedTuple):

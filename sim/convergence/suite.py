@@ -4,7 +4,7 @@ from contextlib import closing
 from pathlib import Path
 from random import Random
 
-from sim.bounds import with_bounds
+from sim.bounds import SERVER_NEEDS, with_bounds
 from sim.convergence.cluster import ElasticCluster
 from sim.convergence.scenarios import ROTATION, Scenarios
 from sim.loop import Schedule
@@ -15,7 +15,7 @@ from sim.startup.system import simulated_system
 from sim.startup.tcp import Network
 
 
-@with_bounds()
+@with_bounds(lambda _: SERVER_NEEDS)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Run one scenario, and write its faults and server logs if a path is given."""
     random, schedule = Random(f"convergence {options.seed}"), Schedule()

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from petcd.core.member import Member
 from petcd.core.raft.node import Node
 from petcd.tools.recover.directory import locked_survivor
-from sim.bounds import WHOLE_LOG_NEEDS, with_bounds
+from sim.bounds import SERVER_NEEDS, WHOLE_LOG_NEEDS, with_bounds
 from sim.check.invariants import broken
 from sim.check.raft_state import term_at
 from sim.options import Options
@@ -213,7 +213,7 @@ INCIDENTS: tuple[tuple[Callable[[Recoveries], None], int], ...] = (
 )
 
 
-@with_bounds(lambda _: WHOLE_LOG_NEEDS)
+@with_bounds(lambda _: f"{SERVER_NEEDS},{WHOLE_LOG_NEEDS}")
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run, and write its server logs if a path is given."""
     incident, size = INCIDENTS[options.seed % len(INCIDENTS)]

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from sim.bounds import with_bounds
+from sim.bounds import SERVER_NEEDS, with_bounds
 from sim.loop import Schedule
 from sim.options import Options
 from sim.outcome import Outcome
@@ -28,7 +28,7 @@ TERM_BOUNDARIES = (2**7, 2**16, 2**31, 2**32, 2**53, 2**63)
 _MEMORY_DIRECTORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
 
 
-@with_bounds()
+@with_bounds(lambda _: SERVER_NEEDS)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run, and write its faults and server logs if a path is given."""
     random, schedule = Random(f"startup {options.seed}"), Schedule()

@@ -27,7 +27,7 @@ _PHRASES = {  # etcd and the operating system define the literals.
     Fault.DISK_FULL: ("No space left on device", "Disk quota exceeded"),
     Fault.OTHER_HISTORY: (reasons.ANOTHER_HISTORY,),
     Fault.CORRUPT: (reasons.IS_CORRUPT, reasons.CORRUPT_DATABASE, reasons.UNREADABLE_DATABASE),
-    Fault.OUTDATED: (reasons.OUTDATED_COPY, "Was the raft log corrupted, truncated, or lost?"),
+    Fault.OUTDATED: (reasons.OUTDATED_COPY, reasons.ENTRIES_LOST),
     Fault.MISSING: ("has already been bootstrapped", reasons.WAL_MISSING, reasons.NO_WAL),
     Fault.DISK_FAILED: (reasons.STORAGE_FAILED,),
 }

@@ -14,6 +14,7 @@ DOES_NOT_RESPOND = "does not respond"
 # What is wrong with a member's data.
 DISPLACED = "is no longer at its path"
 ANOTHER_HISTORY = "another history"
+ENTRIES_LOST = "Was the raft log corrupted, truncated, or lost?"  # as etcd prints it
 IS_CORRUPT = "is corrupt"
 CORRUPT_DATABASE = "the corrupt database"
 UNREADABLE_DATABASE = "cannot read the database"

@@ -68,7 +68,7 @@ def are_conflicting(one: str, other: str) -> bool:
 
 def is_forced_removal(change: ConfChange | None) -> bool:
     """Whether --force-new-cluster made `change`: it derives the request ID from the member ID."""
-    if not change is not None or change.type != ConfChangeType.REMOVE_NODE:
+    if change is None or change.type != ConfChangeType.REMOVE_NODE:
         return False
     return change.id == change.node_id | 1
 

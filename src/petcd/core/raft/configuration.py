@@ -5,7 +5,7 @@ and unlike in the dissertation, a member uses a new configuration only once it h
 change. Two rules keep the configurations of competing members at most one change apart:
 
 * A leader appends a change only after it has applied the previous one (`leader`). A log with two
-  changes thus comes with a commit index that covers the first.
+  changes thus shows that the first is committed (`implied_commit`).
 * A member campaigns only after it has applied every change that it knows to be committed (`node`).
 """
 
@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from petcd.core.raft.errors import broken
-from petcd.core.raft.kinds import ConfChangeType
-from petcd.core.raft.types import ConfChange, ConfState
+from petcd.core.raft.kinds import NONE, ConfChangeType, EntryType
+from petcd.core.raft.types import ConfChange, ConfState, Entry
 
 
 class Configuration:
@@ -36,7 +36,7 @@ class Configuration:
 
     def after(self, change: ConfChange) -> Configuration:
         """Return the configuration that results from `change`."""
-        if change.type == ConfChangeType.UPDATE_NODE:
+        if change.type == ConfChangeType.UPDATE_NODE or change.node_id == NONE:
             return self
         member = {change.node_id}
         voters, learners = self.voters - member, self.learners - member
@@ -55,3 +55,13 @@ class Configuration:
     def reached_by_quorum(self, values: list[int]) -> int:
         """Return the highest value that a majority has reached, given the value of each voter."""
         return sorted(values)[-self.quorum]
+
+
+def implied_commit(entries: list[Entry]) -> int:
+    """Return the commit index that the membership changes among `entries` prove, or 0.
+
+    A torn write can keep the entries, but lose the commit index that came with them. The bootstrap
+    entries of term 1 prove nothing, because no leader has appended them one by one.
+    """
+    changes = [entry for entry in entries if entry.type != EntryType.NORMAL]
+    return changes[-2].index if len(changes) > 1 and changes[-1].term > 1 else 0

@@ -1,7 +1,7 @@
 """The exceptions of Raft.
 
-A `RaftError` rejects an input, and leaves the node unchanged. `InvariantBroken` indicates a bug or
-a corrupt log, and ends the process before it writes wrong data. `OtherHistory` is neither: the node
+A `RaftError` rejects an input, and the node continues. `InvariantBroken` indicates a bug or a
+corrupt log, and ends the process before it writes wrong data. `OtherHistory` is neither: the node
 is intact, but must not follow this leader.
 """
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from petcd.base.reasons import ENTRIES_LOST
 from petcd.core.raft import history
 from petcd.core.raft.configuration import Configuration
 from petcd.core.raft.errors import AcknowledgedEntriesLost
@@ -92,8 +93,8 @@ class Follower:
         state, log = self._state, self._state.log
         if heartbeat.commit > log.last:
             raise AcknowledgedEntriesLost(
-                f"this member has acknowledged entry {heartbeat.commit}, but its Raft log ends at "
-                f"{log.last}: its disk has lost synced writes, or was rolled back or wiped"
+                f"this member has acknowledged entry {heartbeat.commit}, but its log ends at "
+                f"{log.last}. {ENTRIES_LOST}"
             )
         log.commit_to(heartbeat.commit)
         response = state.message(MessageType.HEARTBEAT_RESP, self.leader_id)

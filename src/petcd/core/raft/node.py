@@ -167,7 +167,7 @@ class Node:
         node then gives up its next wins, so that the member with the entry can campaign and restore
         the data. The number is limited, because that member may have failed since.
         """
-        if index > self._reported_commit:
+        if index > self.log.last >= self._reported_commit:
             self._reported_commit, self._yields_left = index, YIELDED_WINS
 
     def forget_leader(self) -> None:

@@ -133,8 +133,8 @@ class Replica:
             self._must_repeat = self.match < self.position
 
     def unreachable(self) -> None:
-        """The transport has dropped a message, so the appends in flight are probably lost."""
-        if self.flow is STREAMING:
+        """The transport has dropped a message. Anything unacknowledged must be sent again."""
+        if self.flow is STREAMING and self.match < self.position:
             self._enter(PROBING)
             self.position = self.match
 

@@ -23,7 +23,7 @@ from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
 from petcd.core.member.quota import Quota
 from petcd.core.mvcc.store import Store
 from petcd.core.raft.changes import encode_conf_change
-from petcd.core.raft.configuration import Configuration
+from petcd.core.raft.configuration import Configuration, implied_commit
 from petcd.core.raft.log import Log
 from petcd.core.raft.node import Node
 from petcd.core.raft.state import State
@@ -183,7 +183,8 @@ class Opening:
         # The WAL is not synced when only the commit index changes, so the commit index in the WAL
         # can be lower than the database's applied index. Every applied entry was committed, so use
         # the higher of the two.
-        commit = max(held.commit, applied_index)
+        known_commit = max(held.commit, applied_index)
+        commit = max(known_commit, implied_commit(replay.entries))
         entries, hard_state = replay.entries, _with_last_entry_term(held, replay.entries, commit)
         if self._config.initial_root_password and not start[0] and hard_state.term == 1:
             _check_bootstrapped_with_auth(entries[:commit])
@@ -199,9 +200,9 @@ class Opening:
         member = self._assemble(backend, log, hard_state, identity)
         # Write to the WAL only after the database has been loaded, so that the WAL (including a
         # torn tail) stays untouched if the database turns out to be unreadable.
-        if self._config.force_new_cluster or hard_state.term > held.term:
+        if self._config.force_new_cluster or hard_state.term > held.term or commit > known_commit:
             # Save the hard state now: a term must be durable before this member votes or
-            # acknowledges entries in that term.
+            # acknowledges entries in that term, and a commit before it applies a membership change.
             wal.save(hard_state, added)
             wal.sync()
         is_new, checksum = is_new and not replay.entries, identity.restored_checksum
