@@ -1,242 +1,177 @@
-"""Linearizable reads: when they are answered, with which index, and when never."""
-
-from __future__ import annotations
-
-from typing import Any
+"""Linearizable reads (section 6.4)."""
 
 import pytest
 
-from petcd.core.raft import (
-    ConfChange,
-    ConfChangeType,
-    Entry,
-    Message,
-    MessageType,
-    ReadOnlyOption,
-    StateType,
+from petcd.core.raft.kinds import MessageType as M
+from petcd.core.raft.types import Entry, Message
+from tests.unit.core.raft.harness import (
+    REMOVE,
+    TIMEOUT,
+    Member,
+    idle_leader,
+    running_cluster,
+    select,
 )
-from petcd.core.raft.read_only import ReadOnly, ReadRequest
-from petcd.core.raft.tracking.quorum import JointVoters
 
-HEARTBEAT, HEARTBEAT_RESP = MessageType.HEARTBEAT, MessageType.HEARTBEAT_RESP
+REQUEST = [Entry(data=b"r")]
 
 
-def test_a_lone_voter_answers_at_once(make_group: Any) -> None:
-    group = make_group([1])
-    member = group.elect(1)
-    group.propose(1, b"x")
-    group.settle()
-    member.raw.read_index(b"r")
-    assert member.raw.has_ready()
-    group.run(1)
-    assert member.reads == {b"r": 4}
+def start_round(leader, *contexts):
+    """Request reads, and return the context of the heartbeats that confirm them."""
+    for context in contexts:
+        leader.node.read_index(context)
+    (heartbeat,) = select(leader.flush(), M.HEARTBEAT, to=2)
+    return heartbeat.context
 
 
-def test_a_restarted_lone_voter_first_commits_in_its_new_term(make_group: Any) -> None:
-    """Its stored commit index may be older than what it has acknowledged."""
-    group = make_group([1])
-    member = group.elect(1)
-    group.propose(1, b"acknowledged")
-    group.settle()
-    member.storage.set_hard_state(type(member.raft.hard_state())(1, 1, 2))
-    member.settings["applied"] = 2
-    member.raw = type(member)(1, member.storage).raw
-    member.raw.campaign()
-    ready = member.raw.ready()
-    member.storage.set_hard_state(ready.hard_state)
-    member.raw.advance()
-    assert member.state == StateType.LEADER
-    member.raw.read_index(b"r")
-    assert member.raft.read_states == []
-    group.run(1)
-    assert member.reads == {b"r": 5}
+def test_a_sole_voter_reads_immediately_once_it_has_committed_in_its_term():
+    leader = Member(voters=[1], log=[1, 1]).win()
+    leader.node.read_index(b"early")
+    assert (leader.node.take_messages(), leader.reads) == ([], {})
+    leader.node.read_index(b"second")
+    leader.flush()
+    assert leader.reads == {b"early": 3, b"second": 3}
+    leader.node.read_index(b"late")
+    assert leader.node.has_output and leader.reads == {b"late": 3}
 
 
-def test_the_index_is_the_commit_index_when_the_read_arrived(make_group: Any) -> None:
-    group = make_group()
-    leader = group.elect(1)
-    leader.raw.read_index(b"before")
-    group.run(1)
-    beats = [m for m in group.post if m.type == HEARTBEAT]
-    group.post = []
-    group.propose(1, b"x")
-    group.settle()
-    assert leader.raft.log.committed == 4
-    group.post = beats
-    group.settle()
-    assert leader.reads == {b"before": 3}
-
-
-def test_an_answer_confirms_only_reads_that_came_before_its_question(make_group: Any) -> None:
-    """A leader that was paused gets the answers to old heartbeats when it wakes up. They prove
-    nothing about now, and must not confirm what is asked now."""
-    group = make_group()
-    leader = group.elect(1)
-    leader.raw.read_index(b"first")
-    group.run(1)
-    group.deliver(2, 3)
-    group.run(2, 3)
-    old_answers = [m for m in group.post if m.type == HEARTBEAT_RESP]
-    assert len(old_answers) == 2
-    leader.raw.read_index(b"second")
-    for m in old_answers:
-        leader.raw.step(m)
-    leader.carry_out()
-    assert leader.reads == {b"first": 3}
-
-
-def test_an_old_leader_answers_nothing_with_answers_from_before_its_pause(
-    make_group: Any,
-) -> None:
-    """The stale read of etcd 20418: a paused leader wakes up after another one was elected and has
-    committed, finds answers to its old heartbeats, and serves a new read from its old state."""
-    group = make_group()
-    old = group.elect(1)
-    old.raw.read_index(b"old round")
-    group.run(1)
-    group.deliver(2, 3)
-    group.run(2, 3)
-    answers = [m for m in group.post if m.to == 1]
-    group.post = []
-    group.isolate(1)
-    group.elect(2)
-    group.propose(2, b"newer")
-    group.settle()
-    old.raw.read_index(b"new round")
-    for m in answers:
-        old.raw.step(m)
-    group.run(1)
-    assert b"new round" not in old.reads
-    group.heal()
-    group.tick(2)
-    group.settle()
-    assert b"new round" not in old.reads
-
-
-def test_reads_are_forgotten_with_the_leadership(make_group: Any) -> None:
-    """Neither those that wait for a quorum nor those that wait for the first commit survive."""
-    group = make_group()
-    leader = group.elect(1)
-    leader.raw.read_index(b"waits for a quorum")
-    leader.raw.step(Message(MessageType.APP, 1, 3, 2))
-    assert leader.raft.read_only.waiting_count() == 0
-    leader.carry_out()
-    leader.raw.campaign()
-    group.run(1)
-    group.deliver(2)
-    group.run(2)
-    group.deliver(1)
-    leader.raw.step(Message(MessageType.READ_INDEX, 1, 2, entries=[Entry(data=b"r")]))
-    leader.raw.read_index(b"mine")
-    assert len(leader.raft.pending_reads) == 2
-    leader.raw.step(Message(MessageType.APP, 1, 3, 5))
-    assert leader.raft.pending_reads == []
-    group.post = []
-    group.elect(1)
-    assert group[2].reads == leader.reads == {}
-
-
-def test_many_reads_share_a_round(make_group: Any) -> None:
-    group = make_group()
-    leader = group.elect(1)
-    for number in range(10):
-        leader.raw.read_index(b"%d" % number)
-    ready = leader.raw.ready()
-    leader.raw.advance()
-    last = [m for m in ready.messages if m.type == HEARTBEAT and m.to == 2][-1]
-    leader.raw.step(Message(HEARTBEAT_RESP, 1, 2, 1, context=last.context))
-    leader.carry_out()
-    assert len(leader.reads) == 10
-
-
-def test_the_same_context_twice_is_answered_twice(make_group: Any) -> None:
-    group = make_group()
-    leader = group.elect(1)
-    for _ in range(2):
-        leader.raw.read_index(b"same")
-    group.run(1)
-    group.deliver(2)
-    group.run(2)
-    group.deliver(1)
-    ready = leader.raw.ready()
-    assert [read.context for read in ready.read_states] == [b"same", b"same"]
-
-
-def test_ticked_heartbeats_confirm_reads_whose_own_heartbeats_were_lost(make_group: Any) -> None:
-    group = make_group()
-    leader = group.elect(1)
-    leader.raw.read_index(b"r")
-    group.run(1)
-    assert group.drop(kind=HEARTBEAT) == 2
-    group.tick(1)
-    group.settle()
-    assert leader.reads == {b"r": 3}
-
-
-def test_a_learners_answer_confirms_nothing_but_it_may_ask(make_group: Any) -> None:
-    group = make_group([1, 2], learners=[3])
-    leader = group.elect(1)
-    group.isolate(2)
-    leader.raw.read_index(b"r")
-    group.settle()
+def test_a_read_needs_an_echo_from_a_majority_of_distinct_voters():
+    leader = idle_leader(voters=range(1, 6), learners=[6])
+    context = start_round(leader, b"r")
+    for sender in (2, 2, 6):
+        leader.receive(M.HEARTBEAT_RESP, sender, context=context)
+    leader.receive(M.HEARTBEAT_RESP, 2)  # A late response must not undo the echo.
     assert leader.reads == {}
-    group.heal()
-    group[3].raw.read_index(b"learner")
-    group.settle()
-    assert group[3].reads == {b"learner": 3}
+    for sender, expected in ((3, {b"r": 1}), (4, {})):
+        leader.receive(M.HEARTBEAT_RESP, sender, context=context)
+        assert leader.reads == expected
 
 
-def test_a_smaller_quorum_confirms_reads_that_waited_for_the_larger_one(make_group: Any) -> None:
-    """The group shrinks to the leader alone: nobody is left to answer a heartbeat."""
-    group = make_group([1, 2])
-    leader = group.elect(1)
-    leader.raw.propose_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 2))
-    group.run(1)
-    leader.raw.read_index(b"r")
-    leader.raw.step(Message(MessageType.APP_RESP, 1, 2, 1, index=4))
-    group.run(1)
-    assert leader.raft.tracker.is_singleton
-    assert leader.reads == {b"r": 3}
+def test_a_confirmed_read_waits_for_the_first_commit_of_the_term():
+    leader = Member(log=[1, 1]).win()
+    leader.step(M.READ_INDEX, 3, term=0, entries=REQUEST)
+    sent = leader.receive(M.HEARTBEAT_RESP, 2, context=start_round(leader, b"own"))
+    assert (leader.reads, select(sent, M.READ_INDEX_RESP)) == ({}, [])
+    (response,) = select(leader.acknowledge(2, 3), M.READ_INDEX_RESP)
+    assert (leader.reads, response.index) == ({b"own": 3}, 3)
 
 
-@pytest.mark.parametrize("role", ["follower", "candidate"])
-def test_without_a_leader_a_read_is_dropped(make_group: Any, role: str) -> None:
-    group = make_group()
-    if role == "candidate":
-        group[1].raw.campaign()
-        group.run(1)
-        group.drop()
-    group[1].raw.read_index(b"r")
-    assert group[1].carry_out() == []
-    group.elect(2)
-    group.settle()
-    assert group[1].reads == {}
+def test_the_read_index_is_the_commit_index_at_the_arrival_of_the_read():
+    leader = idle_leader()
+    context = start_round(leader, b"r")
+    leader.propose(b"x")
+    leader.acknowledge(2)
+    assert leader.reads == {}
+    leader.receive(M.HEARTBEAT_RESP, 2, context=context)
+    assert leader.reads == {b"r": 1}
 
 
-def test_malformed_read_messages_are_ignored(make_group: Any) -> None:
-    group = make_group()
-    leader = group.elect(1)
-    leader.raw.step(Message(MessageType.READ_INDEX, 1, 2))
-    leader.raw.step(Message(HEARTBEAT_RESP, 1, 2, 1, context=b"short"))
-    group[2].raw.step(Message(MessageType.READ_INDEX_RESP, 2, 1, 1, index=9))
-    group.settle()
-    assert group[2].reads == {}
+def test_reads_share_a_round_even_if_their_contexts_are_equal():
+    leader = idle_leader()
+    leader.receive(M.HEARTBEAT_RESP, 2, context=start_round(leader, b"a", b"b", b"a"))
+    assert [read.context for read in leader.node.take_reads()] == [b"a", b"b", b"a"]
 
 
-def test_positions_count_reads_and_never_go_back() -> None:
-    reads = ReadOnly(ReadOnlyOption.SAFE_LEAN)
-    assert reads.heartbeat_context() == b""
-    for number in range(3):
-        reads.add(ReadRequest(0, b"%d" % number), 10 + number)
-    assert reads.heartbeat_context() == (3).to_bytes(8, "little")
-    voters = JointVoters({1, 2, 3})
-    reads.acknowledge(1, (3).to_bytes(8, "little"))
-    assert reads.take_confirmed(voters) == []
-    reads.acknowledge(2, (2).to_bytes(8, "little"))
-    reads.acknowledge(2, (1).to_bytes(8, "little"))
-    assert [read.index for read in reads.take_confirmed(voters)] == [10, 11]
-    assert reads.waiting_count() == 1
-    reads.acknowledge(3, (999).to_bytes(8, "little"))
-    assert [read.index for read in reads.take_confirmed(voters)] == [12]
-    assert reads.take_confirmed(voters) == []
-    assert reads.heartbeat_context() == b""
+def test_a_round_confirms_earlier_reads_but_no_later_ones():
+    leader = idle_leader()
+    rounds = [start_round(leader, context) for context in (b"a", b"b", b"c")]
+    assert rounds == [number.to_bytes(8, "little") for number in (1, 2, 3)]
+    leader.receive(M.HEARTBEAT_RESP, 2, context=rounds[1])
+    assert leader.reads.keys() == {b"a", b"b"}
+    leader.node.read_index(b"d")
+    leader.receive(M.HEARTBEAT_RESP, 3, context=rounds[2])
+    assert leader.reads.keys() == {b"c"}
+
+
+@pytest.mark.parametrize("context", [b"", b"\x01", b"\x01" + bytes(8), b"\x02" + bytes(7)])
+def test_an_echo_of_no_round_confirms_nothing(context):
+    leader = idle_leader()
+    start_round(leader, b"r")
+    leader.receive(M.HEARTBEAT_RESP, 2, context=context)
+    assert leader.reads == {}
+
+
+def test_periodic_heartbeats_repeat_a_round_until_it_is_confirmed():
+    leader = idle_leader()
+    context = start_round(leader, b"r")
+    assert [each.context for each in leader.tick()] == [context, context]
+    leader.receive(M.HEARTBEAT_RESP, 3, context=context)
+    assert [each.context for each in leader.tick()] == [b"", b""]
+
+
+def test_neither_reads_nor_echoes_carry_over_to_a_later_term():
+    leader = idle_leader()
+    old_round = start_round(leader, b"old")
+    leader.tick(2 * TIMEOUT)
+    leader.win().acknowledge(2)
+    new_round = start_round(leader, b"new")
+    leader.receive(M.HEARTBEAT_RESP, 2, term=2, context=old_round)
+    assert leader.reads == {}
+    leader.receive(M.HEARTBEAT_RESP, 2, context=new_round)
+    assert leader.reads == {b"new": 2}
+
+
+def test_a_replaced_leader_serves_no_read():
+    cluster = running_cluster()
+    cluster.isolate(1)
+    cluster.elect(2)
+    cluster[1].node.read_index(b"r")
+    cluster.heal()
+    cluster.settle()
+    assert (cluster[1].role, cluster[1].reads) == ("Follower", {})
+
+
+def test_a_smaller_quorum_confirms_the_reads_that_waited_for_the_larger_one():
+    leader = idle_leader(voters=range(1, 5))
+    leader.receive(M.HEARTBEAT_RESP, 2, context=start_round(leader, b"r"))
+    leader.propose_change(REMOVE, 4)
+    leader.acknowledge(2, 3)
+    assert leader.reads == {b"r": 1}
+
+
+@pytest.mark.parametrize(
+    ("size", "requester", "needs_round"),
+    [(2, 2, False), (3, 2, False), (4, 2, True), (5, 2, True), (3, 9, True), (1, 9, False)],
+)
+def test_a_read_needs_no_round_if_the_leader_and_the_requester_are_a_quorum(
+    size, requester, needs_round
+):
+    cluster = running_cluster(size, learners=[9])
+    cluster[requester].node.read_index(b"r")
+    assert bool(select(cluster.settle(), M.HEARTBEAT)) == needs_round
+    assert (cluster[requester].reads, cluster[1].reads) == ({b"r": 1}, {})
+
+
+def test_a_requester_in_a_later_term_ignores_the_read_index_of_the_old_leader():
+    cluster = running_cluster()
+    cluster.isolate(1)
+    cluster.elect(3)
+    (response,) = cluster[1].receive(M.READ_INDEX, 2, term=0, entries=REQUEST)
+    cluster[2].node.step(response)
+    assert (response.type, cluster[2].reads) == (M.READ_INDEX_RESP, {})
+
+
+def test_a_removed_leader_is_no_part_of_a_read_quorum():
+    leader = idle_leader()
+    leader.propose_change(REMOVE, 1)
+    leader.acknowledge(2, 3)
+    heartbeat, _ = leader.receive(M.READ_INDEX, 2, term=0, entries=REQUEST)
+    assert leader.receive(M.HEARTBEAT_RESP, 2, context=heartbeat.context) == []
+    (response,) = leader.receive(M.HEARTBEAT_RESP, 3, context=heartbeat.context)
+    assert (response.type, response.to, response.entries) == (M.READ_INDEX_RESP, 2, REQUEST)
+
+
+def test_a_follower_forwards_a_read_with_its_requester_only_if_it_knows_a_leader():
+    member = Member()
+    assert member.receive(M.READ_INDEX, 3, term=0, entries=REQUEST) == []
+    member.receive(M.HEARTBEAT, 2)
+    sent = member.receive(M.READ_INDEX, 3, term=0, entries=REQUEST)
+    assert sent == [Message(M.READ_INDEX, 2, 3, entries=REQUEST)]
+
+
+@pytest.mark.parametrize("count", [0, 2])
+def test_a_read_message_needs_exactly_one_entry(count):
+    assert idle_leader().receive(M.READ_INDEX, 2, term=0, entries=REQUEST * count) == []
+    member = Member()
+    member.receive(M.READ_INDEX_RESP, 2, index=1, entries=REQUEST * count)
+    assert member.reads == {}
