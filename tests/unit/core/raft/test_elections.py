@@ -73,7 +73,7 @@ def test_only_a_voter_campaigns(voters, learners):
     assert member.role == "Follower"
 
 
-def test_a_leader_does_not_campaign():
+def test_a_leader_neither_campaigns_nor_forgets_itself():
     leader = idle_leader()
     leader.node.campaign()
     leader.node.forget_leader()

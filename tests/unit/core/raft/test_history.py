@@ -155,7 +155,7 @@ def test_a_power_loss_during_the_write_of_a_term_does_not_make_a_leader_look_for
     member.apply()
     member.restart(applied=member.log.applied)
     (response,) = member.receive(M.APP, 3, term=3, index=1, log_term=1, entries=entries(3, after=1))
-    assert response.to == 3
+    assert (response.type, response.to) == (M.APP_RESP, 3)
 
 
 @pytest.mark.parametrize("last", [stamp(1, 1), b""], ids=["known", "unknown"])

@@ -29,6 +29,7 @@ def test_a_change_takes_effect_when_it_is_applied():
     assert (leader.log.committed, list(leader.node.replicas)) == (2, [2, 3])
     leader.apply()
     assert [each.to for each in leader.flush()] == [4]
+    leader.is_applying = True
     leader.propose(b"x")
     leader.acknowledge(2)
     assert leader.applied_data == []
