@@ -59,6 +59,7 @@ def test_an_append_below_the_commit_index_gets_a_description_of_that_entry(is_co
 def test_the_appends_of_one_write_share_the_highest_acknowledgement():
     member = Member(term=6)
     member.step(M.APP, 2, entries=entries(6))
+    member.step(M.APP, 2, entries=entries(6, 6))
     sent = member.receive(M.APP, 2, index=1, log_term=6, entries=entries(6, after=1))
     assert sent == [acknowledgement(2)]
 
@@ -131,6 +132,14 @@ def test_a_change_that_a_snapshot_has_replaced_is_never_applied(commit):
     member = Member(log=[change_entry(REMOVE, 3, index=1, term=1)], term=6, commit=commit)
     member.receive(M.SNAP, 2, snapshot=snapshot(5, 6, [1, 2, 3, 4]))
     assert member.state.config.voters == {1, 2, 3, 4} and member.node.may_campaign
+
+
+def test_a_snapshot_below_the_compacted_entries_keeps_the_log():
+    member = follower(commit=3)
+    member.apply()
+    member.compact()
+    assert member.receive(M.SNAP, 2, snapshot=snapshot(2, 3)) == [acknowledgement(3, log_term=3)]
+    assert (member.log.applied, member.log.last) == (3, 4)
 
 
 def test_one_write_stores_the_newest_snapshot_and_the_entries_after_it():

@@ -90,6 +90,12 @@ def test_a_follower_neither_accepts_nor_answers_a_contradicting_append(fields):
     assert (caught.value.leader_id, member.flush(), member.log.last) == (11, [], 4)
 
 
+def test_an_uncommitted_entry_of_another_term_may_have_another_stamp():
+    member = Member(log=[stamped(1, 1)])
+    member.receive(M.APP, 2, term=3, entries=[stamped(2, 1, term=3)])
+    assert member.disk_entries == [stamped(2, 1, term=3)]
+
+
 def test_a_follower_does_not_install_a_contradicting_snapshot():
     member = Member(log=[2, 4], term=6, commit=2)
     with pytest.raises(OtherHistory):
@@ -123,8 +129,9 @@ def probe_below_the_commit_index(follower_tail):
     return leader, follower
 
 
-def test_an_acknowledged_commit_index_of_the_same_history_is_counted():
-    leader, _ = probe_below_the_commit_index([2, stamped(1, 3)])
+@pytest.mark.parametrize("last", [stamped(1, 3), 2], ids=["same stamp", "unknown stamp"])
+def test_an_acknowledged_commit_index_that_fits_the_log_is_counted(last):
+    leader, _ = probe_below_the_commit_index([2, last])
     assert leader.log.committed == 3
 
 
@@ -137,14 +144,17 @@ def test_an_acknowledged_commit_index_of_another_history_is_not_counted(tail):
     leader, follower = probe_below_the_commit_index(tail)
     assert (leader.node.replicas[2].match, leader.log.committed) == (0, 0)
     (append,) = leader.flush()
+    assert append.log_term == (2 if append.index == leader.log.last else 0)
     with pytest.raises(OtherHistory):
         follower.node.step(append)
 
 
-def test_a_late_acknowledgement_of_a_compacted_entry_is_no_contradiction():
+def test_of_the_compacted_entries_only_the_last_is_compared_with_an_acknowledgement():
     leader = idle_leader(log=[1, 1])
     leader.compact()
     assert leader.receive(M.APP_RESP, 2, index=1, log_term=1) == []
+    (append,) = leader.receive(M.APP_RESP, 2, index=3, log_term=1)
+    assert (append.index, append.log_term) == (3, 2)
 
 
 def test_a_power_loss_during_the_write_of_a_term_does_not_make_a_leader_look_foreign():

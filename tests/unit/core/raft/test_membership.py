@@ -77,10 +77,10 @@ def test_a_second_change_is_dropped_without_an_entry_until_the_first_is_applied(
 
 
 def test_a_new_leader_accepts_a_change_once_it_has_applied_the_inherited_entries():
-    leader = Member(log=[1]).win()
+    leader = Member(log=[1], commit=1).win()
     leader.propose_change(ADD, 4)
     assert leader.log.last == 2
-    leader.acknowledge(2)
+    leader.apply()
     leader.propose_change(ADD, 4)
     assert leader.log.last == 3
 

@@ -161,6 +161,13 @@ def test_a_removed_leader_is_no_part_of_a_read_quorum():
     assert (response.type, response.to, response.entries) == (M.READ_INDEX_RESP, 2, REQUEST)
 
 
+def test_a_read_index_alone_is_an_output():
+    member = Member()
+    member.step(M.READ_INDEX_RESP, 2, index=7, entries=REQUEST)
+    assert member.node.has_output and member.reads == {b"r": 7}
+    assert not member.node.has_output
+
+
 def test_a_follower_forwards_a_read_with_its_requester_only_if_it_knows_a_leader():
     member = Member()
     assert member.receive(M.READ_INDEX, 3, term=0, entries=REQUEST) == []

@@ -149,6 +149,19 @@ def test_a_paused_follower_gets_only_heartbeats(flow):
     assert [each.type for each in leader.tick() if each.to == 2] == [M.HEARTBEAT]
 
 
+def test_the_response_to_a_message_of_an_earlier_term_does_not_end_probing():
+    leader = Member(log=[1]).win()
+    leader.flush()
+    assert (leader.receive(M.APP_RESP, 2, index=0), leader.node.replicas[2].flow) == ([], WAITING)
+
+
+def test_a_late_rejection_does_not_end_the_pause_for_a_snapshot():
+    leader, replica = leader_with(PROBING)
+    compact_and_send(leader)
+    reject(replica.position, 4)(leader)
+    assert replica.flow is SNAPSHOT
+
+
 def test_a_repeated_acknowledgement_ends_probing():
     leader = idle_leader()
     report_unreachable(leader)
@@ -211,6 +224,8 @@ def test_a_full_window_pauses_one_follower_until_it_acknowledges():
     assert (repeated.index, repeated.entries) == (INFLIGHT_MESSAGES_MAX + 1, [])
     (resumed,) = leader.receive(M.APP_RESP, 2, index=2)
     assert (len(resumed.entries), resumed.commit) == (5, leader.log.last)
+    leader.propose(b"x")
+    assert select(leader.flush(), M.APP, to=2) == []
 
 
 def test_an_acknowledgement_beyond_the_sent_entries_skips_them():

@@ -90,6 +90,20 @@ def test_a_response_from_outside_the_configuration_is_rejected_before_its_term_c
     assert (leader.role, leader.state.term) == ("Leader", 5)
 
 
+def test_only_proposals_and_reads_may_have_no_term():
+    member = in_term_5("Follower")
+    for kind in (M.TIMEOUT_NOW, M.VOTE, M.SNAP, M.READ_INDEX_RESP):
+        assert member.receive(kind, 2, term=0, entries=[Entry()], snapshot=snapshot(9, 4)) == []
+    assert (member.node.leader_id, member.reads) == (NONE, {})
+
+
+def test_a_candidate_drops_requests_that_need_a_leader():
+    member = in_term_5("Candidate")
+    member.node.read_index(b"r")
+    member.node.transfer_leader(2)
+    assert member.flush() == []
+
+
 def test_a_response_with_the_own_id_is_no_acknowledgement():
     leader = idle_leader(voters=[1])
     leader.propose(b"x")
