@@ -188,8 +188,10 @@ class Leader:
 
         The leader's own ID cancels a transfer.
         """
-        if member_id in self._state.config.voters and member_id != self.successor_id:
-            self.successor_id = NONE if member_id == self._state.id else member_id
+        if member_id == self._state.id:
+            self._end_transfer()
+        elif member_id in self._state.config.voters and member_id != self.successor_id:
+            self.successor_id = member_id
             self._ticks_in_transfer = 0
             self._is_successor_told = False
             self.has_news = True
@@ -199,5 +201,8 @@ class Leader:
         self._is_successor_told = False
         self._ticks_in_transfer += 1
         if self._ticks_in_transfer >= self._state.election_ticks:
-            self.successor_id = NONE
-            self.advance_commit()  # starts over if the leader's own removal is waiting
+            self._end_transfer()
+
+    def _end_transfer(self) -> None:
+        self.successor_id = NONE
+        self.advance_commit()  # starts over if the leader's own removal is waiting

@@ -34,6 +34,8 @@ class Log:
     Attributes:
         compacted_stamp: The last stamp at `compacted`, or b"" if it is unknown. See `history`.
         synced_commit: The commit index that a restart is certain to find.
+        commit_before_term: The commit index at which the current term began, until that term is
+            synced. Otherwise None.
         changes: The indexes of the membership changes after `applied`, in ascending order.
         snapshot: The snapshot that has replaced the log, until it is installed.
     """
@@ -46,6 +48,7 @@ class Log:
         self.applied = compacted
         self.committed = compacted
         self.synced_commit = compacted
+        self.commit_before_term: int | None = None
         self.durable = compacted
         self.writing = compacted
         self.last = compacted
@@ -132,11 +135,15 @@ class Log:
 
         A membership change also waits until its commit is synced. Otherwise a restart could bring
         back an earlier configuration, whose other voters have left because of the change.
+
+        Any entry also waits for the term in which its commit became known. Otherwise a restart in
+        an earlier term could mistake that term's leader for one of another `history`.
         """
         if self.snapshot is not None:
             return self.applied
         change = self.unsynced_change
-        return min(change - 1 if change else self.committed, self.durable)
+        index = min(change - 1 if change else self.committed, self.durable)
+        return index if self.commit_before_term is None else min(index, self.commit_before_term)
 
     # -- changing ----------------------------------------------------------------------------------
 
@@ -197,6 +204,8 @@ class Log:
 
     def replace_with(self, snapshot: Snapshot, stamp: bytes) -> None:
         """Start over after a leader's snapshot, which the next write stores."""
+        if self.snapshot is not None:
+            broken("a snapshot arrived before the previous one was installed")
         index = snapshot.metadata.index
         self.snapshot = snapshot
         self._entries = []

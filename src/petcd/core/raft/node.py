@@ -319,7 +319,10 @@ class Node:
         return reads
 
     def take_messages(self) -> list[Message]:
-        """Return the messages that may be sent now, even while a write is running."""
+        """Return the messages that may be sent now, even while a write is running.
+
+        Call this before applying entries, so that a removed member learns of its removal.
+        """
         state, role = self.state, self.role
         if two_voters.must_stay_silent(state):
             return []
@@ -368,6 +371,8 @@ class Node:
             return
         role, log = self.role, self.log
         log.durable, log.synced_commit = log.writing, self.stored.commit
+        if self.stored.term == self.state.term:
+            log.commit_before_term = None
         if isinstance(role, Leader):
             role.advance_commit()
         elif isinstance(role, Candidate) and role.term == self.stored.term:

@@ -56,6 +56,8 @@ class State:
         """
         self.term, self.vote = term, NONE
         self.after_write = []
+        if self.log.commit_before_term is None:
+            self.log.commit_before_term = self.log.committed
 
     def message(self, kind: int, to: int) -> Message:
         """Return a new message from this node in its current term."""
