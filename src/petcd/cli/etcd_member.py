@@ -17,6 +17,7 @@ from petcd.cli import COMMAND_PREFIX_VARIABLE
 from petcd.cli.etcd_help import USAGE, flag_help
 from petcd.cli.serving import serve
 from petcd.cli.systemd import Notifier
+from petcd.core.raft.errors import JointConsensus
 from petcd.server.config.flag_texts import ConfigError, UnavailableFile
 from petcd.server.config.salvage import salvage_config
 from petcd.server.config.settings import ServerConfig, load_config
@@ -70,7 +71,7 @@ REMOVAL_ADVICE = (
     "--join does not undo `etcdctl member remove`; to add this member again, move its data "
     "directory away, run `etcdctl member add`, and restart it"
 )
-UNUSABLE = (ConfigError, StorageError, DataUnusable, DecodeError, OSError)
+UNUSABLE = (ConfigError, StorageError, DataUnusable, DecodeError, JointConsensus, OSError)
 # How long a removed member keeps running. etcd also waits one second.
 REMOVAL_GRACE_S = 1.0
 VOLUME_POLL_S = 0.5

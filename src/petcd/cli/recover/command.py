@@ -22,6 +22,7 @@ from petcd.cli.installed_member import (
 )
 from petcd.core.cluster import format_id
 from petcd.core.member.apply import UnreadableEntry
+from petcd.core.raft.errors import JointConsensus
 from petcd.server.config.environment import config_file_variable
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
@@ -113,7 +114,7 @@ def run(session: Session) -> None:
         raise CommandError(ERROR, f"{error}; stop this member first") from None
     except (RecoveryRejected, TlsError) as error:
         raise CommandError(ERROR, str(error)) from None
-    except (DataUnusable, UnreadableEntry, StorageError, OSError) as error:
+    except (DataUnusable, UnreadableEntry, JointConsensus, StorageError, OSError) as error:
         raise CommandError(ERROR, _failure_text(error, directory)) from None
 
 

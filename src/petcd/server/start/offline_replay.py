@@ -9,6 +9,7 @@ from pathlib import Path
 from petcd.core.member import Member
 from petcd.core.member.apply import UnreadableEntry
 from petcd.core.member.meta import load_applied, load_conf_state
+from petcd.core.raft.errors import JointConsensus
 from petcd.core.raft.types import HardState
 from petcd.server.config.settings import default_config
 from petcd.server.start.intact_rows import applied_index_in
@@ -36,7 +37,7 @@ def apply_committed(backend: Backend, wal_dir: str) -> None:
         opened = opening.reopen(MemoryWal(b""), replay, start, backend, lambda identity: ())
         try:
             apply_up_to(opened.member, last)
-        except UnreadableEntry as error:
+        except (UnreadableEntry, JointConsensus) as error:
             raise DataUnusable(f"cannot apply the WAL in {wal_dir}: {error}") from None
 
 

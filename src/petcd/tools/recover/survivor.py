@@ -86,7 +86,10 @@ class Survivor:
 
 
 def load(config: ServerConfig, backend: Backend, wal_path: str) -> Survivor:
-    """Apply the WAL to the member's database. Raises WalError, DataUnusable, UnreadableEntry."""
+    """Apply the WAL to the member's database.
+
+    Raises WalError, DataUnusable, UnreadableEntry, JointConsensus.
+    """
     try:
         start = wal_start(backend, wal_path)
         replay = read_wal(wal_path, start)
@@ -101,9 +104,10 @@ def load(config: ServerConfig, backend: Backend, wal_path: str) -> Survivor:
 def apply_whole_log(
     config: ServerConfig, backend: Backend, replay: Replay, start: tuple[int, int]
 ) -> Survivor:
-    """Apply all entries of `replay` to `backend`. Raises DataUnusable, UnreadableEntry.
+    """Apply all entries of `replay` to `backend`.
 
-    `start` is (index, term) of the snapshot record at which `replay` begins.
+    `start` is (index, term) of the snapshot record at which `replay` begins. Raises DataUnusable,
+    UnreadableEntry, JointConsensus.
     """
     entries, held = replay.entries, replay.hard_state
     last_index, last_term = (entries[-1].index, entries[-1].term) if entries else start
