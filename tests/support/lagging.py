@@ -17,5 +17,11 @@ def lose_one(cluster: Cluster, count: int = 60) -> str:
     cluster.net.cut(name)
     put_many(cluster, count)
     leader = cluster[cluster.leader()].member
-    assert leader.raft_storage.first_index() > cluster[name].member.applied_index + 1
+    assert leader.log.compacted > cluster[name].member.applied_index
     return name
+
+
+def is_retained(leader, index: int) -> bool:
+    """Return whether the leader keeps an entry in its log for a follower that gets a snapshot."""
+    last_cut = leader.wal.start[0]
+    return leader.engine.snapshots.sender.wants(index, last_cut)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES
 from petcd.core.raft.types import (
     ConfState,
     Entry,
@@ -12,10 +13,9 @@ from petcd.core.raft.types import (
     Snapshot,
     SnapshotMetadata,
 )
-from petcd.server.peers.rafthttp.messages import NETWORK_TYPES
 from petcd.wire import raftpb
 
-KINDS = sorted(NETWORK_TYPES)
+KINDS = sorted(MESSAGE_TYPE_NAMES)
 LOCAL_ID, REMOTE_ID = 0x8E9E05C52164694D, 0x1E3C5A7F
 
 
@@ -38,9 +38,7 @@ def random_ids(rng: random.Random) -> list[int]:
 
 
 def random_snapshot(rng: random.Random) -> Snapshot:
-    state = ConfState(
-        random_ids(rng), random_ids(rng), random_ids(rng), random_ids(rng), rng.random() < 0.5
-    )
+    state = ConfState(random_ids(rng), random_ids(rng))
     return Snapshot(blob(rng), SnapshotMetadata(state, number(rng) or 1, number(rng)))
 
 
@@ -116,13 +114,7 @@ def snapshot_to_wire(snapshot: Snapshot) -> raftpb.Snapshot:
     return raftpb.Snapshot(
         data=snapshot.data or None,
         metadata=raftpb.SnapshotMetadata(
-            conf_state=raftpb.ConfState(
-                voters=state.voters,
-                learners=state.learners,
-                voters_outgoing=state.voters_outgoing,
-                learners_next=state.learners_next,
-                auto_leave=state.auto_leave,
-            ),
+            conf_state=raftpb.ConfState(voters=state.voters, learners=state.learners),
             index=snapshot.metadata.index,
             term=snapshot.metadata.term,
         ),

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.cluster.startup import Report, Silence, Standing
+from petcd.core.raft.log import Log
 from petcd.server.config.settings import default_config
 from petcd.storage.memory import MemoryBackend
 from petcd.transport.http1.client import Response
@@ -49,9 +50,7 @@ class StoredMember:
         self.membership = Membership(backend=MemoryBackend(), cluster_id=OWN.ClusterID, local_id=1)
         for info in infos(*range(1, size + 1)):
             self.membership.add(info)
-        log = SimpleNamespace(first_index=lambda: 10, last_index=lambda: 9, term=lambda index: 2)
-        log.slice = lambda *bounds: []
-        self.node = SimpleNamespace(raft=SimpleNamespace(log=log))
+        self.log = Log(9, 2)
         timeline = SimpleNamespace(claim=lambda: "claim", peer_claim=lambda: "claim ids")
         timeline.rejects = lambda member_id, claim: claim == "other"
         timeline.has_run_before = lambda claim: False

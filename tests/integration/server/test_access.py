@@ -161,11 +161,11 @@ CASES = [
 
 def test_users_get_what_their_roles_allow(secured) -> None:
     secured.metadata("ann")
-    proposed = secured.member.server.engine.member.node.raft.log.last_index
+    log = secured.member.server.engine.member.log
     for method, request, refusal in CASES:
-        before = proposed()
+        before = log.last
         assert secured.refusal(method, request, "ann") == refusal, (method, request)
-        assert not refusal or proposed() == before  # what is forbidden is not for the log
+        assert not refusal or log.last == before  # what is forbidden is not for the log
     for method, request, _ in CASES:
         assert DENIED not in secured.refusal(method, request, "root"), (method, request)
 

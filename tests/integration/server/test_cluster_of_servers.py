@@ -291,7 +291,7 @@ def test_a_learner_serves_little_until_it_is_promoted(make):
     assert answer.isLearner and answer.leader == cluster.engine("a").member.id
     promote = wire.MemberPromoteRequest(ID=added.ID)
     cluster.call("a", CLUSTER + b"MemberPromote", promote, wire.MemberPromoteResponse)
-    wait_for(lambda: not cluster.engine("b").member.node.raft.is_learner)
+    wait_for(lambda: not cluster.engine("b").member.is_learner)
     assert get(cluster, "b", b"k").count == 1
     again = (CLUSTER + b"MemberPromote", promote, wire.MemberPromoteResponse)
     assert refusal(cluster, "b", *again) == "etcdserver: can only promote a learner member"

@@ -203,7 +203,7 @@ def test_uncommitted_entries_are_kept_even_between_membership_changes(make):
         ConfChange(ConfChangeType.REMOVE_NODE, site.ids["a"], b"", 4),
         ConfChange(ConfChangeType.REMOVE_NODE, 77, b"", 6),
     )
-    first, second, third = map(encode_conf_change, changes)
+    first, second, third = ((EntryType.CONF_CHANGE, encode_conf_change(c)) for c in changes)
     site.append("a", put(b"x"), first, put(b"y"), second, third, put(b"z"))
     code, output = site.recover("a")
     assert code == 0 and re.search(r"committed: [67]\)", output), output

@@ -286,11 +286,12 @@ def test_a_restart_after_log_truncation_has_the_same_data(start):
     for number in range(400):
         put(member, b"k%d" % (number % 7), b"%d" % number)
     before = hash_kv(member)
-    assert member.server.engine.member.raft_storage.first_index() > 200
+    assert member.server.engine.member.log.compacted >= 200
     member.stop()
     again = start(snapshot_count=50)
     assert hash_kv(again).hash == before.hash
-    assert len(again.server.engine.member.raft_storage._entries) < 200
+    log = again.server.engine.member.log
+    assert log.last - log.compacted < 200
     assert put(again, b"x").header.revision == 402
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from petcd.base import steps
+from petcd.core.raft import replica
 from sim import bursts
 from sim.bounds import BOUNDS, TINY_VALUES, applied_bounds, draw_bounds, pins_of
 from sim.campaign import Run, execute
@@ -111,16 +112,16 @@ def test_an_invalid_pin_is_rejected(pins: str) -> None:
 
 
 def test_members_get_the_bounds_only_within_the_context() -> None:
-    pins = "steps.STEP_ITEMS=3,snapshot_count=7,opening.INFLIGHT_MESSAGES_MAX=2"
+    pins = "steps.STEP_ITEMS=3,snapshot_count=7,replica.INFLIGHT_MESSAGES_MAX=2"
     options = Options(members=1, features="none", bounds=pins)
     with applied_bounds(options):
         sim = Simulation(options)
         sim.slots[0].start()
         sim.schedule.run(1.0)
+        assert replica.INFLIGHT_MESSAGES_MAX == 2
     (member,) = sim.members()
     assert (member.entries_per_step, sim.slots[0].config.snapshot_count) == (3, 7)
-    assert member.node.raft.tracker.max_inflight == 2
-    assert steps.STEP_ITEMS == 1024
+    assert (steps.STEP_ITEMS, replica.INFLIGHT_MESSAGES_MAX) == (1024, 512)
 
 
 @pytest.mark.parametrize(("suite", "owner"), [("cluster", Simulation), ("bursts", bursts.Bursts)])

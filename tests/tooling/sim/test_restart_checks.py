@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from petcd.core.raft import HardState
+from petcd.core.raft.types import HardState
 from sim.check.invariants import InvariantViolation
 from sim.check.loaded_state import check_database
 from sim.check.sampler import Sampler
@@ -41,8 +41,8 @@ def test_a_durable_copy_has_only_synced_names_and_contents():
 
 def test_a_sync_that_leaves_an_unreadable_wal_is_a_violation():
     (slot,) = started().slots
-    raft = slot.engine.member.node.raft
-    slot.run.wal.save(HardState(raft.term, raft.vote, raft.log.last_index() + 1), [])
+    raft = slot.engine.member.node.state
+    slot.run.wal.save(HardState(raft.term, raft.vote, raft.log.last + 1), [])
     slot.run.wal.sync()
     with pytest.raises(InvariantViolation, match="a restart would fail"):
         slot.observe()

@@ -3,16 +3,15 @@
 from unittest.mock import MagicMock
 
 import pytest
+from raft_nodes import restarted_node
 
-from petcd.core.raft import (
-    Config,
+from petcd.core.raft.log import Log
+from petcd.core.raft.types import (
     ConfState,
     Entry,
     HardState,
-    MemoryStorage,
     Message,
     MessageType,
-    RawNode,
     Snapshot,
     SnapshotMetadata,
 )
@@ -27,17 +26,14 @@ VOTERS = ConfState([1, 2, 3])
 
 def situations_of(message: Message) -> set[str]:
     """Shows a message to a follower in term 4 with the log 1 1 | 2 2 4, committed up to the bar."""
-    storage, durable = MemoryStorage(), Durable()
+    log, durable = Log(1, 1), Durable()
     entries = [Entry(0, term, index) for index, term in enumerate((1, 2, 2, 4), 2)]
-    storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(VOTERS, 1, 1)))
-    storage.append(entries)
-    storage.set_hard_state(HardState(4, 2, 2))
+    log.load(entries, 2, 1)
     durable.snapshot(1, 1)
     durable.saved(None, entries)
     durable.synced()
-    config = Config(id=1, election_tick=10, heartbeat_tick=1, storage=storage, random=lambda _: 0)
     take_counts()
-    RaftObserver(RawNode(config).raft, durable).received(message)
+    RaftObserver(restarted_node(1, log, HardState(4, 2, 2), VOTERS), durable).received(message)
     return set(take_counts())
 
 

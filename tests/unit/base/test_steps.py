@@ -429,7 +429,6 @@ class Caller:
         self.member = self.applier = self
         self.lessor, self.access = world.lessor, AccessRules(users, world.lessor.keys_from)
         self.store, self.header_prefix = world.store, b""
-        self.node = self.raft = self
         self.term, self.large_responses = 1, SimpleNamespace(hold=lambda call: None)
         self.callers = Callers(self, lambda call: Identity("ann", users.revision))
 

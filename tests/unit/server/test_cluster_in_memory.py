@@ -193,7 +193,7 @@ def test_a_member_that_lost_its_unsynced_writes_keeps_its_vote(trio):
         trio.crash(name)
         trio.run_until(lambda name=name: trio.leader() not in (None, name), 10.0)
         trio.start(name)
-        assert trio[name].member.node.raft.term >= term
+        assert trio[name].member.term >= term
         trio.run(2.0)
     done = trio.put("a", b"k", b"v")
     trio.run_until(lambda: done, 10.0)

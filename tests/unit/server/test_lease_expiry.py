@@ -6,6 +6,7 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
+from raft_nodes import follow_in_next_term
 
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, V2
 from petcd.core.raft.kinds import MessageType
@@ -236,11 +237,11 @@ def test_a_confirmation_from_before_a_pause_expires_nothing_that_was_alive_then(
     timers, confirmed = leader.engine.timers, []
     expire, timers._expire = timers._expire, lambda *of: confirmed.append(of)
     trio.run_until(lambda: confirmed)
-    last_index = leader.member.node.raft.log.last_index()
+    last_index = leader.member.log.last
     leader.pause()
     trio.run(2 * TTL_S)
     expire(*confirmed[0])
-    assert leader.member.node.raft.log.last_index() == last_index
+    assert leader.member.log.last == last_index
 
 
 @pytest.mark.parametrize("is_renewed", [False, True])
@@ -346,6 +347,6 @@ def test_a_deposed_leader_expires_no_v2_key(trio):
     trio.wall_start_ns -= 100 * 10**9
     set_v2_key(trio, trio.leader(), refresh=True)
     trio[old].resume()
-    trio[old].member.node.raft.become_follower(trio[old].member.term + 1, trio[trio.leader()].id)
+    follow_in_next_term(trio[old].member.node, trio[trio.leader()].id)
     trio.run(1.0)
     assert has_v2_key(trio)

@@ -7,7 +7,7 @@ import pytest
 from petcd.api.v2.endpoints import V2Endpoints
 from petcd.core.member.apply import COMPACTION
 from petcd.core.member.user_requests import ROLE_GRANT_PERMISSION
-from petcd.core.raft.kinds import NO_LIMIT, MessageType
+from petcd.core.raft.kinds import MessageType
 from petcd.transport.http import HttpRequest
 from petcd.wire.auth import AuthRoleGrantPermissionRequest, Permission
 from petcd.wire.fast.hot import internal_request
@@ -176,10 +176,10 @@ def test_pipelined_posts_skip_the_names_that_an_emptied_directory_has_used(queue
 def test_a_named_post_follows_an_unapplied_post_after_many_nodes_expire(queue) -> None:
     for _ in range(30):
         queue.node(queue.send(queue.leader, "POST", "/other", "ttl=3"))
-    log = queue.cluster[queue.leader].member.node.raft.log
+    log = queue.cluster[queue.leader].member.log
     queue.cluster.net.delay_s = 0.05
     queue.cluster.run_until(
-        lambda: any(b"SYNC" in entry.data for entry in log.entries(log.applied + 1, NO_LIMIT))
+        lambda: any(b"SYNC" in entry.data for entry in log.between(log.applied, log.last))
     )
     earlier, revision = queue.send(queue.leader, "POST"), queue.store.revision
     queue.load(revision + 1)

@@ -372,9 +372,7 @@ def test_a_member_that_installs_a_snapshot_leaves_no_gap(trio):
     client = start_trio(trio, snapshot_count=10, snapshot_catchup_entries=2)
     revisions = [put(client, str(n)) for n in range(50)]
     during_ms = time.time_ns() // 1_000_000 + 1_100
-    wait_until(
-        lambda: all(trio.cluster.engine(n).member.raft_storage.first_index() > 30 for n in "bc")
-    )
+    wait_until(lambda: all(trio.cluster.engine(n).member.log.compacted >= 30 for n in "bc"))
     time.sleep(1.2)
     trio.start()
     trio.wait_for_backup()

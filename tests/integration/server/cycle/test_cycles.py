@@ -69,7 +69,7 @@ def test_an_error_in_a_hook_is_fatal_and_no_further_cycle_runs(lone):
 
 def test_an_error_in_a_tick_is_fatal(lone):
     node = lone["a"]
-    node.member.node.raft.tracker = None
+    node.member.node.state.config = None
     for _ in range(20):
         node.engine.cycles.tick()
     assert node.deaths
@@ -109,9 +109,8 @@ def test_the_wal_is_truncated_under_constant_load_on_a_slow_disk(in_memory_clust
     for number in range(20):
         cluster.loop.call_later(0.002 * number, ask)
     cluster.run(10.0)
-    storage = node.member.raft_storage
     assert node.member.applied_index > 1_000
-    assert node.member.applied_index - storage.first_index() < 400
+    assert node.member.applied_index - node.member.log.compacted <= 400
 
 
 def test_a_write_that_ends_after_the_member_stopped_is_left_to_the_next_start(lone):

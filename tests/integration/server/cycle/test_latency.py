@@ -4,6 +4,7 @@ from random import Random
 from statistics import median
 
 import pytest
+from raft_nodes import follow_in_next_term
 
 from petcd.core.raft.kinds import MessageType
 from petcd.server.cycle.linear_reads import SPACING_S
@@ -105,7 +106,7 @@ def test_a_follower_in_a_later_term_does_not_accept_the_old_leaders_read_index(s
     follower = cluster[cluster.followers()[0]]
     outcome = cluster.read(follower.name, b"k")
     cluster.run(0.03)
-    follower.member.node.raft.become_follower(follower.member.term + 1, 0)
+    follow_in_next_term(follower.member.node)
     cluster.run(0.05)
     assert not outcome
 

@@ -35,8 +35,8 @@ def bootstrap(path, *flags):
 
 
 def log_of(member):
-    log = member.node.raft.log
-    entries = log.slice(1, log.last_index() + 1, 1 << 30)
+    log = member.log
+    entries = log.between(0, log.last)
     return member.membership.cluster_id, log.committed, [(e.term, e.type, e.data) for e in entries]
 
 

@@ -397,8 +397,8 @@ def test_a_wal_that_lacks_applied_entries_prevents_a_repair(
 def test_peer_urls_come_from_the_flags_and_the_wal(data_dir: DataDir) -> None:
     wal, _ = Wal.open(data_dir.wal_path, background=False)
     added = MemberInfo(3, ("http://m3:2380",)).to_json()
-    kind, body = encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, 3, added, 1))
-    wal.save(None, [Entry(kind, 5, 4, body)])
+    body = encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, 3, added, 1))
+    wal.save(None, [Entry(EntryType.CONF_CHANGE, 5, 4, body)])
     wal.sync()
     wal.close()
     config = default_config(

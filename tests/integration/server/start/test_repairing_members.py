@@ -253,7 +253,7 @@ def test_a_raft_snapshot_is_audited(make):
     site, settings = make("ab"), {"snapshot_count": 2, "snapshot_catchup_entries": 1}
     audit_log, alone = site.directory / "audit", f"a={site.peer_urls['a']}"
     site.start("a", initial_cluster=alone, audit_log=str(audit_log), **settings)
-    wait_until(lambda: site.put("a") or site.engine("a").member.raft_storage.first_index() > 2)
+    wait_until(lambda: site.put("a") or site.engine("a").member.log.compacted >= 2)
     request = members.MemberAddRequest(peerURLs=[site.peer_urls["b"]], isLearner=True)
     site.ask("a", lambda call: call(methods.MEMBER_ADD, request, members.MemberAddResponse))
     site.start("b", initial_cluster_state="existing")

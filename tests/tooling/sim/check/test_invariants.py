@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from raft_nodes import restarted_node
 
 from petcd.core.cluster import MemberInfo
-from petcd.core.raft import Config, ConfState, MemoryStorage, RawNode, Snapshot, SnapshotMetadata
-from petcd.core.raft.log import RaftLog
-from petcd.core.raft.types import Entry, HardState, Message, MessageType
+from petcd.core.raft.log import Log
+from petcd.core.raft.node import Node
+from petcd.core.raft.types import ConfState, Entry, HardState, Message, MessageType
 from petcd.storage.wal.reader import Replay
 from sim.check.durable import Durable
 from sim.check.invariants import Invariants, InvariantViolation
@@ -19,34 +20,32 @@ def test_a_check_reads_only_new_entries(monkeypatch: pytest.MonkeyPatch) -> None
     """The invariants are checked after every step, so unchanged entries must not be reread."""
     read: list[int] = []
 
-    def slice_of(self: RaftLog, lo: int, hi: int, max_size: int) -> list[Entry]:
-        read.extend(range(lo, hi))
-        return whole_slice(self, lo, hi, max_size)
+    def between(self: Log, after: int, last: int) -> list[Entry]:
+        read.extend(range(after + 1, last + 1))
+        return plain(self, after, last)
 
-    whole_slice = RaftLog.slice
-    monkeypatch.setattr(RaftLog, "slice", slice_of)
+    plain = Log.between
+    monkeypatch.setattr(Log, "between", between)
     invariants = Invariants()
     raw = node(3, 0, tuple(Entry(0, 2, index) for index in range(2, 50)))
     for _ in range(10):
-        invariants.observe(1, raw.raft)
+        invariants.observe(1, raw)
     assert read == list(range(2, 50))
-    raw.raft.log.append([Entry(0, 3, 40), Entry(0, 3, 41)])
-    invariants.observe(1, raw.raft)
+    raw.log.merge([Entry(0, 3, 40), Entry(0, 3, 41)])
+    invariants.observe(1, raw)
     assert read[48:] == [40, 41]
 
 
-def node(term: int = 1, vote: int = 0, entries: tuple[Entry, ...] = ()) -> RawNode:
+def node(term: int = 1, vote: int = 0, entries: tuple[Entry, ...] = ()) -> Node:
     """One of three voters, with a log after a snapshot at index 1."""
-    storage = MemoryStorage()
-    storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(ConfState([1, 2, 3]), 1, 1)))
-    storage.append(list(entries))
-    storage.set_hard_state(HardState(term, vote, 1))
-    return RawNode(Config(id=1, election_tick=10, heartbeat_tick=1, storage=storage, random=int))
+    log = Log(1, 1)
+    log.load(list(entries), 1, 1)
+    return restarted_node(1, log, HardState(term, vote, 1), ConfState([1, 2, 3]))
 
 
-def violation_of(invariants: Invariants, raw: RawNode) -> str:
+def violation_of(invariants: Invariants, raw: Node) -> str:
     with pytest.raises(InvariantViolation) as caught:
-        invariants.observe(1, raw.raft)
+        invariants.observe(1, raw)
     return caught.value.violation.invariant
 
 
@@ -62,40 +61,40 @@ def synced(hard: HardState, *entries: Entry) -> Invariants:
 def test_losing_synced_state_in_a_restart_is_a_violation() -> None:
     invariants = synced(HardState(5, 2, 1), Entry(0, 4, 2), Entry(0, 5, 3))
     entries = (Entry(0, 4, 2), Entry(0, 5, 3))
-    invariants.observe(1, node(5, 2, entries).raft)
+    invariants.observe(1, node(5, 2, entries))
     assert violation_of(invariants, node(4, 2, entries)) == "a term went back"
     assert violation_of(invariants, node(5, 3, entries)) == "a vote was changed"
     assert violation_of(invariants, node(5, 2, entries[:1])) == "what was synced is forgotten"
-    invariants.observe(1, node(6, 3, entries).raft)
+    invariants.observe(1, node(6, 3, entries))
 
 
 def test_unsynced_state_may_be_lost_in_a_restart() -> None:
     invariants = synced(HardState(5, 2, 1), Entry(0, 4, 2))
     invariants.durable(1).saved(HardState(6, 3, 1), [Entry(0, 5, 3)])
-    invariants.observe(1, node(5, 2, (Entry(0, 4, 2),)).raft)
+    invariants.observe(1, node(5, 2, (Entry(0, 4, 2),)))
 
 
 def test_term_vote_and_commit_index_do_not_regress_within_a_run() -> None:
     for field, invariant in (("term", "a term went back"), ("vote", "a vote was changed")):
         invariants, raw = Invariants(), node(5, 2)
-        invariants.observe(1, raw.raft)
-        setattr(raw.raft, field, 3)
+        invariants.observe(1, raw)
+        setattr(raw.state, field, 3)
         assert violation_of(invariants, raw) == invariant
     entries = (Entry(0, 1, 2), Entry(0, 1, 3))
     invariants, raw = Invariants(), node(1, 0, entries)
-    raw.raft.log.commit_to(3)
-    invariants.observe(1, raw.raft)
-    raw.raft.log.committed = 2
+    raw.log.commit_to(3)
+    invariants.observe(1, raw)
+    raw.log.committed = 2
     assert violation_of(invariants, raw) == "a commit index out of order"
 
 
 def test_an_entry_is_the_same_on_every_member() -> None:
     invariants = Invariants()
-    invariants.observe(1, node(3, 0, (Entry(0, 2, 2, b"a"), Entry(0, 3, 3, b"b"))).raft)
-    invariants.observe(2, node(3, 0, (Entry(0, 2, 2, b"a"),)).raft)
+    invariants.observe(1, node(3, 0, (Entry(0, 2, 2, b"a"), Entry(0, 3, 3, b"b"))))
+    invariants.observe(2, node(3, 0, (Entry(0, 2, 2, b"a"),)))
     for other in ((Entry(0, 2, 2, b"x"),), (Entry(0, 1, 2, b"y"), Entry(0, 3, 3, b"b"))):
         with pytest.raises(InvariantViolation, match="logs do not match"):
-            invariants.observe(3, node(3, 0, other).raft)
+            invariants.observe(3, node(3, 0, other))
 
 
 def test_outgoing_promises_are_checked_before_they_are_sent() -> None:
@@ -103,7 +102,7 @@ def test_outgoing_promises_are_checked_before_they_are_sent() -> None:
     vote = Message(MessageType.VOTE_RESP, 2, 1, 5)
     invariants.sent(1, vote)
     invariants.sent(1, Message(MessageType.APP_RESP, 2, 1, 5, 0, 2))
-    invariants.observe(1, node(5, 2, (Entry(0, 4, 2),)).raft)
+    invariants.observe(1, node(5, 2, (Entry(0, 4, 2),)))
     bad = {
         "two votes in one term": Message(MessageType.VOTE_RESP, 3, 1, 5),
         "a vote before it is on disk": Message(MessageType.VOTE_RESP, 3, 1, 6),
@@ -124,7 +123,7 @@ def test_an_acknowledgement_may_be_overtaken_by_the_next_leader() -> None:
     late = Message(MessageType.APP_RESP, 2, 1, 4, 0, 3)
     replaced = synced(HardState(5, 0, 1), Entry(0, 5, 2))
     replaced.sent(1, late)
-    replaced.observe(1, node(5, 0, (Entry(0, 5, 2),)).raft)
+    replaced.observe(1, node(5, 0, (Entry(0, 5, 2),)))
     never_there = synced(HardState(5, 0, 1), Entry(0, 4, 2))
     never_there.sent(1, late)
     invariant = "an acknowledgement before the entries are on disk"
@@ -143,11 +142,11 @@ class Listed:
 
 def test_raft_and_the_list_of_members_agree() -> None:
     members = [MemberInfo(one, (f"http://m{one}:2380",)) for one in (1, 2, 3)]
-    Invariants().compare(1, node().raft, Listed(*members))  # type: ignore[arg-type]
+    Invariants().compare(1, node(), Listed(*members))  # type: ignore[arg-type]
     learner = MemberInfo(3, ("http://m3:2380",), is_learner=True)
     for listed in (Listed(*members[:2]), Listed(*members[:2], learner)):
         with pytest.raises(InvariantViolation, match="disagree"):
-            Invariants().compare(1, node().raft, listed)  # type: ignore[arg-type]
+            Invariants().compare(1, node(), listed)  # type: ignore[arg-type]
 
 
 def test_the_durable_part_of_a_log_follows_writes_and_syncs() -> None:

@@ -13,17 +13,13 @@ from petcd.wire.kv import RangeRequest
 ELECTION_S = 1.0
 
 
-class FakeRaft:
-    is_learner = False
-
-
 class FakeMember:
     def __init__(self):
         self.leader_id = 1
-        self.node = self.applier = self.access = self.membership = self
+        self.applier = self.access = self.membership = self
         self.etcd_version = (3, 5)
         self.check_root = None
-        self.raft = FakeRaft()
+        self.is_learner = False
 
 
 class FakeHost:
@@ -89,7 +85,7 @@ class Rig:
 
     def set(self, leader_id=1, is_learner=False, now_s=0.0):
         self.host.member.leader_id = leader_id
-        self.host.member.raft.is_learner = is_learner
+        self.host.member.is_learner = is_learner
         self.host.now_s = now_s
         self.gate.refresh()
 

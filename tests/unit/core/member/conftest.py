@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 import pytest
+from raft_nodes import restarted_node
 
 from petcd.core.auth import AuthStore
 from petcd.core.auth.identity import NOBODY
@@ -13,12 +14,9 @@ from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.meta import load_applied, load_conf_state
 from petcd.core.member.quota import Quota
 from petcd.core.mvcc.store import Store
-from petcd.core.raft.config import Config
-from petcd.core.raft.kinds import ReadOnlyOption
-from petcd.core.raft.rawnode import RawNode
-from petcd.core.raft.start import Peer
-from petcd.core.raft.storage import MemoryStorage
-from petcd.core.raft.types import Entry, HardState, Snapshot, SnapshotMetadata
+from petcd.core.raft.log import Log
+from petcd.core.raft.types import Entry, HardState
+from petcd.server.start.opening import founding_entries
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.codec import Message
 from petcd.wire.fast.hot import internal_request
@@ -37,7 +35,7 @@ class Rig:
         self.now_s = 100.0
         self._next_id = 0
         self.member = self._make()
-        self.member.node.bootstrap([Peer(LOCAL.id, LOCAL.to_json())])
+        self.member.node.bootstrap(founding_entries([LOCAL]))
         self.outcomes: dict[int, object] = {}
         self.settle()
         self.member.node.campaign()
@@ -54,11 +52,8 @@ class Rig:
         alarms = AlarmStore(self.backend)
         alarms.load()
         applied = load_applied(self.backend)
-        storage = MemoryStorage()
-        storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(load_conf_state(self.backend))))
-        storage.append(list(self.log))
-        held = self.hard_state
-        storage.set_hard_state(HardState(held.term, held.vote, max(held.commit, applied[0])))
+        log, held = Log(), self.hard_state
+        log.load(self.log, max(held.commit, applied[0]), applied[0])
         quota, users = Quota(self.quota_bytes), AuthStore(self.backend, str.encode)
         applier = Applier(
             store=store,
@@ -69,22 +64,8 @@ class Rig:
             backend=self.backend,
             users=users,
         )
-        node = RawNode(
-            Config(
-                id=LOCAL.id,
-                election_tick=10,
-                heartbeat_tick=1,
-                storage=storage,
-                random=lambda n: 0,
-                applied=applied[0],
-                check_quorum=True,
-                pre_vote=True,
-                read_only_option=ReadOnlyOption.SAFE_LEAN,
-            )
-        )
         return Member(
-            node=node,
-            raft_storage=storage,
+            node=restarted_node(LOCAL.id, log, held, load_conf_state(self.backend)),
             applier=applier,
             backend=self.backend,
             applied=applied,
@@ -93,14 +74,17 @@ class Rig:
 
     def settle(self) -> None:
         """Perform effects until there are none."""
-        while (ready := self.member.take_ready()) is not None:
-            if ready.entries:
-                self.log[ready.entries[0].index - 1 :] = ready.entries
-            if ready.hard_state is not None:
-                self.hard_state = ready.hard_state
-            self.member.complete(ready, self.now_s)
-            while self.member.has_unapplied:
-                applied = self.member.apply_some(self.now_s, lambda: 0.0, 0.0)
+        member, node = self.member, self.member.node
+        while node.has_write or member.has_unapplied:
+            write = node.begin_write()
+            if write.entries:
+                self.log[write.entries[0].index - 1 :] = write.entries
+            if write.hard_state is not None:
+                self.hard_state = write.hard_state
+            node.end_write(write)
+            member.follow_leadership(self.now_s)
+            while member.has_unapplied:
+                applied = member.apply_some(self.now_s, lambda: 0.0, 0.0)
                 self.outcomes.update((number, outcome) for number, _, outcome in applied)
 
     def request(self, field_number: int, message: Message, user: str = "") -> object:

@@ -10,9 +10,9 @@ from petcd.core.member.bare_requests import bare_publication
 from petcd.core.member.meta import load_applied
 from petcd.core.member.publishing import PublishRequest
 from petcd.core.member.timeline import PENDING
-from petcd.core.raft import ConfChange, ConfChangeType, Entry, Message, MessageType
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.errors import ProposalDropped
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType
 from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from petcd.wire.membership import Attributes
@@ -51,9 +51,10 @@ def test_every_membership_change_is_checked_when_it_is_applied(rig):
 def test_the_leader_drops_a_local_or_forwarded_change_that_was_checked_with_other_voters(rig):
     outdated = checked_with(LEARNER.to_json(), [MemberInfo(1, ())])
     assert change(rig, ConfChangeType.ADD_LEARNER_NODE, context=outdated) is None
-    kind, data = encode_conf_change(ConfChange(ConfChangeType.ADD_LEARNER_NODE, 8, outdated, 1))
+    data = encode_conf_change(ConfChange(ConfChangeType.ADD_LEARNER_NODE, 8, outdated, 1))
+    entry = Entry(EntryType.CONF_CHANGE, data=data)
     with pytest.raises(ProposalDropped):
-        rig.member.step(Message(MessageType.PROP, OWN_ID, 2, entries=[Entry(kind, data=data)]))
+        rig.member.step(Message(MessageType.PROP, OWN_ID, 2, entries=[entry]))
 
 
 def test_a_deposed_leader_stops_expiring_leases_and_sends_nothing_before_its_sync(rig):
@@ -63,7 +64,7 @@ def test_a_deposed_leader_stops_expiring_leases_and_sends_nothing_before_its_syn
     add_learner(rig)
     member.tick()
     member.step(Message(MessageType.APP_RESP, OWN_ID, LEARNER.id, member.term + 1))
-    assert member.take_urgent() == []
+    assert member.node.take_messages() == []
     rig.settle()
     assert not member.lessor.primary
 

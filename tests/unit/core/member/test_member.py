@@ -1,6 +1,7 @@
 """The mind: requests go through the log, a restart goes on from the applied index."""
 
 import pytest
+from raft_nodes import follow_in_next_term
 
 from petcd.core.cluster import MemberNotFound
 from petcd.core.lease import LeaseExists, LeaseNotFound
@@ -259,7 +260,7 @@ def test_members_with_different_quotas_store_the_same_data(make_rig):
 
 def test_without_a_leader_a_proposal_is_refused(make_rig):
     rig = make_rig()
-    rig.member.node.raft.become_follower(rig.member.term + 1, 0)
+    follow_in_next_term(rig.member.node)
     assert not rig.member.read_is_confirmed()
     with pytest.raises(NoLeader):
         rig.member.propose([b"x"])

@@ -4,7 +4,8 @@ from types import SimpleNamespace
 
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, PUT
 from petcd.core.member.unapplied_leases import ENTRIES_MAX, REQUEST_BYTES_MAX, UnappliedLeases
-from petcd.core.raft import Entry, EntryType
+from petcd.core.raft.log import Log
+from petcd.core.raft.types import Entry, EntryType
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 
@@ -18,15 +19,15 @@ def revoke(lease_id, size_bytes=2):
 
 def indexed(*payloads, kind=EntryType.NORMAL):
     entries = [Entry(kind, 1, index, data) for index, data in enumerate(payloads, 1)]
-    raft = SimpleNamespace(term=1, applied=0, committed=len(entries), entries=entries)
-    raft.log, raft.last_index = raft, entries.__len__
-    raft.slice = lambda start, end, limit: entries[start - 1 : end - 1]
+    raft = SimpleNamespace(term=1, log=Log())
+    raft.log.load(entries, len(entries), 0)
     return UnappliedLeases(raft), raft
 
 
 def test_a_lease_counts_until_its_last_entry_is_applied():
     leases, raft = indexed(revoke(1), revoke(2), revoke(1), GRANT)
-    for raft.applied, expected in ((0, [1, 2, 5]), (2, [1, 5]), (3, [5]), (4, [])):
+    for applied, expected in ((0, [1, 2, 5]), (2, [1, 5]), (3, [5]), (4, [])):
+        raft.log.applied_to(applied)
         assert [each for each in range(1, 10) if leases.may_be_committed(each)] == expected
         assert not leases.may_be_revoked(5)
 
@@ -49,5 +50,6 @@ def test_entries_that_are_not_examined_yet_may_concern_any_lease():
 def test_the_log_is_examined_again_in_a_new_term():
     leases, raft = indexed(revoke(1))
     assert leases.may_be_revoked(1)
-    raft.term, raft.entries[0] = 2, Entry(0, 2, 1, revoke(2))
+    raft.term, raft.log.committed = 2, 0
+    raft.log.merge([Entry(0, 2, 1, revoke(2))])
     assert leases.may_be_revoked(2) and not leases.may_be_revoked(1)

@@ -199,8 +199,8 @@ def test_the_preferred_member_leads_within_5_s_of_its_return_and_no_request_fail
     preferred = "abcde"[priorities.index(max(priorities))]
     assert cluster.leader() == preferred
     cluster.crash_leader()
-    rafts = [node.member.node.raft for node in cluster.nodes.values()]
-    cluster.run_until(lambda: cluster[preferred].id in [r.lead_transferee for r in rafts], 4.9)
+    rafts = [node.member.node for node in cluster.nodes.values()]
+    cluster.run_until(lambda: cluster[preferred].id in [r.successor_id for r in rafts], 4.9)
     outcomes = cluster.work(0.02, every_s=0.0005)  # requests arrive at every step of the transfer
     assert cluster.leader() == preferred
     cluster.run(3)

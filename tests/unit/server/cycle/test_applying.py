@@ -29,7 +29,7 @@ def test_a_slow_step_and_a_slow_request_are_reported_with_their_entries(took_s, 
     applying, mocks = applying_with(times_s=(10, 10 + took_s))
     applying.step()
     assert mocks.slow_requests.applied.called == mocks.slow_requests.answered.called == is_slow
-    assert all(call.args[0] == 5 for call in mocks.member.raft_storage.entries.mock_calls)
+    assert all(call.args[0] == 4 for call in mocks.member.log.between.mock_calls)
 
 
 @pytest.mark.parametrize(("outcomes", "is_unbatched"), [(2, True), (3, False)])

@@ -12,12 +12,12 @@ from petcd.server.cycle.leadership_transfer import LeadershipTransfer
 
 @pytest.fixture
 def raft():
-    return SimpleNamespace(lead_transferee=2, lead=1, term=3)
+    return SimpleNamespace(successor_id=2, leader_id=1)
 
 
 @pytest.fixture
 def leaving(raft):
-    return LeadershipTransfer(SimpleNamespace(node=SimpleNamespace(raft=raft)))
+    return LeadershipTransfer(SimpleNamespace(node=raft, term=3))
 
 
 def proposals(size):
@@ -30,7 +30,7 @@ def test_a_bounded_amount_of_proposals_is_buffered_during_a_transfer(leaving, ra
     assert leaving.keep(first) and leaving.keep(second)
     assert not leaving.keep(proposals(1))
     assert leaving.take() == []
-    raft.lead_transferee = NONE
+    raft.successor_id = NONE
     assert leaving.take() == [first, second]
-    raft.lead_transferee = 2
+    raft.successor_id = 2
     assert leaving.keep(proposals(100))

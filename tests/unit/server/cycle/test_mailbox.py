@@ -1,17 +1,16 @@
-"""What leaves before the sync and what after it; what comes in and what is dropped."""
+"""Which messages the mailbox sends, queues and drops, and when."""
 
 import pytest
 
 from petcd.core.raft.kinds import MessageType
-from petcd.core.raft.ready import Ready
 from petcd.core.raft.types import Entry, Message
 from petcd.server.cycle.contradictions import Contradictions
-from petcd.server.cycle.mailbox import INBOX_MAX, Mailbox, latest_acknowledgements
+from petcd.server.cycle.mailbox import INBOX_MAX, Mailbox
 from petcd.server.observability.log import Logger
 from petcd.server.peers.v2_entries import Withholding
 from petcd.wire.fast.hot import internal_request
 
-APP, APP_RESP = MessageType.APP, MessageType.APP_RESP
+APP = MessageType.APP
 US, PEER, GONE = 1, 2, 3
 
 
@@ -29,7 +28,7 @@ class FakeMembership:
 class FakeMember:
     def __init__(self):
         self.id = US
-        self.is_leader = self.is_sole_voter = False
+        self.is_sole_voter = False
         self.membership = FakeMembership()
         self.stepped = []
         self.node = self
@@ -41,7 +40,7 @@ class FakeMember:
     def report_unreachable(self, peer):
         self.reports.append(("unreachable", peer))
 
-    def report_snapshot(self, peer, status):
+    def report_snapshot(self, peer, index):
         self.reports.append(("snapshot", peer))
 
 
@@ -59,7 +58,7 @@ class NoSnapshots:
     has_offer = False
 
     def ended(self, member_id, ok):
-        pass
+        return 0
 
     def is_coming(self, index):
         return False
@@ -85,15 +84,9 @@ class Rig:
             heartbeat_sent=lambda to, term: self.heartbeats.append((to, term)),
         )
 
-    def ready(self, *kinds):
-        ready = Ready([], [])
-        ready.messages = [Message(kind, PEER, US, term=1) for kind in kinds]
-        return ready
-
-    def kinds_sent(self):
-        kinds = [message.type for message in self.network.sent]
-        self.network.sent.clear()
-        return kinds
+    def send(self, *messages):
+        self.mailbox.hold(list(messages))
+        self.mailbox.send_held()
 
 
 @pytest.fixture
@@ -101,61 +94,19 @@ def rig():
     return Rig()
 
 
-EVERYTHING = (
-    MessageType.APP,
-    MessageType.APP_RESP,
-    MessageType.VOTE,
-    MessageType.VOTE_RESP,
-    MessageType.HEARTBEAT,
-    MessageType.PRE_VOTE_RESP,
-)
-PROMISES = [
-    MessageType.APP_RESP,
-    MessageType.VOTE,
-    MessageType.VOTE_RESP,
-    MessageType.PRE_VOTE_RESP,
-]
-
-
-def test_without_a_sync_a_follower_sends_all_messages_together(rig):
-    ready = rig.ready(*EVERYTHING)
-    rig.mailbox.send_before_sync(ready)
-    assert rig.kinds_sent() == []
-    rig.mailbox.send_after_sync(ready)
-    assert rig.kinds_sent() == list(EVERYTHING)
-
-
-@pytest.mark.parametrize("is_leader", [True, False])
-def test_only_votes_and_acknowledgements_wait_for_the_sync(rig, is_leader):
-    rig.member.is_leader = is_leader
-    ready = rig.ready(*EVERYTHING)
-    ready.must_sync = True
-    rig.mailbox.send_before_sync(ready)
-    assert rig.kinds_sent() == [kind for kind in EVERYTHING if kind not in PROMISES]
-    rig.mailbox.send_after_sync(ready)
-    assert rig.kinds_sent() == PROMISES
-
-
 def test_it_is_told_of_each_heartbeat_that_leaves(rig):
-    ready = Ready([], [])
     beats = [Message(MessageType.HEARTBEAT, to, US, 7) for to in (PEER, GONE)]
-    ready.messages = [*beats, Message(APP, PEER, US, 7)]
-    rig.mailbox.send_after_sync(ready)
+    rig.send(*beats, Message(APP, PEER, US, 7))
     assert rig.heartbeats == [(PEER, 7)]
 
 
 def test_nothing_is_sent_to_a_removed_member(rig):
-    ready = Ready([], [])
-    ready.messages = [Message(APP, GONE, US), Message(APP, PEER, US)]
-    rig.mailbox.send_after_sync(ready)
+    rig.send(Message(APP, GONE, US), Message(APP, PEER, US))
     assert [message.to for message in rig.network.sent] == [PEER]
 
 
 def test_whom_the_turn_removes_is_told_what_was_held_back_for_him(rig):
-    rig.member.is_leader = True
-    ready = Ready([], [])
-    ready.messages = [Message(APP, GONE, US), Message(APP, PEER, US)]
-    rig.mailbox.send_before_sync(ready)
+    rig.mailbox.hold([Message(APP, GONE, US), Message(APP, PEER, US)])
     assert rig.network.sent == []
     rig.member.membership.removed.add(PEER)
     rig.mailbox.send_held()
@@ -219,22 +170,3 @@ def test_proposals_that_nobody_can_name_are_all_taken(rig):
         rig.mailbox.received(strange)
     rig.mailbox.step_received(True)
     assert len(rig.member.stepped) == 2
-
-
-def acknowledgement(index, to=PEER, term=1, reject=False):
-    return Message(APP_RESP, to, US, term, index=index, reject=reject)
-
-
-def test_of_several_acknowledgements_the_last_is_enough():
-    first, other, last = acknowledgement(5), acknowledgement(4, to=9), acknowledgement(7)
-    assert latest_acknowledgements([first, other, last]) == [other, last]
-
-
-@pytest.mark.parametrize(
-    "earlier",
-    [acknowledgement(9), acknowledgement(5, reject=True), acknowledgement(5, term=0)],
-    ids=["of more", "a refusal", "of another term"],
-)
-def test_what_a_later_acknowledgement_does_not_say_is_kept(earlier):
-    last = acknowledgement(7)
-    assert latest_acknowledgements([earlier, last]) == [earlier, last]

@@ -5,11 +5,10 @@ from contextlib import nullcontext
 import pytest
 from isolated import isolated
 
-from petcd.core.raft import ConfChange, Entry, HardState, Message, MessageType, Ready
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.errors import OtherHistory
-from petcd.core.raft.kinds import SnapshotStatus
-from petcd.server.cycle.mailbox import Mailbox, latest_acknowledgements
+from petcd.core.raft.types import ConfChange, Entry, EntryType, Message, MessageType
+from petcd.server.cycle.mailbox import Mailbox
 
 REMOVED = 9
 
@@ -32,11 +31,10 @@ def reaches_raft(rig, kind, **fields) -> bool:
     return rig.member.step.called
 
 
-def is_sent(rig, message, hard_state=None) -> bool:
+def is_sent(rig, message) -> bool:
     rig.network.send.reset_mock()
-    ready = Ready([], [])
-    ready.messages, ready.hard_state = [message], hard_state
-    rig.mailbox.send_after_sync(ready)
+    rig.mailbox.hold([message])
+    rig.mailbox.send_held()
     return rig.network.send.called
 
 
@@ -64,7 +62,7 @@ def test_a_staged_snapshot_filters_appends_and_a_failover_filters_pre_votes(rig,
 def test_a_sole_voter_ignores_unknown_members_and_exits_if_one_leads(rig, kind, applied, exits):
     rig.member.configure_mock(is_sole_voter=True, applied_index=applied)
     rig.member.membership.get.return_value = None
-    rig.member.node.raft.log.last_index.return_value = 5
+    rig.member.log.last = 5
     with pytest.raises(OtherHistory) if exits else nullcontext():
         assert not reaches_raft(rig, kind)
     rig.member.holds_proposals = True  # A forced member first looks for proof of a quorum.
@@ -75,12 +73,14 @@ def test_only_the_latest_forwarded_proposals_are_remembered(rig, monkeypatch):
     monkeypatch.setattr("petcd.server.cycle.mailbox.FORWARDED_MAX", 2)
     rig.member.membership.is_all_petcd = False
     for request_id, is_new in ((1, True), (2, True), (1, False), (3, True), (1, True)):
-        kind, data = encode_conf_change(ConfChange(0, 4, b"", request_id))
-        assert reaches_raft(rig, MessageType.PROP, entries=[Entry(kind, data=data)]) == is_new
+        data = encode_conf_change(ConfChange(0, 4, b"", request_id))
+        entry = Entry(EntryType.CONF_CHANGE, data=data)
+        assert reaches_raft(rig, MessageType.PROP, entries=[entry]) == is_new
     assert rig.withholding.hear.call_count == 4
 
 
 def test_each_network_event_requests_a_cycle_and_is_reported_once(rig):
+    rig.snapshot_sender.ended.return_value = 7
     rig.mailbox.unreachable(2)
     rig.mailbox.snapshot_sent(2, True)
     rig.mailbox.snapshot_failed(3)
@@ -90,19 +90,9 @@ def test_each_network_event_requests_a_cycle_and_is_reported_once(rig):
         rig.mailbox.step_received(True)
     assert rig.schedule_cycle.call_count == 4
     reports = [call.args for call in rig.member.node.report_snapshot.mock_calls]
-    assert reports == [(2, SnapshotStatus.FINISH), (3, SnapshotStatus.FAILURE)]
+    assert reports == [(2, 7), (3, 0)]
     rig.failover.refused.assert_called_once_with(2)
     rig.snapshot_sender.ended.assert_called_once_with(2, True)
-
-
-def test_a_new_commit_index_alone_causes_no_second_acknowledgement(rig):
-    accepted, rejected = (
-        Message(MessageType.APP_RESP, 2, 1, index=5, reject=r) for r in (False, True)
-    )
-    state = HardState(1, 2, 5)
-    assert is_sent(rig, accepted, state) and not is_sent(rig, accepted, state)
-    assert is_sent(rig, accepted) and is_sent(rig, rejected, state)
-    assert latest_acknowledgements([accepted, accepted]) == [accepted]
 
 
 @pytest.mark.parametrize("is_all_current", [False, True])
@@ -113,17 +103,11 @@ def test_only_appends_are_withheld_and_only_in_a_mixed_cluster(rig, is_all_curre
     assert is_sent(rig, Message(MessageType.HEARTBEAT, 2, 1))
 
 
-@pytest.mark.parametrize("is_syncing", [False, True])
-def test_a_deferred_message_is_not_overtaken(rig, is_syncing):
+def test_a_held_message_is_not_overtaken(rig):
     first, second = Message(MessageType.APP, 2, 1), Message(MessageType.HEARTBEAT, 2, 1)
-    ready = Ready([], [])
-    ready.messages, rig.member.take_urgent.return_value = [first], [second]
-    rig.mailbox.send_before_sync(ready)
-    if is_syncing:
-        rig.mailbox.send_while_syncing()
-    else:
-        is_sent(rig, second)
-    assert [call.args[0] for call in rig.network.send.mock_calls] == [[first], [second]]
+    rig.mailbox.hold([first])
+    is_sent(rig, second)
+    rig.network.send.assert_called_once_with([first, second])
 
 
 @pytest.mark.parametrize("sender", [2, REMOVED])

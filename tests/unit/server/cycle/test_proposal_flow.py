@@ -16,7 +16,7 @@ from petcd.core.member.errors import (
     TimedOutByLeaderFailure,
     V2NotWritable,
 )
-from petcd.core.raft import ConfChange
+from petcd.core.raft.types import ConfChange
 from petcd.server.cycle.pending_requests import PendingRequests, is_essential
 from petcd.server.cycle.proposal_queue import (
     BATCH_BYTES_MAX,

@@ -12,8 +12,7 @@ from petcd.server.cycle.raft_cycles import RaftCycles
 def idle_cycles():
     cycles, mocks = isolated(RaftCycles)
     mocks.member.has_unapplied = mocks.reads.has_work = mocks.proposals.can_flush = False
-    mocks.effects.has_urgent = mocks.mailbox.has_received = mocks.trigger.is_stopped = False
-    mocks.member.node.has_ready = lambda: False
+    mocks.effects.has_work = mocks.mailbox.has_received = mocks.trigger.is_stopped = False
     return cycles, mocks
 
 
@@ -31,7 +30,7 @@ def test_the_messages_and_reads_that_applying_releases_are_handled_in_the_same_c
     ("work", "is_wal_free", "repeats"),
     [
         ("reads.has_work", False, True),
-        ("effects.has_urgent", False, True),
+        ("effects.has_work", False, True),
         ("proposals.can_flush", False, False),
         ("proposals.can_flush", True, True),
     ],

@@ -27,8 +27,8 @@ def put(cluster: Any, name: str, value: bytes = VALUE) -> None:
 
 
 def entries_held(cluster: Any, name: str) -> int:
-    log = cluster[name].member.raft_storage
-    return int(log.last_index() - log.first_index() + 1)
+    log = cluster[name].member.log
+    return int(log.last - log.compacted)
 
 
 def test_a_sole_member_retains_only_entries_since_the_last_truncation(

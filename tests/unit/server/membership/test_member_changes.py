@@ -117,14 +117,14 @@ def test_a_member_that_applies_its_own_removal_reports_it(trio):
 
 def test_a_learner_follows_without_a_vote_until_it_is_promoted(trio):
     learner = add_and_start(trio, "d", is_learner=True)
-    assert trio["d"].member.node.raft.is_learner
+    assert trio["d"].member.is_learner
     leader = trio.leader()
     refusal = do(trio, leader, "move_leader", learner.id)
     assert isinstance(refusal, BadLeaderTransferee)
     members = do(trio, leader, "promote", learner.id)
     assert not next(m for m in members if m.id == learner.id).is_learner
     trio.run(1.0)
-    assert not trio["d"].member.node.raft.is_learner
+    assert not trio["d"].member.is_learner
 
 
 def test_a_learner_that_is_behind_is_not_promoted(trio):
@@ -229,9 +229,7 @@ def test_membership_survives_a_restart(trio):
     trio.run_until(lambda: trio.leader() in survivors, 10.0)
     for name in survivors:
         assert len(trio[name].member.membership.members()) == 2
-        assert trio[name].member.node.raft.tracker.config.voters.ids() == {
-            trio[other].id for other in survivors
-        }
+        assert trio[name].member.node.state.config.voters == {trio[other].id for other in survivors}
 
 
 def set_by_v2(cluster, name, path):
@@ -248,15 +246,13 @@ def test_a_member_of_unknown_kind_gets_v2_writes_through_a_snapshot(trio):
     """It may be one of etcd, which does not understand the entries."""
     set_by_v2(trio, "a", "/1/foo")
     trio.run(0.5)
-    assert all(
-        last_v2_entry(trio[n].member.raft_storage, trio[n].member.applied_index) for n in "abc"
-    )
+    assert all(last_v2_entry(trio[n].member.log, trio[n].member.applied_index) for n in "abc")
     added, members = do(trio, trio.leader(), "add", ["http://d:2380"], False)
     trio.run(1.0)
     for name in "abc":
         member = trio[name].member
         assert not member.membership.is_all_petcd
-        assert last_v2_entry(member.raft_storage, member.applied_index) == 0
+        assert last_v2_entry(member.log, member.applied_index) == 0
     trio.join("d", added, members)
     trio.run_until(lambda: trio["d"].published, 10.0)
     assert trio["d"].member.store.get(b"/foo") is not None
@@ -328,14 +324,14 @@ def test_force_new_cluster_works_on_the_most_recently_added_member(trio, is_lear
 def test_a_change_that_a_new_leader_dropped_in_silence_is_proposed_again(trio):
     """It does so until it has applied all that its predecessor left."""
     leader, asked = trio.leader(), trio.followers()[0]
-    raft = trio[leader].member.node.raft
-    raft.pending_conf_index = raft.log.applied + 3
+    node = trio[leader].member.node
+    node.leader.first_index = node.log.applied + 4
     gone = trio[trio.followers()[1]].id
     outcome = []
     change(trio[asked].engine, "remove", gone, outcomes=outcome)
     trio.run(0.5)
     assert not outcome
-    for number in range(3):
+    for number in range(4):
         trio.put(leader, b"k", b"%d" % number)
     trio.run_until(lambda: outcome)
     assert gone not in [member.id for member in outcome[0]]

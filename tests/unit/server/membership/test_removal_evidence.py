@@ -15,10 +15,10 @@ def cluster(in_memory_cluster):
 
 def test_a_response_just_before_the_quorum_check_ends_the_silence(cluster):
     leader, quiet = cluster[cluster.leader()], cluster[cluster.followers()[0]]
-    raft = leader.member.node.raft
+    raft = leader.member.node
     cluster.stop(quiet.name)
     cluster.run(4.0)
-    cluster.run_until(lambda: raft.election_elapsed == raft.election_timeout - 1)
+    cluster.run_until(lambda: raft.leader._ticks_since_check == raft.state.election_ticks - 1)
     response = Message(MessageType.HEARTBEAT_RESP, leader.id, quiet.id, raft.term)
     leader.engine.replication.mailbox.received(response)
     cluster.run(5.0)

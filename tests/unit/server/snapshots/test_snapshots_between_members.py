@@ -17,7 +17,7 @@ from petcd.wire.fast.hot import decode_kv, internal_request
 from petcd.wire.lease import LeaseGrantRequest
 from petcd.wire.v2request import Request
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
-from tests.support.lagging import lose_one, put_many
+from tests.support.lagging import is_retained, lose_one, put_many
 
 pytestmark = pytest.mark.slow
 
@@ -66,7 +66,7 @@ def agree(cluster: Any) -> None:
         lambda member: member.membership.members(),
         lambda member: member.store.hash_kv(0)[0].hash,
         lambda member: member.applied_index,
-        lambda member: member.node.raft.tracker.config.conf_state(),
+        lambda member: member.node.state.config.to_state(),
     ):
         found = [read(node.member) for node in nodes]
         assert found[0] == found[1] == found[2]
@@ -112,10 +112,10 @@ def test_an_installed_snapshot_keeps_its_last_stamp_through_a_restart(trio: Any)
     trio.net.heal()
     trio.run(5.0)
     [(_, index)] = seen
-    [stamp] = {last_stamp(trio[each].member.node.raft.log, index) for each in "abc"}
+    [stamp] = {last_stamp(trio[each].member.log, index) for each in "abc"}
     trio.crash(name)
     trio.start(name)
-    assert trio[name].member.raft_storage.compacted_stamp() == stamp != b""
+    assert trio[name].member.log.compacted_stamp == stamp != b""
 
 
 def test_one_snapshot_is_enough_however_long_it_takes_to_get_it_ready(trio: Any) -> None:
@@ -178,14 +178,14 @@ def test_the_log_is_not_truncated_until_a_snapshot_receiver_has_caught_up(trio: 
     leader = trio[trio.leader()]
     seen = installs(trio)
     trio.net.heal()
-    trio.run_until(lambda: leader.engine.snapshots.sender.wants(leader.member.applied_index))
-    first = leader.member.raft_storage.first_index()
+    trio.run_until(lambda: is_retained(leader, leader.member.applied_index))
+    compacted = leader.member.log.compacted
     while not seen:
         put_many(trio, 5)
-        assert leader.member.raft_storage.first_index() == first
+        assert leader.member.log.compacted == compacted
     put_many(trio, 60)
-    assert leader.member.raft_storage.first_index() > first
-    assert trio[name].member.applied_index > first
+    assert leader.member.log.compacted > compacted
+    assert trio[name].member.applied_index > compacted + 1
 
 
 def delay_loading(node: Any, delay_s: float) -> list[Any]:
@@ -256,14 +256,13 @@ def test_the_log_is_not_retained_indefinitely_for_a_large_snapshot(
     if not is_connected:
         trio.net.cut(name)
     trio.run(CATCH_UP_S + 1.0)
-    assert leader.engine.snapshots.sender.wants(leader.member.applied_index) == is_connected
+    assert is_retained(leader, leader.member.applied_index) == is_connected
     trio.run(CATCH_UP_S)
-    assert not leader.engine.snapshots.sender.wants(leader.member.applied_index)
+    assert not is_retained(leader, leader.member.applied_index)
 
 
 def test_a_disconnected_snapshot_receiver_does_not_retain_the_log_indefinitely(trio: Any) -> None:
     name = lose_one(trio)
-    sender = trio[trio.leader()].engine.snapshots.sender
     delivered = []
     plain = trio.net.deliver_snapshot
 
@@ -276,9 +275,9 @@ def test_a_disconnected_snapshot_receiver_does_not_retain_the_log_indefinitely(t
     trio.net.heal()
     trio.run_until(lambda: delivered)
     trio.run(CATCH_UP_S - 1.0)
-    assert sender.wants(trio[trio.leader()].member.applied_index)
+    assert is_retained(trio[trio.leader()], trio[trio.leader()].member.applied_index)
     trio.run(2.0)
-    assert not sender.wants(trio[trio.leader()].member.applied_index)
+    assert not is_retained(trio[trio.leader()], trio[trio.leader()].member.applied_index)
 
 
 def watch(node: Any, key: bytes, since: int) -> list[WatchResponse]:
@@ -496,11 +495,10 @@ def test_auth_is_enforced_after_installing_a_snapshot_with_auth_enabled(trio: An
 def test_a_member_removed_during_a_transfer_does_not_retain_the_log(trio: Any) -> None:
     name = lose_one(trio)
     leader = trio[trio.leader()]
-    sender = leader.engine.snapshots.sender
     trio.net.heal()
-    trio.run_until(lambda: sender.wants(leader.member.applied_index))
+    trio.run_until(lambda: is_retained(leader, leader.member.applied_index))
     leader.member.membership.remove(trio[name].id)
-    assert not sender.wants(leader.member.applied_index)
+    assert not is_retained(leader, leader.member.applied_index)
 
 
 def test_the_value_of_a_key_is_the_snapshots(trio: Any) -> None:

@@ -19,7 +19,7 @@ from petcd.server.snapshots.sender import (
     TRIES_OF_A_BODY_MAX,
 )
 from petcd.storage.errors import CopyFailed, StorageFailed
-from tests.support.lagging import lose_one, put_many
+from tests.support.lagging import is_retained, lose_one, put_many
 
 # As long as it takes a body to get there, in the cluster of these tests.
 TRAVEL_S = 1.0
@@ -84,6 +84,9 @@ class Trio:
         else:
             self._deliver(sender, message, body)
 
+    def retains(self, index: int) -> bool:
+        return is_retained(self.cluster.net.nodes[self.leader.id], index)
+
     def recovers(self, within_s: float = RECOVERY_MAX_S) -> None:
         """The member catches up within seconds."""
         member = self.cluster[self.name].member
@@ -126,7 +129,7 @@ def test_snapshots_back_off_when_the_receiver_cannot_stage_them(trio: Trio) -> N
 def test_no_follower_makes_the_leader_keep_more_than_the_window(
     trio: Trio, monkeypatch: pytest.MonkeyPatch, fault: str, limit: str
 ) -> None:
-    cluster, log, value = trio.cluster, trio.leader.raft_storage, bytes(2000)
+    cluster, log, value = trio.cluster, trio.leader.log, bytes(2000)
     if limit == "data":
         monkeypatch.setattr(catch_up_window, "BASE_BYTES", 20 * len(value))
         monkeypatch.setattr(type(trio.sender._backend), "size_in_use", lambda _: 40 * len(value))
@@ -144,7 +147,7 @@ def test_no_follower_makes_the_leader_keep_more_than_the_window(
             cluster.net.cut(trio.name) if step % 4 == 3 else cluster.net.heal()
         put_many(cluster, 20, value)
         cluster.run(0.5)
-        held.append(log.last_index() - log.first_index())
+        held.append(log.last - log.compacted - 1)
     assert 80 < max(held) < 150
     trio.at_receiver.failure, trio._deliver = None, deliver
     cluster.net.heal()
@@ -160,15 +163,15 @@ def test_the_log_is_kept_for_as_long_as_a_follower_advances(trio: Trio) -> None:
     trio.cluster.run_until(lambda: trio.sent)
     trio.cluster.net.cut(trio.name)
     put_many(trio.cluster, 100)
-    peer_id, log = trio.cluster[trio.name].id, trio.leader.raft_storage
+    peer_id, log = trio.cluster[trio.name].id, trio.leader.log
     trio.sender._network.active_since_s = lambda _: 0.0
     trio.sender.ended(peer_id, True)
-    progress = trio.leader.node.raft.tracker.progress[peer_id]
-    for progress.match in range(log.first_index(), log.first_index() + 4):
+    replica = trio.leader.node.replicas[peer_id]
+    for replica.match in range(log.compacted + 1, log.compacted + 5):
         trio.cluster.run(CATCH_UP_S - 1.0)
-    assert trio.sender.wants(progress.match + 1) and not trio.sender.wants(progress.match)
+    assert trio.retains(replica.match + 1) and not trio.retains(replica.match)
     trio.cluster.run(2 * CATCH_UP_S)
-    assert not trio.sender.wants(progress.match + 1)
+    assert not trio.retains(replica.match + 1)
 
 
 def test_a_leader_that_cannot_create_a_snapshot_backs_off(trio: Trio) -> None:
@@ -207,17 +210,17 @@ def test_a_body_for_a_disconnected_member_is_discarded(trio: Trio) -> None:
     trio.cluster.net.cut(trio.name)
     trio.cluster.run(CATCH_UP_S + TRAVEL_S + 1.0)
     assert trio.at_leader.dropped == [saved.body for saved in trio.at_leader.made]
-    assert not trio.sender.wants(trio.leader.applied_index)
+    assert not trio.retains(trio.leader.applied_index)
 
 
 def test_a_snapshot_that_failed_does_not_keep_the_log(trio: Trio) -> None:
     trio.refuses = True
     trio.cluster.net.heal()
     trio.cluster.run_until(lambda: trio.sent)
-    first = trio.leader.raft_storage.first_index()
-    assert not trio.sender.wants(first)
+    first = trio.leader.log.compacted + 1
+    assert not trio.retains(first)
     put_many(trio.cluster, 100)
-    assert trio.leader.raft_storage.first_index() > first
+    assert trio.leader.log.compacted >= first
 
 
 def test_a_successful_snapshot_resets_the_backoff(trio: Trio) -> None:

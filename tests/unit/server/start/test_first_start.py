@@ -9,7 +9,7 @@ from peer_fakes import FakeClient, response
 
 from petcd.core.cluster import MemberInfo, format_id, is_promotion
 from petcd.core.raft.changes import decode_conf_change, encode_conf_change
-from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
+from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config, load_config
 from petcd.server.observability.log import Logger
@@ -173,8 +173,7 @@ def test_an_uncommitted_removal_of_the_forced_member_is_dropped():
 
 
 def encode(term, index, change):
-    kind, data = encode_conf_change(change)
-    return Entry(kind, term, index, data)
+    return Entry(EntryType.CONF_CHANGE, term, index, encode_conf_change(change))
 
 
 @pytest.mark.parametrize(

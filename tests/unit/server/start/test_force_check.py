@@ -16,7 +16,7 @@ from startup_fakes import (
 
 from petcd.core.cluster import MemberInfo
 from petcd.core.raft.changes import encode_conf_change
-from petcd.core.raft.types import ConfChange, ConfChangeType, Entry
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 from petcd.server.start import force_check
 from petcd.server.start.force_check import StoredMembers
 
@@ -52,8 +52,7 @@ def test_only_one_of_at_most_two_voters_is_in_every_quorum(voters, learners, una
         membership.add(MemberInfo(number, (url(number),), is_learner=number in learners))
     if unapplied:
         change = ConfChange(getattr(ConfChangeType, unapplied[0]), unapplied[1], b"", 8)
-        kind, data = encode_conf_change(change)
-        entries.append(Entry(kind, 2, 10, data))
+        entries.append(Entry(EntryType.CONF_CHANGE, 2, 10, encode_conf_change(change)))
     assert StoredMembers(membership, entries).is_in_every_quorum == expected
 
 

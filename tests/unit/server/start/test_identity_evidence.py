@@ -9,7 +9,8 @@ from petcd.core.cluster import MemberInfo, promotion
 from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.startup import Standing, Stored
 from petcd.core.raft.changes import encode_conf_change
-from petcd.core.raft.types import ConfChange, ConfChangeType, Entry
+from petcd.core.raft.log import Log
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start import identity
 from petcd.server.start.first_start import Versions, check_versions
@@ -18,11 +19,9 @@ MEMBERS = [MemberInfo(n, (f"u{n}",), f"m{n}", is_learner=n == 3) for n in (1, 2,
 
 
 def test_a_promotion_that_is_not_applied_yet_counts_toward_the_quorum(monkeypatch):
-    kind, data = encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, 3, promotion(3), 1))
-    log = SimpleNamespace(first_index=lambda: 9, last_index=lambda: 9, term=lambda index: 2)
-    log.slice = lambda *bounds: [Entry(kind, 2, 9, data)]
-    member = SimpleNamespace(id=1, term=2, applied_index=8, is_removed=False)
-    member.node = SimpleNamespace(raft=SimpleNamespace(log=log))
+    data = encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, 3, promotion(3), 1))
+    member = SimpleNamespace(id=1, term=2, applied_index=8, is_removed=False, log=Log(8, 2))
+    member.log.append([Entry(EntryType.CONF_CHANGE, 2, 9, data)])
     member.membership = SimpleNamespace(cluster_id=7, members=lambda: MEMBERS)
     monkeypatch.setattr(identity, "standing_of", lambda *arguments: Standing.MEMBER)
     stored = identity.stored_identity(member, Applicant("m1", ("u1",)))

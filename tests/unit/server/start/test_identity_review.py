@@ -186,7 +186,7 @@ async def test_of_two_processes_with_one_id_the_one_at_the_listed_url_keeps_runn
 @in_virtual_time
 async def test_only_a_member_of_the_same_history_reports_its_commit_index(peers):
     running = Running()
-    node = running.member.node = Mock(raft=running.member.node.raft)
+    node = running.member.node = Mock()
     for caller in (Caller(2, [], "", 20), Caller(3, [], "other", 30), Caller(4, [], "", 40)):
         running.review.called(caller)
     node.report_commit.assert_called_once_with(20)

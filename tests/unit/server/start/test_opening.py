@@ -49,7 +49,7 @@ def reopened(tmp_path, wal):
         opening = Opening(default_config(str(tmp_path), name="a"), lambda n: 0)
         backend = backend or MemoryBackend()
         opened = opening.reopen(wal, replay, (0, 0), backend, lambda _: [info])
-        return opened.member.node.raft
+        return opened.member.node.state
 
     return reopen
 
@@ -90,7 +90,7 @@ def test_bootstrap_entries_are_written_again_after_a_torn_first_write(wal, with_
         replay.metadata = identity.encode()
         replay.entries += [Entry(EntryType.NORMAL, 1, index + 1, b"") for index in range(kept)]
         member = opening.reopen(wal, replay, (0, 0), MemoryBackend(), lambda _: members).member
-        assert member.node.raft.log.committed == count
+        assert member.log.committed == count
 
 
 def test_all_releases_derive_the_same_bootstrap_entries_for_authentication():

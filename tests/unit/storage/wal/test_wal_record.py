@@ -99,7 +99,7 @@ def test_hard_state_writes_zeros_too() -> None:
 def test_snapshots_come_back_as_they_were_written() -> None:
     assert encode_snapshot(0, 0, None) == bytes.fromhex("08001000")
     assert parse_snapshot(encode_snapshot(0, 0, None)) == SnapshotRecord(0, 0, None)
-    conf = ConfState([1, U64], [3], [4, 5], [6], True)
+    conf = ConfState([1, U64], [3])
     assert parse_snapshot(encode_snapshot(9, 2, conf)) == SnapshotRecord(9, 2, conf)
 
 

@@ -11,7 +11,7 @@ import pytest
 import uvloop
 from peer_endpoints import Endpoint
 
-from petcd.core.raft.types import Entry, Message, MessageType, Snapshot, SnapshotMetadata
+from petcd.core.raft.types import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from petcd.server.peers.rafthttp import incoming_file
 from petcd.server.peers.rafthttp.snapshot_upload import CHUNK_BYTES
 from petcd.server.peers.rafthttp.stream_writer import STREAM_BYTES_MAX
@@ -266,7 +266,7 @@ def test_messages_for_a_stuck_peer_are_dropped_and_reported(tmp_path: Path) -> N
 
 def snapshot_message(index: int = 9) -> Message:
     return Message(
-        MessageType.SNAP, B, A, 3, snapshot=Snapshot(b"v2", SnapshotMetadata(None, index, 3))
+        MessageType.SNAP, B, A, 3, snapshot=Snapshot(b"v2", SnapshotMetadata(ConfState(), index, 3))
     )
 
 

@@ -53,8 +53,8 @@ def test_fields_in_another_order_and_unknown_ones_are_read() -> None:
     assert decode_message(plain + b"\x30\x0d", ROUTE).index == 13
 
 
-@pytest.mark.parametrize("kind", [0, 1, 10, 11, 12, 19, 20, 21, 22, 24, 127, 128, 1 << 31])
-def test_local_message_types_are_rejected(kind: int) -> None:
+@pytest.mark.parametrize("kind", [0, 1, 10, 11, 12, 19, 20, 21, 22, 23, 24, 127, 128, 1 << 31])
+def test_message_types_that_no_member_sends_are_rejected(kind: int) -> None:
     body = raftpb.Message(type=0, to=LOCAL_ID, from_=REMOTE_ID).encode()
     forged = b"\x08" + messages.uvarint(kind) + body[2:]
     for route in (None, ROUTE):
@@ -67,6 +67,13 @@ def test_only_a_snapshot_message_has_a_snapshot() -> None:
     assert decode_message(snap, ROUTE).snapshot == Snapshot()
     vote = raftpb.Message(type=MessageType.VOTE, to=LOCAL_ID, from_=REMOTE_ID).encode()
     assert decode_message(vote, ROUTE).snapshot is None
+
+
+def test_a_snapshot_with_a_joint_configuration_is_rejected() -> None:
+    joint = raftpb.ConfState(voters=[1, 2], voters_outgoing=[1])
+    snapshot = raftpb.Snapshot(metadata=raftpb.SnapshotMetadata(conf_state=joint, index=5, term=2))
+    with pytest.raises(MalformedPeerData, match="uses joint consensus"):
+        decode_message(raftpb.Message(type=MessageType.SNAP, snapshot=snapshot).encode())
 
 
 def test_any_bytes_decode_alike_with_and_without_expected_ids_or_are_malformed() -> None:

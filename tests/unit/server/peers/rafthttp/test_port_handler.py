@@ -14,7 +14,7 @@ from peer_endpoints import CLUSTER_ID
 from peer_fakes import LOCAL_ID, REMOTE_ID, Bench, FakeResponder
 
 from petcd.core.cluster.membership import MemberInfo
-from petcd.core.raft.types import Message, MessageType, Snapshot, SnapshotMetadata
+from petcd.core.raft.types import ConfState, Message, MessageType, Snapshot, SnapshotMetadata
 from petcd.server.peers.rafthttp import incoming_file, snapshot_sink
 from petcd.server.peers.rafthttp.messages import encode_message
 from petcd.server.peers.rafthttp.port_handler import (
@@ -206,7 +206,7 @@ def test_routes_with_a_slash_serve_what_is_below(rig: Rig) -> None:
 
 
 def snapshot(index: int = 0x2A, data: bytes = b"") -> bytes:
-    metadata = SnapshotMetadata(None, index, 1)
+    metadata = SnapshotMetadata(ConfState(), index, 1)
     return frame(
         Message(MessageType.SNAP, LOCAL_ID, REMOTE_ID, 1, snapshot=Snapshot(data, metadata))
     )
@@ -250,7 +250,7 @@ def test_a_snapshot_for_another_member_is_rejected(rig: Rig) -> None:
 
     async def scenario() -> None:
         sink, respond = rig.open()
-        metadata = SnapshotMetadata(None, 7, 1)
+        metadata = SnapshotMetadata(ConfState(), 7, 1)
         message = Message(MessageType.SNAP, 0x77, REMOTE_ID, 1, snapshot=Snapshot(b"", metadata))
         sink.write(frame(message))
         assert (respond.status, respond.body) == (412, b"to field mismatch\n")
