@@ -118,16 +118,13 @@ def test_outgoing_promises_are_checked_before_they_are_sent() -> None:
         assert violation_of(invariants, node(5, 2, (Entry(0, 4, 2),))) == invariant
 
 
-def test_an_acknowledgement_may_be_overtaken_by_the_next_leader() -> None:
-    """In one cycle: entries 2 and 3 of term 4, then 2 of a leader of term 5, then one sync."""
-    late = Message(MessageType.APP_RESP, 2, 1, 4, 0, 3)
-    replaced = synced(HardState(5, 0, 1), Entry(0, 5, 2))
-    replaced.sent(1, late)
-    replaced.observe(1, node(5, 0, (Entry(0, 5, 2),)))
-    never_there = synced(HardState(5, 0, 1), Entry(0, 4, 2))
-    never_there.sent(1, late)
+@pytest.mark.parametrize("term", [4, 5])
+def test_an_acknowledgement_must_not_outlast_its_entries_in_the_next_term(term: int) -> None:
+    """Entry 3 of term 4 is acknowledged, but the sync in term 5 has stored only entry 2."""
+    invariants = synced(HardState(5, 0, 1), Entry(0, term, 2))
+    invariants.sent(1, Message(MessageType.APP_RESP, 2, 1, 4, 0, 3))
     invariant = "an acknowledgement before the entries are on disk"
-    assert violation_of(never_there, node(5, 0, (Entry(0, 4, 2),))) == invariant
+    assert violation_of(invariants, node(5, 0, (Entry(0, term, 2),))) == invariant
 
 
 class Listed:
