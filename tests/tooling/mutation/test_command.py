@@ -53,6 +53,7 @@ class Suite:
 
 SUITES = {"cluster": Suite()}
 """,
+    "sim/situations/table.py": "def take_counts(): return {}",
     "sim/campaign_report.py": "def command_of(options, suite): return f'seed {options.seed}'",
 }
 COPIED = ("__init__", "campaign", "options", "outcome", "safety_critical")

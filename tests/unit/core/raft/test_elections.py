@@ -263,11 +263,12 @@ def test_a_candidate_without_a_reported_entry_yields_a_limited_number_of_wins(pr
     assert cluster.elect(1).role == "Leader"
 
 
-def test_a_higher_reported_commit_index_renews_the_yielding():
-    cluster = Cluster()
-    for index in range(1, YIELDED_WINS + 3):
+def test_rising_reports_do_not_make_a_candidate_yield_forever():
+    cluster, roles = Cluster(), []
+    for index in range(1, YIELDED_WINS + 2):
         cluster[1].node.report_commit(index)
-        assert cluster.elect(1).role == "Follower"
+        roles.append(cluster.elect(1).role)
+    assert roles == ["Follower"] * YIELDED_WINS + ["Leader"]
 
 
 def test_a_candidate_with_the_reported_entry_does_not_yield():

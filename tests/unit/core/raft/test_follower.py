@@ -2,7 +2,8 @@
 
 import pytest
 
-from petcd.core.raft.errors import AcknowledgedEntriesLost
+from petcd.base.data_faults import Fault, fault_in
+from petcd.core.raft.errors import AcknowledgedEntriesLost, InvariantBroken
 from petcd.core.raft.kinds import MessageType as M
 from petcd.core.raft.types import ConfState, Message
 from tests.unit.core.raft.harness import REMOVE, Member, change_entry, entries, snapshot, terms_of
@@ -101,8 +102,9 @@ def test_a_heartbeat_is_echoed_without_a_write_and_can_raise_the_commit_index(co
 
 
 def test_a_heartbeat_beyond_the_log_reveals_lost_entries():
-    with pytest.raises(AcknowledgedEntriesLost, match="entry 5, but its Raft log ends at 4"):
+    with pytest.raises(AcknowledgedEntriesLost, match="entry 5, but its log ends at 4") as raised:
         follower().step(M.HEARTBEAT, 2, commit=5)
+    assert fault_in(str(raised.value)) == Fault.OUTDATED
 
 
 @pytest.mark.parametrize(("index", "term"), [(9, 5), (3, 4)], ids=["longer", "conflicting"])
@@ -142,9 +144,15 @@ def test_a_snapshot_below_the_compacted_entries_keeps_the_log():
     assert (member.log.applied, member.log.last) == (3, 4)
 
 
-def test_one_write_stores_the_newest_snapshot_and_the_entries_after_it():
+def test_a_second_snapshot_must_wait_for_the_installation_of_the_first():
     member = follower()
     member.step(M.SNAP, 2, snapshot=snapshot(7, 6))
+    with pytest.raises(InvariantBroken, match="before the previous one was installed"):
+        member.step(M.SNAP, 2, snapshot=snapshot(9, 6))
+
+
+def test_one_write_stores_a_snapshot_and_the_entries_after_it():
+    member = follower()
     member.step(M.SNAP, 2, snapshot=snapshot(9, 6))
     member.step(M.APP, 2, index=9, log_term=6, entries=entries(6, after=9), commit=10)
     write = member.node.begin_write()
