@@ -113,13 +113,6 @@ def image(arguments: list[str]) -> int:
     )
 
 
-def traces(arguments: list[str]) -> int:
-    if len(arguments) != 1:
-        raise DevError("traces needs one argument, the directory that holds the traces")
-    ensure("runtime")
-    exec_command([str(PYTHON), "-m", "sim.traces", *arguments], with_checkout_on_path())
-
-
 def sim(arguments: list[str]) -> int:
     """Uses compiled code if there is any, unless petcd must be traced."""
     ensure("runtime", *(["dev"] if "--reach" in arguments else []))
@@ -232,7 +225,6 @@ COMMANDS = {
     "image": Command(
         image, "image [--pure]", "build and test the container image", "devtools/packaging/image.py"
     ),
-    "traces": Command(traces, "traces DIR", "replay Raft traces in DIR", "sim/traces/__main__.py"),
     "sim": Command(sim, "sim [SUITE] [OPTIONS]", "run seeded simulations", "sim/__main__.py"),
     "mutate": Command(
         mutate, "mutate [PATCH ...]", "check that the tests and the simulator catch injected bugs"

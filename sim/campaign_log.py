@@ -22,7 +22,7 @@ from sim.outcome import Outcome
 
 BATCH = 50
 # The parts of `sim/` that cannot change the result of a run.
-NOT_SIMULATED = ("__main__.py", "campaign*", "command*", "mutations", "reach", "*.txt", "traces")
+NOT_SIMULATED = ("__main__.py", "campaign*", "command*", "mutations", "reach", "*.txt")
 HEAD = (
     "| seeds | commit | simulated hours | requests answered | revisions replayed | faults "
     "| undecided | violations |\n| --- | --- | ---: | ---: | ---: | ---: | --- | --- |"

@@ -39,7 +39,6 @@ def test_it_lists_its_commands_from_any_directory(tmp_path: Path, arguments: tup
         (("lint", "src"), "takes no arguments"),
         (("test", "--slow", "--all"), "cannot be combined"),
         (("test", "--slow", "tests/fuzz"), "--slow takes no path"),
-        (("traces",), "needs one argument"),
         (("compile", "--all"), "accepts no arguments, got '--all'"),
         (("package", "--deb"), "package takes --pure or a wheel, and --try; got --deb"),
     ],

@@ -116,7 +116,7 @@ def test_every_test_has_a_tier() -> None:
 def test_every_checking_command_has_a_tier() -> None:
     used = {each[each.index("./dev") + 1] for each in commands_of("release") if "./dev" in each}
     no_checks = {"run", "lock", "compile", "render", "cluster", "hosts", "clean"}
-    run_by_tests = {"lint", "wheel", "traces", "mutate"}
+    run_by_tests = {"lint", "wheel", "mutate"}
     assert used == set(commands.COMMANDS) - no_checks - run_by_tests
 
 
