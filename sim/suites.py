@@ -153,8 +153,15 @@ SUITES = {
     ),
     "raft": Suite(
         "sim.raft.suite",
-        "Raft nodes alone, with reordered messages, crashes and joint configurations",
+        "Raft nodes alone, with reordered messages, crashes and membership changes",
         ci=seeds(80),
+        options=("bounds",),
+    ),
+    "raft-mixed": Suite(
+        "sim.raft.mixed_suite",
+        "Raft nodes of this version and of petcd 0.6.0 in one group, with upgrades and downgrades",
+        ci=seeds(10),
+        options=("bounds",),
     ),
     "apply": Suite(
         "sim.apply.suite",

@@ -1,21 +1,32 @@
-"""The `raft` suite."""
+"""The `raft` suite: nodes of the current core."""
 
+from collections.abc import Callable
+from random import Random
+
+from sim.bounds import with_bounds
 from sim.options import Options
 from sim.outcome import Outcome
 from sim.raft.group import Group
+from sim.raft.process import CurrentProcess, Host, Process
+from sim.raft.schedule import Schedule
 
-STEPS = 25_000
+STEPS = 5000
 
 
-def run_seed(options: Options, history_path: str = "") -> Outcome:
-    """Run a group under faults, and check that it makes progress after they end."""
-    group = Group(options.seed)
-    group.run(STEPS)
-    group.heal()
-    counts = {
-        "committed entries": len(group.committed),
-        "elections": group.invariants.leaders_seen,
-        "reads": group.reads_answered,
-        "compacted logs": sum(node.disk.first_index() > 2 for node in group.nodes.values()),
+def run_group(seed: int, start: Callable[[Host], Process]) -> dict[str, int]:
+    """Run a group under faults, check that it makes progress after they end, and return counts."""
+    group = Group(Random(seed), start)
+    Schedule(group).run(STEPS)
+    group.recover()
+    return {
+        "committed entries": group.ledger.commit_max,
+        "elections": len(group.ledger.leaders),
+        "reads": group.ledger.reads_answered,
+        "compacted logs": sum(host.disk.compacted > 0 for host in group.hosts),
     }
-    return Outcome(options, counts=counts)
+
+
+@with_bounds()
+def run_seed(options: Options, history_path: str = "") -> Outcome:
+    """Execute one run."""
+    return Outcome(options, counts=run_group(options.seed, CurrentProcess))

@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from released import extract_release
 from sim_runs import TIMEOUT_S, simulate
 
 from sim.suites import SUITES
@@ -12,6 +13,7 @@ SHORT_SUITES = [name for name, suite in SUITES.items() if suite.ci and name != "
 # Patterns in a suite's totals which show that its runs had something to check.
 EVIDENCE = {
     "raft": (r"entries \d{4}", r"elections \d{3}", r"reads \d{4}", r"compacted logs \d\d"),
+    "raft-mixed": (r"entries \d{4}", r"reads \d{3}", r"upgrades \d\d", r"downgrades \d\d"),
     "apply": (
         r"accepted entries \d{4}",
         r"rejected entries \d{4}",
@@ -31,6 +33,8 @@ EVIDENCE = {
 @pytest.mark.timeout(TIMEOUT_S + 60)
 @pytest.mark.parametrize("suite", SHORT_SUITES)
 def test_simulation_runs_violate_no_invariant(suite: str) -> None:
+    if suite == "raft-mixed":
+        extract_release("src", version="0.6.0")  # skips the test in a shallow clone
     totals, runs = simulate(suite, "--ci", niceness=0), SUITES[suite].ci
     for pattern in (rf"^runs +{len(runs)}$", r"^violations +0$", *EVIDENCE.get(suite, ())):
         assert re.search(pattern, totals, re.MULTILINE), totals
