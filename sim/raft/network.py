@@ -8,8 +8,9 @@ from typing import NamedTuple
 from petcd.core.raft.types import Message, MessageType
 
 IN_FLIGHT_MAX = 60
-# A message can overtake one less than this many others, unless it is delayed.
+# The next message to arrive is one of this many oldest ones.
 REORDERED_MAX = 4
+_RARE_TYPES = (MessageType.VOTE_RESP, MessageType.SNAP)
 
 
 class Packet(NamedTuple):
@@ -33,10 +34,10 @@ class Network:
         self.in_flight: list[Packet] = []
         self.cut: set[tuple[int, int]] = set()
         self.loss = rng.choice([0.0, 0.02, 0.1])
-        self.copying = rng.choice([0.0, 0.03, 0.1])
+        self.copying = rng.choice([0.0, 0.03, 0.1, 0.1])
         self._rng = rng
-        # By receiver and type, so that frequent types do not displace rare ones.
-        self._delayed: dict[int, dict[int, Packet]] = {}
+        # One per receiver, type and use of the context, so that rare messages are not displaced.
+        self._delayed: dict[int, dict[tuple[int, bool], Packet]] = {}
 
     def send(self, sender_id: int, message: Message) -> None:
         """Put a message in flight."""
@@ -44,10 +45,11 @@ class Network:
         is_lost = (sender_id, message.to) in self.cut or random() < self.loss
         packet = Packet(sender_id, message, is_lost)
         self.in_flight.append(packet)
-        is_rare = message.type in (MessageType.VOTE_RESP, MessageType.SNAP)
+        kind = (message.type, bool(message.context))
+        is_rare = message.type in _RARE_TYPES or bool(message.context)
         if random() < self.copying * (5 if is_rare else 1):
             copy = Packet(sender_id, message, is_lost=False)
-            self._delayed.setdefault(message.to, {})[message.type] = copy
+            self._delayed.setdefault(message.to, {})[kind] = copy
         if random() < self.copying / 2:
             self.in_flight.append(packet)
 

@@ -125,7 +125,11 @@ class CurrentProcess(Process):
     def __init__(self, host: Host) -> None:
         super().__init__(host)
         disk, history = host.disk, host.ledger.history
-        hard, base, members = disk.hard_state, history[disk.compacted], history[disk.applied].members
+        hard, base, members = (
+            disk.hard_state,
+            history[disk.compacted],
+            history[disk.applied].members,
+        )
         self._log = Log(disk.compacted, base.entry.term, base.stamp)
         self._log.load(disk.entries, max(hard.commit, disk.applied), disk.applied)
         state = State(

@@ -34,7 +34,9 @@ def _entries(version: ModuleType, entries: list[Any]) -> list[Any]:
 def _snapshot(version: ModuleType, snapshot: Any) -> Any:
     metadata = snapshot.metadata
     conf_state = version.ConfState(metadata.conf_state.voters, metadata.conf_state.learners)
-    return version.Snapshot(b"", version.SnapshotMetadata(conf_state, metadata.index, metadata.term))
+    return version.Snapshot(
+        b"", version.SnapshotMetadata(conf_state, metadata.index, metadata.term)
+    )
 
 
 def _message(version: ModuleType, message: Any) -> Any:

@@ -18,7 +18,7 @@ PACKAGE = "petcd_0_6_0"
 
 
 class _RenamingLoader(SourceFileLoader):
-    """Redirects a module's imports of petcd. It writes no bytecode, because the files are shared."""
+    """Redirects a module's imports of petcd. It caches no bytecode in the shared directory."""
 
     def get_code(self, fullname: str) -> CodeType:
         source = re.sub(r"\bfrom petcd\b", f"from {PACKAGE}", Path(self.path).read_text("utf-8"))

@@ -31,17 +31,17 @@ class Schedule:
             self._propose: (20, 40),
             self._read: (10, 25),
             self._compact: (1, 10, 20),
-            self._change_members: (0, 2, 6),
+            self._change_members: (0, 3, 8),
             self._transfer: (0, 1, 3),
             self._report_commit: (0, 0, 1),
-            self._send_snapshot: (0, 3),
-            self._release_delayed: (3,),
-            self._split_election: (0, 1, 3),
+            self._send_snapshot: (0, 4, 8),
+            self._release_delayed: (0, 3),
+            self._split_election: (0, 2, 5),
             self._restart: (0, 1, 4),
             group.stop_if_removed: (20,),
             self._stall_disk: (0, 2),
             self._partition: (0, 1),
-            self._isolate_leader: (0, 1, 2),
+            self._isolate_leader: (0, 2, 4),
             self._heal: (2, 5),
         }
         self._kinds = list(weights)
@@ -93,7 +93,8 @@ class Schedule:
     def _react_to_election(self, message: Message) -> None:
         sender = self._group.processes.get(message.from_)
         if message.type == MessageType.VOTE:
-            self._network.release_delayed(message.from_)
+            if self._rng.random() < 0.3:  # Most delayed messages wait for the winner.
+                self._network.release_delayed(message.from_)
         elif sender and not message.reject and self._rng.random() < self._restarting_voters:
             self._group.restart(sender)
 
@@ -106,7 +107,7 @@ class Schedule:
         writing = [each for each in self._group.processes.values() if each.is_writing]
         if writing:
             process = self._rng.choice(writing)
-            if process.id != self._stalled_id or self._rng.random() < 0.02:
+            if process.id != self._stalled_id or self._rng.random() < 0.005:
                 process.end_write()
                 self._group.check(process)
                 self._cycle(process)
@@ -143,7 +144,7 @@ class Schedule:
         """Propose a change, which may be invalid by the time it is applied."""
         group, rng = self._group, self._rng
         voters, learners, removed = group.members
-        if learners and rng.random() < 0.4:
+        if learners and rng.random() < 0.5:
             change = ConfChange(ConfChangeType.ADD_NODE, rng.choice(sorted(learners)))
         elif rng.random() < len(voters | learners) / (MEMBERS_MAX + 2):
             change = ConfChange(ConfChangeType.REMOVE_NODE, self._any_process().id)
@@ -187,7 +188,11 @@ class Schedule:
         group.propose(leader, rng.randint(1, TAIL_ENTRIES_MAX))
         if rng.random() < 0.3:
             self._change_members(leader)
+        if rng.random() < 0.4:
+            self._stall_disk(leader)
         group.check(leader)
 
     def _heal(self, _: Process) -> None:
-        self._network.cut, self._stalled_id = set(), 0
+        self._network.cut = set()
+        if self._rng.random() < 0.5:
+            self._stalled_id = 0

@@ -10,7 +10,7 @@ from sim.raft.group import Group
 from sim.raft.process import CurrentProcess, Host, Process
 from sim.raft.schedule import Schedule
 
-STEPS = 5000
+STEPS = 8000
 
 
 def run_group(seed: int, start: Callable[[Host], Process]) -> dict[str, int]:
