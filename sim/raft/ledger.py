@@ -18,6 +18,8 @@ from petcd.core.raft.types import (
     ConfChangeType,
     ConfState,
     Entry,
+    Message,
+    MessageType,
     Snapshot,
     SnapshotMetadata,
 )
@@ -61,6 +63,7 @@ class Ledger(Invariants):
         history: By index, starting with the empty state at index 0.
         commit_max: The highest commit index that any node has had.
         leaders: By term.
+        is_old: Whether each node runs petcd 0.6.0. It is empty unless the group is mixed.
         last_reads: For each node, the highest read index that it has got.
     """
 
@@ -69,6 +72,7 @@ class Ledger(Invariants):
         self.history = [Applied(Entry(), Members(), b"")]
         self.commit_max = 0
         self.leaders: dict[int, int] = {}
+        self.is_old: dict[int, bool] = {}
         self.last_reads: dict[int, int] = {}
         self.reads_answered = 0
         self._read_minimums: list[int] = []
@@ -77,6 +81,25 @@ class Ledger(Invariants):
     def report(self, violation: InvariantViolation) -> None:
         """Raise the violation at once, because the group may have no node that is observed."""
         raise violation
+
+    def sent(self, member: int, message: Message) -> None:
+        """Check a message before it leaves."""
+        try:
+            super().sent(member, message)
+        except InvariantViolation:
+            if not (self.is_old.get(member) and self._is_replaced(member, message)):
+                raise
+
+    def _is_replaced(self, member: int, message: Message) -> bool:
+        """Return whether a message acknowledges entries that a later leader has replaced.
+
+        petcd 0.6.0 sends such a message if both appends arrive before one write. The later leader's
+        voters lack the entries, so the acknowledgement cannot be part of a majority.
+        """
+        durable = self.durable(member)
+        last_term = durable.term_at(durable.last_index) or durable.base_term
+        is_missing = message.type == MessageType.APP_RESP and message.index > durable.last_index
+        return is_missing and last_term > message.term
 
     def last_change(self, index: int) -> int:
         """Return the last membership change up to `index`, even if no observed node has it."""

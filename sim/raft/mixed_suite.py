@@ -20,10 +20,10 @@ VERSION_CHANGE = 0.3
 @with_bounds()
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run."""
-    is_old: dict[int, bool] = {}
     changes: Counter[str] = Counter()
 
     def start(host: Host) -> Process:
+        is_old = host.ledger.is_old
         if host.id not in is_old:
             # The first two nodes differ, so that every group of several nodes starts mixed.
             is_old[host.id] = not is_old[1] if host.id == 2 else host.rng.random() < 0.5
