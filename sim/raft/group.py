@@ -148,8 +148,8 @@ class Group:
 
     def recover(self) -> None:
         """End all faults. Every member must then apply a new entry, and read at least that far."""
-        network, ledger = self.network, self.ledger
-        network.cut, network.loss, network.copying = set(), 0.0, 0.0
+        self.network.end_faults()
+        ledger = self.ledger
         goal = ledger.commit_max + 1
         for _ in range(RECOVERY_TICKS_MAX):
             self._run_interval()

@@ -11,13 +11,13 @@ from sim.options import Options
 from sim.outcome import Outcome
 from sim.raft.process import CurrentProcess, Host, Process
 from sim.raft.released import ReleasedProcess
-from sim.raft.suite import run_group
+from sim.raft.suite import needs, run_group
 
 # The probability that a restart upgrades or downgrades a node.
 VERSION_CHANGE = 0.3
 
 
-@with_bounds()
+@with_bounds(needs)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run."""
     changes: Counter[str] = Counter()

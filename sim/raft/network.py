@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from petcd.core.raft.types import Message, MessageType
 
-IN_FLIGHT_MAX = 60
 # The next message to arrive is one of this many oldest ones.
 REORDERED_MAX = 4
 _RARE_TYPES = (MessageType.VOTE_RESP, MessageType.SNAP)
@@ -36,6 +35,7 @@ class Network:
         self.loss = rng.choice([0.0, 0.02, 0.1])
         self.copying = rng.choice([0.0, 0.03, 0.1, 0.1])
         self._rng = rng
+        self._reordered_max = REORDERED_MAX
         # One per receiver, type and use of the context, so that rare messages are not displaced.
         self._delayed: dict[int, dict[tuple[int, bool], Packet]] = {}
 
@@ -61,7 +61,10 @@ class Network:
                 self.in_flight.insert(0, delayed.pop(kind))
 
     def take(self) -> Packet:
-        """Remove one of the oldest packets. A congested network loses it."""
-        count = len(self.in_flight)
-        packet = self.in_flight.pop(int(self._rng.random() * min(count, REORDERED_MAX)))
-        return packet._replace(is_lost=True) if count > IN_FLIGHT_MAX else packet
+        """Remove one of the oldest packets."""
+        count = min(len(self.in_flight), self._reordered_max)
+        return self.in_flight.pop(int(self._rng.random() * count))
+
+    def end_faults(self) -> None:
+        """Deliver all further messages once, and in order."""
+        self.cut, self.loss, self.copying, self._reordered_max = set(), 0.0, 0.0, 1

@@ -14,6 +14,8 @@ from sim.raft.group import Group
 from sim.raft.process import Process
 
 MEMBERS_MAX = 5
+# With more messages in flight, no other step is taken until some have arrived.
+IN_FLIGHT_MAX = 60
 TAIL_ENTRIES_MAX = 30
 
 
@@ -62,7 +64,8 @@ class Schedule:
             if group.processes.get(process.id) is process:
                 group.check(process)
                 self._cycle(process)
-            while self._network.in_flight and rng.random() < self._delivering:
+            in_flight = self._network.in_flight
+            while len(in_flight) > IN_FLIGHT_MAX or (in_flight and rng.random() < self._delivering):
                 if receiver := group.deliver():
                     self._cycle(receiver)
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from random import Random
 
-from sim.bounds import with_bounds
+from sim.bounds import BOUNDS, draw_bounds, with_bounds
 from sim.options import Options
 from sim.outcome import Outcome
 from sim.raft.group import Group
@@ -11,6 +11,13 @@ from sim.raft.process import CurrentProcess, Host, Process
 from sim.raft.schedule import Schedule
 
 STEPS = 8000
+
+
+def needs(options: Options) -> str:
+    """Pin a small window for small appends, because each reordering resends a whole window."""
+    drawn = draw_bounds(options)
+    is_small = drawn["replica.MESSAGE_BYTES_MAX"] < BOUNDS["replica.MESSAGE_BYTES_MAX"].production
+    return "replica.INFLIGHT_MESSAGES_MAX=tiny" if is_small else ""
 
 
 def run_group(seed: int, start: Callable[[Host], Process]) -> dict[str, int]:
@@ -26,7 +33,7 @@ def run_group(seed: int, start: Callable[[Host], Process]) -> dict[str, int]:
     }
 
 
-@with_bounds()
+@with_bounds(needs)
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Execute one run."""
     return Outcome(options, counts=run_group(options.seed, CurrentProcess))
