@@ -32,7 +32,7 @@ def reopen(wal, entries, hard_state):
 
 @pytest.mark.parametrize("last", [4, 5, 6])
 def test_a_member_campaigns_at_most_one_change_behind_its_log(last):
-    wal, entries = Mock(), founding_entries(MEMBERS[:3]) + [*map(addition, range(4, last + 1))]
+    wal, entries = Mock(), [*founding_entries(MEMBERS[:3]), *map(addition, range(4, last + 1))]
     member = reopen(wal, entries, HardState(2, 0, 3))
     apply_up_to(member, member.committed_index)
     assert member.node.may_campaign
