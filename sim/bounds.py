@@ -104,6 +104,7 @@ TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
         "BACKLOG_MAX": (1, 4),
     },
     "core.mvcc.watch.ranges": {"PREFIX_LENGTHS_MAX": (0, 1)},
+    "core.raft.replay_window": {"WINDOW_MESSAGES": (2, 8)},
     "core.raft.replica": {"MESSAGE_BYTES_MAX": (1, 1, 300), "INFLIGHT_MESSAGES_MAX": (2, 4, 16)},
     "server.cycle.applying": {"PAUSED_MAX": (2, 20)},
     "server.cycle.leadership_transfer": {"KEPT_MAX": (1, 3), "KEPT_BYTES_MAX": (200,)},

@@ -32,11 +32,13 @@ from bisect import insort
 from typing import Final
 
 from petcd.core.cluster import Membership
+from petcd.core.member.bare_requests import request_id_of
 from petcd.core.raft.candidate import Candidate
 from petcd.core.raft.configuration import Configuration
 from petcd.core.raft.kinds import EntryType, MessageType
 from petcd.core.raft.node import Node
 from petcd.core.raft.types import ConfState, Entry, Message
+from petcd.wire.stamp import stamp_of
 from sim.check.durable import Durable
 from sim.check.history import Violation
 from sim.check.lease_ends import LeaseEnds
@@ -44,6 +46,7 @@ from sim.check.raft_state import Role, role_of, term_at
 from sim.check.sampler import Sampler
 
 _LEADER: Final = Role.LEADER
+_STAMP_TIME_BYTES: Final = 6
 _VOTE_RESP: Final = MessageType.VOTE_RESP
 _APP_RESP: Final = MessageType.APP_RESP
 
@@ -134,8 +137,8 @@ class Invariants:
         self.appended: list[Entry] = []
         """Every entry that any log has had, in the order of appearance."""
         self.committed: list[Entry] = []
-        self.first_indexes: dict[bytes, int] = {}
-        """The data of a committed entry -> the index at which it was first committed."""
+        self.first_indexes: dict[object, int] = {}
+        """The `proposal_of` a committed entry -> the index at which it was first committed."""
         self._committed: dict[int, tuple[int, int]] = {}
         """index -> (term of the entry, term in which it was first seen committed)."""
         self.last_committed = 0
@@ -374,7 +377,7 @@ class Invariants:
                 if self._lease_ends is not None:
                     self._lease_ends.committed(index, term)
                 self.committed.append(self._entries[index, term][1])
-                self.first_indexes.setdefault(self.committed[-1].data, index)
+                self.first_indexes.setdefault(proposal_of(self.committed[-1]), index)
                 if self.committed[-1].type != EntryType.NORMAL:
                     insort(self._conf_indexes, index)
             elif known[0] != term:
@@ -516,6 +519,14 @@ class Invariants:
             term = terms[position] if position < len(terms) else message.term
             if not durable.holds(message.index, term):
                 broken("an acknowledgement of another leader's entry", f"{member:x}: {message}")
+
+
+def proposal_of(entry: Entry) -> object:
+    """Return what all entries of one request share, whenever and under whichever leader made."""
+    stamp = stamp_of(entry.data)
+    if not stamp or entry.type != EntryType.NORMAL:
+        return entry.data
+    return request_id_of(entry.data), stamp[:-_STAMP_TIME_BYTES]
 
 
 def broken(invariant: str, detail: str) -> None:

@@ -25,6 +25,7 @@ from functools import lru_cache, partial
 from typing import NamedTuple, TypeVar
 
 from petcd.client import methods
+from petcd.core.raft import replay_window
 from petcd.core.raft.configuration import Configuration
 from petcd.core.raft.kinds import ConfChangeType, EntryType, MessageType
 from petcd.core.raft.types import Entry, Message
@@ -36,7 +37,7 @@ from petcd.wire.fast.hot import parse_internal
 from petcd.wire.kv import RangeRequest, TxnRequest
 from petcd.wire.raftpb import ConfChange
 from sim.check.confirmations import Confirmations
-from sim.check.invariants import Invariants, broken
+from sim.check.invariants import Invariants, broken, proposal_of
 from sim.loop import Process
 from sim.situations.member import MemberObserver
 
@@ -72,6 +73,7 @@ class MemberChecks:
         self._delivered_indexes: set[int] = set()  # the entries whose results clients received
         self._forwarded: list[tuple[int, Message]] = []  # in the inbox, with the leader's term
         self._ever_forwarded: set[bytes] = set()
+        self._highest: Counter[bytes] = Counter()  # of each process's TERM_PROP numbers
         self._open_removals: Counter[int] = Counter()  # requests without a response, by member ID
 
     def observe(self) -> None:
@@ -174,11 +176,23 @@ class MemberChecks:
         if len(self._engine.replication.mailbox._inbox) >= mailbox.INBOX_MAX:
             return
         self.situations.received(message)
-        if message.type == MessageType.PROP and message.entries[0].type == EntryType.NORMAL:
+        is_bound = message.type == MessageType.TERM_PROP
+        if is_bound and (message.term != self._raft.term or self._is_overtaken(message)):
+            return
+        if is_bound or (
+            message.type == MessageType.PROP and message.entries[0].type == EntryType.NORMAL
+        ):
             data = message.entries[0].data
             if data not in self._ever_forwarded and self._must_accept(self._raft.term, message):
                 self._forwarded.append((self._raft.term, message))
             self._ever_forwarded.add(data)
+
+    def _is_overtaken(self, proposal: Message) -> bool:
+        """Whether so many later messages have arrived that the leader may drop this one."""
+        highest = self._highest[proposal.context] = max(
+            proposal.index, self._highest[proposal.context]
+        )
+        return highest - proposal.index >= replay_window.WINDOW_MESSAGES
 
     def _must_accept(self, term: int, proposal: Message) -> bool:
         raft = self._raft
@@ -207,7 +221,7 @@ class MemberChecks:
             self.report("an entry was applied before it is on disk", detail)
         for each in range(max(before + 1, self._raft.log.compacted + 1), index + 1):
             entry = self._invariants.committed_entry(each)
-            if entry and entry.data and self._invariants.first_indexes[entry.data] != each:
+            if entry and entry.data and self._invariants.first_indexes[proposal_of(entry)] != each:
                 self.report("a proposal was applied twice", f"{entry}")
             if entry and entry.type != EntryType.NORMAL:
                 self._check_change(entry, before)

@@ -31,6 +31,8 @@ class MemberObserver:
         self._raft = RaftObserver(member.node, durable)
         self._reads = engine.requests.reads
         self._pending = engine.requests.proposals.pending
+        self._lost = engine.requests.proposals.lost
+        self._retried = 0
         self._writer = engine.replication.wal_writer
         self._receiver = receiver = engine.snapshots.receiver
         self._term, self._applied = member.term, member.applied_index
@@ -52,6 +54,9 @@ class MemberObserver:
                 Situation.READ_ROUNDS_OVERLAP.count()
             if rounds[1] > self._rounds[1]:
                 Situation.READ_WAITS_FOR_APPLY.count()
+        if self._lost.retried_total != self._retried:
+            self._retried = self._lost.retried_total
+            Situation.PROPOSAL_RETRIED.count()
         if member.term != self._term:
             self._term = member.term
             if self._rounds[0]:
@@ -72,7 +77,7 @@ class MemberObserver:
         kind = message.type
         if kind == MessageType.APP and self._receiver.is_coming(message.index):
             Situation.APPEND_NEEDS_SNAPSHOT.count()
-        elif kind == MessageType.PROP:
+        elif kind in (MessageType.PROP, MessageType.TERM_PROP):
             self._proposal(message)
         else:
             self._raft.received(message)
@@ -83,6 +88,8 @@ class MemberObserver:
 
     def _proposal(self, message: Message) -> None:
         member, entry = self._member, message.entries[0]
+        if 0 < message.term < member.term and member.is_leader:
+            Situation.OLD_PROPOSAL.count()
         if entry.data not in self._seen:  # Raft does not get a copy
             self._seen.add(entry.data)
             self._raft.received(message)

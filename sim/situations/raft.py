@@ -83,7 +83,7 @@ class RaftObserver:
             self._append(message)
         elif kind in (MessageType.APP_RESP, MessageType.HEARTBEAT_RESP):
             self._response(message)
-        elif kind == MessageType.PROP:
+        elif kind in (MessageType.PROP, MessageType.TERM_PROP):
             self._proposal(message)
         elif kind == MessageType.READ_INDEX:
             if role_of(raft) == _LEADER and term_at(raft.log, raft.log.committed) != raft.term:

@@ -373,7 +373,7 @@ class Retention:
         request_id, applied = self._runtime.next_request_id(), Promise[object]()
         body, who = CompactionRequest(revision=revision).encode(), self._member.applier.users
         data = internal_request(request_id, COMPACTION, body, *who.as_root())
-        self._runtime.propose(request_id, data, Promise.resolve, applied)
+        self._runtime.propose_own(request_id, data, Promise.resolve, applied)
         return await applied.succeeds()
 
     def _warn(self, now_s: float) -> None:

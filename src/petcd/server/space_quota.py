@@ -224,7 +224,7 @@ class SpaceQuota:
             )
             request_id, who = runtime.next_request_id(), self._member.applier.users.as_root()
             data = internal_request(request_id, ALARM, request.encode(), *who)
-            runtime.propose(request_id, data, lambda *_: None, None)  # The next check retries.
+            runtime.propose_own(request_id, data, lambda *_: None, None)  # The next check retries.
 
     def _may_clear(self, member_id: int) -> bool:
         """Return whether the alarm of `member_id` has no cause, and is this member's to clear."""

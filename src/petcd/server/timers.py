@@ -310,7 +310,7 @@ class Timers:
         request_id = self._runtime.next_request_id()
         who = self._runtime.member.applier.users.as_root()
         data = internal_request(request_id, field_number, body, *who)
-        self._runtime.propose(request_id, data, _ignore, None)
+        self._runtime.propose_own(request_id, data, _ignore, None)
 
 
 def _ignore(context: None, outcome: object) -> None:

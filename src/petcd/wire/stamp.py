@@ -6,6 +6,8 @@ The stamp is the last protobuf field of an InternalRaftRequest, a bare v2 reques
 etcd and petcd before 0.4.0 skip it as an unknown field, and write no stamps. Applying an entry
 never depends on the stamp. `petcd.server.cycle.request_ids` explains what the stamp guarantees.
 
+If a member proposes an entry without a client, the field 2046 with the value 1 precedes the stamp.
+
 A snapshot record in the WAL ends with the stamp of the last stamped entry that it covers, if the
 member knows that stamp.
 """
@@ -16,6 +18,7 @@ from petcd.wire.codec import skip_field
 from petcd.wire.varint import DecodeError, read_varint
 
 STAMP_BYTES: Final = 25
+OWN_MARK: Final = b"\xf0\x7f\x01"
 _START: Final = b"\xfa\x7f\x16"  # the field's tag and length
 _TIME_BYTES: Final = 6
 _TIME_MS_MAX: Final = (1 << 48) - 1
@@ -44,16 +47,27 @@ def stamp_of(data: bytes) -> bytes:
 
 def stamp_field(data: bytes) -> bytes:
     """Return the last field of a protobuf message if that field is a stamp, and otherwise b""."""
-    if not stamp_of(data):
-        return b""
-    position, start = 0, len(data) - STAMP_BYTES
+    stamp = stamp_of(data)
+    return stamp if stamp and _is_field_boundary(data, len(data) - STAMP_BYTES) else b""
+
+
+def is_own(data: bytes) -> bool:
+    """Whether an entry's payload is marked as proposed without a client."""
+    end = len(data) - STAMP_BYTES
+    has_mark = bool(stamp_of(data)) and data.endswith(OWN_MARK, 0, end)
+    return has_mark and _is_field_boundary(data, end - len(OWN_MARK))
+
+
+def _is_field_boundary(data: bytes, boundary: int) -> bool:
+    """A client's value or a member ID could resemble a stamp or a mark."""
+    position = 0
     try:
-        while position < start:  # A client's value or a member ID could resemble a stamp.
+        while position < boundary:
             tag, position = read_varint(data, position)
             position = skip_field(data, position, len(data), tag)
     except (DecodeError, IndexError):
-        return b""
-    return data[start:] if position == start else b""
+        return False
+    return position == boundary
 
 
 def proposal_ms(data: bytes) -> int:

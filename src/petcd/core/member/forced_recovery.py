@@ -1,8 +1,8 @@
 """Reads from the Raft log whether a forced recovery can be given up without losing a write.
 
-A recovery is *provisional* until a write or a membership change follows it. Until then it must not
-stop a removed member that has later writes, because that member's quorum can still keep them.
-`petcd.server.start.recovery` has the states of a recovery.
+A recovery is *provisional* until a client's write or a membership change follows it. Until then it
+must not stop a removed member that has later writes, because that member's quorum can still keep
+them. `petcd.server.start.recovery` has the states of a recovery.
 """
 
 from collections.abc import Iterator
@@ -17,8 +17,10 @@ from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.types import Entry, EntryType
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
+from petcd.wire.stamp import is_own
 
-# Logins, and the kinds of entries that a cluster also proposes without a client.
+# A member marks each entry that it proposes without a client, so new kinds need no mention here.
+# These kinds are no writes even without the mark, which etcd and petcd before 0.7.0 do not add.
 _NO_WRITES = (
     *(apply.CLUSTER_MEMBER_ATTR_SET, apply.CLUSTER_VERSION_SET, apply.COMPACTION, apply.ALARM),
     *(apply.LEASE_REVOKE, apply.LEASE_CHECKPOINT, AUTHENTICATE),
@@ -71,7 +73,10 @@ def _changes_backwards(member: Member) -> Iterator[Entry]:
 
 
 def _is_no_change(entry: Entry) -> bool:
+    if entry.type != EntryType.NORMAL:
+        return False
+    if not entry.data or is_own(entry.data):
+        return True
     with suppress(DecodeError):  # a v2 request
-        if entry.type == EntryType.NORMAL:
-            return not entry.data or parse_internal(entry.data)[1] in _NO_WRITES
+        return parse_internal(entry.data)[1] in _NO_WRITES
     return False

@@ -34,6 +34,7 @@ class MessageType:
     READ_INDEX_RESP: Final = 16
     PRE_VOTE: Final = 17
     PRE_VOTE_RESP: Final = 18
+    TERM_PROP: Final = 100  # only between petcd members
 
 
 MESSAGE_TYPE_NAMES: Final = {
@@ -51,6 +52,7 @@ MESSAGE_TYPE_NAMES: Final = {
     MessageType.READ_INDEX_RESP: "MsgReadIndexResp",
     MessageType.PRE_VOTE: "MsgPreVote",
     MessageType.PRE_VOTE_RESP: "MsgPreVoteResp",
+    MessageType.TERM_PROP: "MsgTermProp",
 }
 
 

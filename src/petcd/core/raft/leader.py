@@ -10,6 +10,7 @@ from petcd.core.raft import history, two_voters
 from petcd.core.raft.errors import ProposalDropped
 from petcd.core.raft.kinds import NONE, EntryType, MessageType
 from petcd.core.raft.reads import Reads
+from petcd.core.raft.replay_window import ReplayWindow
 from petcd.core.raft.replica import Replica
 from petcd.core.raft.state import State
 from petcd.core.raft.types import Entry, Message
@@ -33,6 +34,7 @@ class Leader:
         self.reads = Reads(state, self.first_index)
         self.successor_id = NONE
         self.has_news = True
+        self._windows: dict[bytes, ReplayWindow] = {}  # by the process that sends proposals
         self._is_heartbeat_due = False
         self._is_successor_told = False
         self._ticks_since_check = 0
@@ -80,10 +82,25 @@ class Leader:
 
     def propose(self, kind: int, payloads: list[bytes]) -> None:
         """Append entries. Raises ProposalDropped. Silently drops a change unless `may_change`."""
-        if self.successor_id != NONE or self._state.id not in self._state.config.voters:
-            raise ProposalDropped
+        self._check_accepting()
         if kind == EntryType.NORMAL or (len(payloads) == 1 and self.may_change):
             self._append(kind, payloads)
+
+    def accept(self, proposal: Message) -> None:
+        """Append the entries of a TERM_PROP message of this term once. Raises ProposalDropped.
+
+        A term has one leader in one process, so the windows see every copy that could be appended.
+        """
+        self._check_accepting()
+        window = self._windows.get(proposal.context)
+        if window is None:
+            window = self._windows[proposal.context] = ReplayWindow()
+        if window.admit(proposal.index):
+            self._append(EntryType.NORMAL, [entry.data for entry in proposal.entries])
+
+    def _check_accepting(self) -> None:
+        if self.successor_id != NONE or self._state.id not in self._state.config.voters:
+            raise ProposalDropped
 
     @property
     def may_change(self) -> bool:

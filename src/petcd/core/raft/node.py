@@ -72,6 +72,7 @@ class Node:
         self.role: Follower | Candidate | Leader = Follower(state)
         self.stored = HardState(state.term, state.vote, state.log.committed)
         self._is_writing = False
+        self._forwarded = 0  # the number of the last TERM_PROP message
         self._reported_commit = 0
         self._yields_left = 0
 
@@ -185,6 +186,22 @@ class Node:
             entries = [Entry(kind, 0, 0, data) for data in payloads]
             self._proposal(Message(MessageType.PROP, from_=self.state.id, entries=entries))
 
+    def propose_in_term(self, payloads: list[bytes], origin: bytes) -> None:
+        """Propose normal entries that are appended at most once, and only in the current term.
+
+        `origin` identifies this process. The leader must know TERM_PROP. Raises ProposalDropped.
+        """
+        if isinstance(self.role, Leader):
+            self.role.propose(EntryType.NORMAL, payloads)
+            return
+        if self.leader_id == NONE:
+            raise ProposalDropped
+        self._forwarded += 1
+        proposal = self.state.message(MessageType.TERM_PROP, self.leader_id)
+        proposal.index, proposal.context = self._forwarded, origin
+        proposal.entries = [Entry(EntryType.NORMAL, 0, 0, data) for data in payloads]
+        self.state.outbox.append(proposal)
+
     def read_index(self, context: bytes) -> None:
         """Request a read index. `context` must be unique. Without a leader, nothing happens."""
         entries = [Entry(data=context)]
@@ -258,6 +275,9 @@ class Node:
                 self.role = role = Follower(self.state)
             if isinstance(role, Follower):
                 role.follow(message)
+        elif kind == MessageType.TERM_PROP:
+            if isinstance(role, Leader):
+                role.accept(message)
         elif kind == MessageType.PROP:
             self._proposal(message)
         elif kind == MessageType.READ_INDEX:

@@ -7,6 +7,9 @@ the next leader. A dropped proposal is in no log, so forwarding it once there is
 as a network delay. The follower that sent the proposal must not report it as failed when the leader
 changes, because the old leader may still forward it (see `may_still_come`).
 
+A proposal that is bound to its term is not forwarded. It is appended if the transfer fails, and
+otherwise its sender proposes it again (see `lost_proposals`).
+
 This module does not start or supervise transfers. Source: Raft dissertation, section 3.10.
 """
 

@@ -8,11 +8,11 @@ etcd's timeout ends the wait for a proposal that was lost. While this member app
 entry, no later entry can have an outcome, so a timeout would be no evidence of a loss. That time
 therefore does not count, up to `PAUSE_S_MAX` per request. A client's own deadline still applies.
 
-A request that was sent to a previous leader fails with a timeout error as soon as the new leader's
-first entry is applied. If the request has not been applied by then, the new leader did not inherit
-it in its log, so it has almost certainly been lost. After a leadership transfer, this member waits
-up to one election timeout before it fails the request, because the previous leader may still
-forward the request to the new leader (see `LeadershipTransfer`).
+A request that was sent to a previous leader is usually proposed again (see `lost_proposals`).
+Otherwise it fails with a timeout error as soon as the new leader's first entry is applied, because
+it has almost certainly been lost. After a leadership transfer, this member waits up to one election
+timeout before it fails the request, because the previous leader may still forward the request to
+the new leader (see `LeadershipTransfer`).
 
 Invariant: every request leaves through `forget`, exactly once. Operations on all requests run in
 bounded steps. `proposal_queue` decides the order of the requests.
@@ -62,6 +62,7 @@ class PendingRequests:
 
     Attributes:
         by_id: All pending proposals, in order of arrival.
+        bound_count: The number of pending proposals with `is_bound`.
         failed_total: The number of proposals that timed out or were lost in a leader change.
     """
 
@@ -82,6 +83,7 @@ class PendingRequests:
         """
         self.by_id: dict[int, Proposal] = {}
         self.queue = ProposalQueue(now_s)
+        self.bound_count = 0
         self.failed_total = 0
         self._scheduler = scheduler
         self._memory = memory
@@ -123,9 +125,16 @@ class PendingRequests:
     def forget(self, proposal: Proposal) -> None:
         """Drop a pending proposal without calling back."""
         del self.by_id[proposal.id]
+        self.unbind(proposal)
         if proposal.lane is not None:
             self._memory.charge(proposal.lane.share, -proposal.size_bytes)
         self.queue.remove(proposal)
+
+    def unbind(self, proposal: Proposal) -> None:
+        """Make sure that a proposal is not retried."""
+        if proposal.is_bound:
+            proposal.is_bound = False
+            self.bound_count -= 1
 
     def end(self, proposal: Proposal, outcome: Outcome) -> None:
         """Drop a pending proposal, and pass `outcome` to its callback."""
@@ -141,8 +150,14 @@ class PendingRequests:
         by_id = self.by_id
         for request_id, data, outcome in outcomes:
             proposal = by_id.get(request_id)
-            if proposal is not None and proposal.stage == PROPOSED and proposal.data == data:
-                self.end(proposal, outcome)
+            if proposal is None or proposal.stage != PROPOSED:
+                continue
+            if proposal.data != data:
+                self.unbind(proposal)  # In doubt, an entry with its ID rules out a retry.
+                continue
+            if proposal.lane is not None and proposal.number > proposal.lane.applied:
+                proposal.lane.applied = proposal.number
+            self.end(proposal, outcome)
 
     # -- failures ----------------------------------------------------------------------------------
 
@@ -191,7 +206,8 @@ class PendingRequests:
                 examined = failed = 0
                 yield
             examined += 1
-            if proposal.stage == PROPOSED and proposal.leader_number < leader_number:
+            is_orphan = proposal.stage == PROPOSED and proposal.leader_number < leader_number
+            if is_orphan and not proposal.is_bound:
                 failed += 1
                 self.failed_total += 1
                 self.end(proposal, TimedOutByLeaderFailure())

@@ -1,6 +1,8 @@
 """Orders proposals fairly between connections, and holds them back while applying lags.
 
     WAITING in its connection's lane --> READY for the next batch --> PROPOSED to Raft --> DONE
+                                                ^                          |
+                                                +-- lost with its leader --+
 
 The Raft log is applied in order, so work that waits to be applied delays all later writes. Work
 that waits for a disk or a network does not, so the commit latency plays no part here.
@@ -50,13 +52,19 @@ OVERHEAD_BYTES: Final = 1_024
 
 
 class Lane:
-    """The pending proposals of one connection. `share` identifies the connection."""
+    """The pending proposals of one connection. `share` identifies the connection.
 
-    __slots__ = ("active_bytes", "count", "share", "waiting")
+    Its proposals are numbered in order of arrival. `added` is the highest number so far, and
+    `applied` the highest one that has been applied.
+    """
+
+    __slots__ = ("active_bytes", "added", "applied", "count", "share", "waiting")
 
     def __init__(self, share: object) -> None:
         self.share = share
         self.count = 0
+        self.added = 0
+        self.applied = 0
         self.active_bytes = 0
         self.waiting: deque[Proposal] | None = None  # None instead of an empty deque
 
@@ -69,13 +77,15 @@ class Proposal:
         finish: Called once, as `finish(context, outcome)`.
         caller: The call or HTTP responder that waits for the outcome, or None.
         lane: None for a proposal that bypasses the queue.
+        number: The position in its lane.
+        is_bound: Whether it is PROPOSED, and is retried if it is lost. See `lost_proposals`.
         leader_number: Once the stage is PROPOSED, how many leaders the member had seen by then.
         paused_s: How long the member had paused timeouts in total when the proposal arrived.
     """
 
     __slots__ = (
-        "arrived_s", "caller", "context", "data", "finish", "id", "lane", "leader_number",
-        "paused_s", "size_bytes", "stage",
+        "arrived_s", "caller", "context", "data", "finish", "id", "is_bound", "lane",
+        "leader_number", "number", "paused_s", "size_bytes", "stage",
     )  # fmt: skip
 
     def __init__(
@@ -97,8 +107,15 @@ class Proposal:
         self.size_bytes = len(data) + OVERHEAD_BYTES
         self.stage = WAITING
         self.lane: Lane | None = None
+        self.number = 0
+        self.is_bound = False
         self.leader_number = 0
         self.paused_s = 0.0
+
+    @property
+    def is_overtaken(self) -> bool:
+        """Whether a later proposal of the same connection has been applied."""
+        return self.lane is not None and self.lane.applied > self.number
 
 
 class ProposalQueue:
@@ -130,6 +147,7 @@ class ProposalQueue:
             self._lanes[lane.share] = lane
         proposal.lane = lane
         lane.count += 1
+        proposal.number = lane.added = lane.added + 1
         if lane.waiting is not None:
             lane.waiting.append(proposal)
         elif self._admits(proposal, lane):

@@ -7,7 +7,8 @@ expired lease, goes directly into the leader's own log and is never forwarded.
 As in etcd, requests stay queued while there is no leader, because a leader may be elected before
 they time out. A request whose caller has gone is dropped instead of being proposed.
 `pending_requests` tracks all three kinds until their outcome is known. Every entry gets a stamp as
-it is passed to Raft (see `request_ids`).
+it is passed to Raft (see `request_ids`). This module also marks the entries that no client has
+requested, which a forced recovery does not count as writes.
 """
 
 from contextlib import suppress
@@ -22,11 +23,13 @@ from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange
 from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.leadership_transfer import LeadershipTransfer
+from petcd.server.cycle.lost_proposals import LostProposals
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Proposal
 from petcd.server.cycle.request_ids import RequestIds
 from petcd.server.peers.v2_entries import is_v2_request
 from petcd.server.process.loop_and_clocks import Loop
+from petcd.wire.stamp import OWN_MARK
 
 _NOT_BLOCKED: Final = -1
 
@@ -47,6 +50,7 @@ class Proposals:
     ) -> None:
         self.ids = ids
         self.pending = pending
+        self.lost = LostProposals(member, pending)
         self._now_s = loop.time
         self._trigger = trigger
         self._member = member
@@ -84,6 +88,12 @@ class Proposals:
             return
         self.pending.enqueue(self._new(request_id, data, finish, context, caller))
         self._trigger.request()
+
+    def propose_own(
+        self, request_id: int, data: bytes, finish: Applied[ContextT], context: ContextT
+    ) -> None:
+        """Like `propose`, for a request that this member makes without a client."""
+        self.propose(request_id, data + OWN_MARK, finish, context)
 
     def propose_change(
         self,
@@ -157,15 +167,16 @@ class Proposals:
             raise Stopped
         if not self._member.is_leader:
             raise NoLeader
-        stamped = self._propose_stamped(payloads)  # raises NoLeader during a leadership transfer
+        # Raises NoLeader during a leadership transfer.
+        stamped = self._propose_stamped([data + OWN_MARK for data in payloads], is_bound=False)
         self._trigger.request()
         return stamped
 
-    def _propose_stamped(self, payloads: list[bytes]) -> list[bytes]:
+    def _propose_stamped(self, payloads: list[bytes], *, is_bound: bool) -> list[bytes]:
         """Pass payloads to Raft, and return them with their stamps. Raises NoLeader."""
         stamp = self.ids.stamp()
         stamped = [data + stamp for data in payloads]
-        self._member.propose(stamped)
+        self._member.propose(stamped, self.ids.origin if is_bound else b"")
         return stamped
 
     # -- in a Raft cycle ---------------------------------------------------------------------------
@@ -179,7 +190,9 @@ class Proposals:
     def can_flush(self) -> bool:
         """Whether `flush` would make progress now."""
         has_queued = bool(self._queue.ready) or bool(self._changes) or self._queue.can_widen
-        return has_queued and self._blocked_by != self._member.leader_id
+        return (
+            has_queued and self._blocked_by != self._member.leader_id and not self.lost.is_waiting
+        )
 
     def flush(self) -> None:
         """Pass the next batch of requests, and all membership changes, to Raft."""
@@ -188,21 +201,27 @@ class Proposals:
             self._queue.put_back(self._held_back)
             self._held_back = []
         self._queue.widen()
-        if not self._queue.ready and not self._changes:
+        if not (self._queue.ready or self._changes) or self.lost.is_waiting:
             return
         self._follow_leader()
         self._blocked_by = _NOT_BLOCKED
         batch = self._take_batch()
         try:
             if batch:
-                stamped = self._propose_stamped([proposal.data for proposal in batch])
-                for position, proposal in enumerate(batch):
-                    self._mark_proposed(proposal, stamped[position])
+                self._propose_batch(batch)
                 batch = []
             self._flush_changes()
         except NoLeader:
             self._queue.put_back(batch)
             self._blocked_by = member.leader_id
+
+    def _propose_batch(self, batch: list[Proposal]) -> None:
+        is_bound = self.lost.can_bind
+        stamped = self._propose_stamped([proposal.data for proposal in batch], is_bound=is_bound)
+        for position, proposal in enumerate(batch):
+            self._mark_proposed(proposal, stamped[position])
+        if is_bound:
+            self.lost.bind(batch)
 
     def _take_batch(self) -> list[Proposal]:
         """Return the next requests that are still wanted and allowed.
@@ -245,7 +264,7 @@ class Proposals:
     # -- timeouts and leader changes ---------------------------------------------------------------
 
     def tick(self) -> None:
-        """Fail the requests that have timed out or were lost with a previous leader."""
+        """Fail the requests that have timed out."""
         member, now_s = self._member, self._now_s()
         index = member.applied_index + 1 if member.is_entry_unfinished else 0
         if index and index == self._unfinished_index:
@@ -254,13 +273,13 @@ class Proposals:
         self.pending.expire()
         if self._held_back:
             self._held_back = [each for each in self._held_back if each.stage != DONE]
-        self.fail_orphans()
 
-    def fail_orphans(self) -> None:
-        """Fail the requests that were sent to a previous leader, once they are known to be lost.
+    def settle(self) -> None:
+        """Retry or fail the requests that were sent to a previous leader, once they are lost.
 
-        They are never proposed again, because the previous leader may still forward them.
+        Call this after entries are applied, and after each tick.
         """
+        self.lost.retry()
         self._follow_leader()
         member = self._member
         if (

@@ -44,7 +44,7 @@ class RequestIds:
         randrange: Callable[[int], int],
     ) -> None:
         """`member_ids` lists the cluster. `now_s` is a monotonic clock that is cheap to read."""
-        self._origin = member_id.to_bytes(8, "big") + randrange(1 << 64).to_bytes(8, "big")
+        self.origin = member_id.to_bytes(8, "big") + randrange(1 << 64).to_bytes(8, "big")
         self._member_ids = member_ids
         self._wall_ns = wall_ns
         self._now_s = now_s
@@ -74,11 +74,11 @@ class RequestIds:
 
     def stamp(self) -> bytes:
         """Return the stamp for the entries that are being passed to Raft now."""
-        return encode_stamp(self._origin, self._wall_ns() // 1_000_000)
+        return encode_stamp(self.origin, self._wall_ns() // 1_000_000)
 
     def read_context(self, request_id: int) -> bytes:
         """Return the context of a ReadIndex request, which the leader returns unchanged."""
-        return request_id.to_bytes(8, "big") + self._origin
+        return request_id.to_bytes(8, "big") + self.origin
 
     def take_lease_id(self) -> int:
         """Return the next lease ID, counting from a random start.

@@ -115,6 +115,11 @@ def counters(engine: Engine) -> list[Family]:
             engine.requests.proposals.pending.failed_total,
         ),
         counter(
+            "petcd_proposals_retried_total",
+            "Proposals that were lost in a leader change, and that this member proposed again.",
+            engine.requests.proposals.lost.retried_total,
+        ),
+        counter(
             "etcd_server_read_indexes_failed_total",
             "Read index requests that timed out.",
             reads.failed_total,

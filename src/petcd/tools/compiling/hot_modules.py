@@ -64,7 +64,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "server/cycle": (
         "applying", "change_listeners", "cycle_trigger", "effects", "linear_reads", "mailbox",
         "pending_requests", "proposal_queue", "proposals", "raft_cycles", "read_serving",
-        "request_ids", "watch_catch_up",
+        "lost_proposals", "request_ids", "watch_catch_up",
     ),
     "server/durability": ("wal_thread", "wal_writer"),
     "server/process": ("long_steps",),

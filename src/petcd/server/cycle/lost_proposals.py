@@ -1,0 +1,87 @@
+"""Proposes a request again if a leader change has lost it, and never applies a request twice.
+
+A proposal is *bound* to the term T in which it is made if only an entry of term T can come of it:
+
+* A leader appends its own clients' proposals in its own term.
+* A follower forwards its proposals in a TERM_PROP message. Only the leader of T appends that
+  message, at most once, and no member forwards it (`petcd.core.raft.leader`).
+
+Terms never decrease along the log. Once this member has applied an entry of a later term, it has
+therefore applied every entry of term T that will ever be committed. A bound proposal that it has
+not met is lost for certain, and goes back to the front of the queue. The request keeps its
+deadline, and the queue drops it if its caller has gone.
+
+No other member takes part in the argument, so members may join, or run etcd or an older petcd. If
+the leader is such a member, it gets an ordinary proposal, which is not bound. If its published
+feature level is outdated by a downgrade, it rejects the unknown message type, and appends nothing.
+
+A lost proposal fails as on etcd in these cases:
+
+* This member has installed a snapshot, which may include the proposal.
+* A later request of the same connection has been applied, so a retry would change their order. For
+  the same reason, nothing new is proposed while proposals of an earlier term are open.
+* It is a membership change or a leader's decision. Both rest on observations of the cluster that
+  the loss of a leader has outdated.
+"""
+
+from petcd.core.cluster.kinds import TERM_PROPOSAL_LEVEL, level_of
+from petcd.core.member import Member
+from petcd.server.cycle.pending_requests import PendingRequests
+from petcd.server.cycle.proposal_queue import READY, Proposal
+from petcd.wire.stamp import STAMP_BYTES
+
+
+class LostProposals:
+    """Follows the bound proposals of one member, which all have the same term.
+
+    Attributes:
+        retried_total: The number of proposals that went back to the queue.
+    """
+
+    def __init__(self, member: Member, pending: PendingRequests) -> None:
+        self.retried_total = 0
+        self._member = member
+        self._pending = pending
+        self._term = 0
+
+    @property
+    def can_bind(self) -> bool:
+        """Whether a proposal that is made now can be bound to the current term."""
+        member = self._member
+        if member.is_leader:
+            return True
+        return level_of(member.membership.kind_of(member.leader_id) or "") >= TERM_PROPOSAL_LEVEL
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether proposals of an earlier term are open, which new proposals must not overtake."""
+        return self._pending.bound_count > 0 and self._term != self._member.term
+
+    def bind(self, batch: list[Proposal]) -> None:
+        """Record that a batch has been proposed for the current term only."""
+        assert not self.is_waiting, (self._term, self._member.term)
+        self._term = self._member.term
+        self._pending.bound_count += len(batch)
+        for proposal in batch:
+            proposal.is_bound = True
+
+    def snapshot_installed(self) -> None:
+        """Give up on the open proposals, whose entries this member may never see."""
+        self._unbind_all()
+
+    def retry(self) -> None:
+        """Queue the lost proposals again. The outcomes of all applied entries must be delivered."""
+        if not self._pending.bound_count or self._member.applied_term <= self._term:
+            return
+        lost = [proposal for proposal in self._unbind_all() if not proposal.is_overtaken]
+        for proposal in lost:
+            proposal.stage, proposal.data = READY, proposal.data[:-STAMP_BYTES]
+        self._pending.queue.put_back(lost)
+        self.retried_total += len(lost)
+
+    def _unbind_all(self) -> list[Proposal]:
+        """Return the proposals that were bound, in order of arrival."""
+        bound = [proposal for proposal in self._pending.by_id.values() if proposal.is_bound]
+        for proposal in bound:
+            self._pending.unbind(proposal)
+        return bound
