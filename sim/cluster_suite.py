@@ -5,7 +5,10 @@ from __future__ import annotations
 import gc
 import traceback
 from pathlib import Path
+from unittest.mock import patch
 
+from petcd.core.cluster import kinds
+from petcd.server.cycle import lost_proposals
 from sim.bounds import with_bounds
 from sim.faults import FAULTS, STAGED_FAULTS
 from sim.features import features_of
@@ -35,7 +38,8 @@ def _needs(options: Options) -> str:
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Simulate one cluster, and write its history if a path is given."""
     gc.collect()  # frees the previous run
-    with applied_setups(options):
+    level = kinds.LEVEL + 1 if features_of(options).has("old-leaders") else kinds.LEVEL
+    with applied_setups(options), patch.object(lost_proposals, "TERM_PROPOSAL_LEVEL", level):
         return _simulate(options, history_path)
 
 

@@ -7,6 +7,7 @@
     no-pre-vote     members that run with `--pre-vote=false`
     old-cluster     an aged store: high counters, removed members, and a compaction in progress
     old-credentials a client that tries a user's earlier passwords and tokens; needs `users`
+    old-leaders     followers forward proposals as to etcd or an older petcd, without a retry
     old-messages    a network that delivers some messages, or copies of them, much later
     pipelining      clients that share connections, which so have several requests in flight
     priorities      members with random leader priorities, and disks that stay slow for seconds
@@ -46,6 +47,7 @@ CHANCES = {
     "no-pre-vote": 0.15,
     "old-cluster": 0.1,
     "old-credentials": 0.0,
+    "old-leaders": 0.35,
     "old-messages": 0.75,
     "pipelining": 0.4,
     "priorities": 0.1,

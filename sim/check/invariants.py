@@ -13,6 +13,7 @@
                           majority of its voters, and counts only what they acknowledged in its
                           term; a follower commits only what matches its leader   (5.4.2, 10.2.1)
     state machine safety  no two members commit different entries at one index             (5.4.3)
+    at most once          no request is committed at two indexes
     persistence           a vote or acknowledgment is on disk before it is sent     (figure 2, 3.8)
     durability            synced data survives a restart; term and vote never regress; only a
                           conflicting entry or snapshot shortens a log
@@ -88,7 +89,7 @@ class _View:
         self.role = Role.FOLLOWER
         self.committed = 0
         self.applied = 0
-        self.stable = 0
+        self.stable = 0, 0  # the index and term at `durable`
         self.last_index = 0
         self.last_term = 0
         self.config: Configuration | None = None
@@ -137,8 +138,8 @@ class Invariants:
         self.appended: list[Entry] = []
         """Every entry that any log has had, in the order of appearance."""
         self.committed: list[Entry] = []
-        self.first_indexes: dict[object, int] = {}
-        """The `proposal_of` a committed entry -> the index at which it was first committed."""
+        self._first_indexes: dict[object, int] = {}
+        """A request's ID and origin -> the index at which it was first committed."""
         self._committed: dict[int, tuple[int, int]] = {}
         """index -> (term of the entry, term in which it was first seen committed)."""
         self.last_committed = 0
@@ -195,7 +196,7 @@ class Invariants:
             self._check_new_leader(member, view, raft)
         elif isinstance(raft.role, Candidate):
             self._check_candidate(member, view, raft, raft.role)
-        if log.durable != view.stable and log.snapshot is None:
+        if (log.durable, term_at(log, log.durable)) != view.stable and log.snapshot is None:
             self._check_stable(member, view, raft)
         if log.committed != view.committed:
             self._check_commit(member, view, raft)
@@ -220,7 +221,7 @@ class Invariants:
         view.term, view.vote, view.role = raft.term, raft.state.vote, Role.FOLLOWER
         view.committed = view.applied = view.last_index = view.last_term = 0
         view.base, view.terms = log.compacted, []
-        view.config, view.stable = None, log.durable
+        view.config, view.stable = None, (log.durable, term_at(log, log.durable))
 
     def _check_vote(self, member: int, view: _View, raft: Node) -> None:
         if raft.term < view.term:
@@ -253,7 +254,7 @@ class Invariants:
             broken("entries were discarded without a conflict", detail)
         if start <= view.conf_index:
             view.conf_index = 0
-        if start == first and view.term_at(first - 1) < 0:
+        if start == first and view.term_at(first - 1) != term_at(log, first - 1):
             view.base, view.terms = first - 1, []
         else:
             del view.terms[start - view.base - 1 :]
@@ -262,9 +263,8 @@ class Invariants:
         view.last_index, view.last_term = last, log.last_term
 
     def _check_stable(self, member: int, view: _View, raft: Node) -> None:
-        before, index = view.stable, raft.log.durable
-        view.stable = index
-        if index > before and not view.durable.holds(index, term_at(raft.log, index)):
+        index, term = view.stable = raft.log.durable, term_at(raft.log, raft.log.durable)
+        if index > raft.log.compacted and not view.durable.holds(index, term):
             broken("an entry counts as stable before it is on disk", f"{member:x}: {index}")
 
     def _check_entries(self, member: int, view: _View, raft: Node, lo: int, hi: int) -> None:
@@ -377,7 +377,7 @@ class Invariants:
                 if self._lease_ends is not None:
                     self._lease_ends.committed(index, term)
                 self.committed.append(self._entries[index, term][1])
-                self.first_indexes.setdefault(proposal_of(self.committed[-1]), index)
+                self._check_once(self.committed[-1])
                 if self.committed[-1].type != EntryType.NORMAL:
                     insort(self._conf_indexes, index)
             elif known[0] != term:
@@ -386,6 +386,14 @@ class Invariants:
         if _has_led(view, raft):
             self._check_quorum(member, view, raft)
         view.committed = committed
+
+    def _check_once(self, entry: Entry) -> None:
+        """A request has one ID and one origin, however often it is proposed."""
+        if stamp := stamp_of(entry.data):
+            name = request_id_of(entry.data) if entry.type == EntryType.NORMAL else entry.data
+            first = self._first_indexes.setdefault((name, stamp[:-_STAMP_TIME_BYTES]), entry.index)
+            if first != entry.index:
+                broken("a proposal was applied twice", f"{entry}, first at {first}")
 
     def _check_quorum(self, member: int, view: _View, raft: Node) -> None:
         """Check that the on-disk state justifies the commit index that this leader has advanced."""
@@ -412,6 +420,9 @@ class Invariants:
         if applied < view.applied or applied > log.committed:
             detail = f"{member:x}: {view.applied} to {applied}, committed {log.committed}"
             broken("an applied index out of order", detail)
+        commit_term = self._committed.get(applied, (0, 0))[1]
+        if applied > view.applied > 0 and commit_term > view.durable.term:
+            broken("an entry is applied before its term is on disk", f"{member:x}: {applied}")
         view.applied = applied
         if config is view.config:
             return
@@ -519,14 +530,6 @@ class Invariants:
             term = terms[position] if position < len(terms) else message.term
             if not durable.holds(message.index, term):
                 broken("an acknowledgement of another leader's entry", f"{member:x}: {message}")
-
-
-def proposal_of(entry: Entry) -> object:
-    """Return what all entries of one request share, whenever and under whichever leader made."""
-    stamp = stamp_of(entry.data)
-    if not stamp or entry.type != EntryType.NORMAL:
-        return entry.data
-    return request_id_of(entry.data), stamp[:-_STAMP_TIME_BYTES]
 
 
 def broken(invariant: str, detail: str) -> None:

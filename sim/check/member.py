@@ -3,7 +3,7 @@
     reads        a linearizable read of either API is served only with a quorum's confirmation that
                  began after its arrival, and after everything committed by then is applied
     writes       each response has an entry with its request, committed after the request arrived
-    forwarding   a stable leader drops no forwarded proposal, and no proposal is applied twice
+    forwarding   a stable leader drops no forwarded proposal
     applying     an applied entry is in the member's own WAL; so is the commit index of an applied
                  membership change; Raft counts no entry as applied before it is
     membership   a change applies to the voters that it was checked with; removed IDs stay removed;
@@ -37,7 +37,7 @@ from petcd.wire.fast.hot import parse_internal
 from petcd.wire.kv import RangeRequest, TxnRequest
 from petcd.wire.raftpb import ConfChange
 from sim.check.confirmations import Confirmations
-from sim.check.invariants import Invariants, broken, proposal_of
+from sim.check.invariants import Invariants, broken
 from sim.loop import Process
 from sim.situations.member import MemberObserver
 
@@ -221,8 +221,6 @@ class MemberChecks:
             self.report("an entry was applied before it is on disk", detail)
         for each in range(max(before + 1, self._raft.log.compacted + 1), index + 1):
             entry = self._invariants.committed_entry(each)
-            if entry and entry.data and self._invariants.first_indexes[proposal_of(entry)] != each:
-                self.report("a proposal was applied twice", f"{entry}")
             if entry and entry.type != EntryType.NORMAL:
                 self._check_change(entry, before)
         change = self._invariants.last_change(index)

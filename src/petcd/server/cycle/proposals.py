@@ -190,9 +190,8 @@ class Proposals:
     def can_flush(self) -> bool:
         """Whether `flush` would make progress now."""
         has_queued = bool(self._queue.ready) or bool(self._changes) or self._queue.can_widen
-        return (
-            has_queued and self._blocked_by != self._member.leader_id and not self.lost.is_waiting
-        )
+        is_blocked = self._blocked_by == self._member.leader_id or self.lost.is_waiting
+        return has_queued and not is_blocked
 
     def flush(self) -> None:
         """Pass the next batch of requests, and all membership changes, to Raft."""
