@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from petcd.core.member.errors import TimedOut, TimedOutByLeaderFailure
+from petcd.core.member.errors import TimedOut
 from petcd.core.raft.types import MessageType
 from petcd.server.cycle.proposal_queue import BATCH_BYTES_MAX
 from petcd.server.space_quota import ALARM_PAUSE_S
@@ -58,7 +58,7 @@ def test_large_proposals_of_a_follower_travel_in_messages_of_bounded_size(trio):
     plain = trio.net.post
 
     def post(sender, message):
-        if message.type == MessageType.PROP:
+        if message.type == MessageType.TERM_PROP:
             sizes.append(sum(len(entry.data) for entry in message.entries))
         plain(sender, message)
 
@@ -116,13 +116,13 @@ def test_when_the_leader_dies_another_one_takes_writes(trio):
     assert not isinstance(done[0], Exception), done
 
 
-def test_a_proposal_sent_to_a_dead_leader_fails_after_the_next_election(trio):
+def test_a_proposal_sent_to_a_dead_leader_succeeds_after_the_next_election(trio):
     trio.run(1.0)
     trio.stop(trio.leader())
     asked_s = trio.loop.now_s
     done = trio.put(trio.followers()[0], b"lost", b"v")
     trio.run_until(lambda: done, 10.0)
-    assert isinstance(done[0], TimedOutByLeaderFailure)
+    assert not isinstance(done[0], Exception), done
     assert trio.loop.now_s - asked_s < 3.5
 
 

@@ -196,7 +196,8 @@ def test_the_highest_imported_name_is_not_reused_after_its_deletion(queue) -> No
 def test_a_delayed_post_does_not_sort_before_the_holder_of_a_lock(queue) -> None:
     net, held = queue.cluster.net, []
     imported, post = queue.node(queue.load(IMPORTED)), net.post
-    net.post = lambda *sent: held.append(sent) if sent[1].type == MessageType.PROP else post(*sent)
+    forwarded = MessageType.TERM_PROP
+    net.post = lambda *sent: held.append(sent) if sent[1].type == forwarded else post(*sent)
     queue.cluster.run(0.1)
     queue.send(queue.followers[0], "POST")
     queue.cluster.run_until(lambda: held)

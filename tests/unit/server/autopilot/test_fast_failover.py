@@ -8,7 +8,6 @@ import itertools
 import pytest
 
 from petcd.core.cluster import MemberInfo
-from petcd.core.member.errors import TimedOutByLeaderFailure
 from petcd.core.raft.kinds import MessageType
 from petcd.server.autopilot import fast_failover
 from petcd.wire.fast.hot import internal_request
@@ -166,17 +165,17 @@ def test_a_retry_does_not_interrupt_an_election_on_slow_disks(trio):
     assert term(trio) == before + 1
 
 
-def test_a_forwarded_write_fails_soon_and_is_not_proposed_again(trio):
+def test_a_forwarded_write_succeeds_soon_and_is_applied_once(trio):
     leader, followers = trio.leader(), followers_by_id(trio)
     trio.stop(leader)
     outcome = trio.put(followers[0], b"lost", b"x")
     trio.run(0.002)
     hint(trio, followers, leader)
     trio.run_until(lambda: outcome, 0.025)
-    assert isinstance(outcome[0], TimedOutByLeaderFailure)
+    assert not isinstance(outcome[0], Exception), outcome
     revision = trio[followers[0]].member.store.revision
     trio.run(3.0)
-    assert trio[followers[0]].member.store.revision == revision == 1
+    assert trio[followers[0]].member.store.revision == revision == 2
 
 
 # -- when there must be no early election ----------------------------------------------------------

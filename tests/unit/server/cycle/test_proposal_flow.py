@@ -47,6 +47,7 @@ class Rig:
         self.trigger, self.member, self.queue = mocks.trigger, mocks.member, self.pending.queue
         self.trigger.is_stopped = mocks.transfer.may_still_come.return_value = False
         self.member.leader_id = self.member.term = self.member.applied_term = 1
+        self.member.membership.kind_of.return_value = ""
         self.member.membership.v2_writes, mocks.ids.stamp.return_value = kinds.OPEN, b""
 
     def submit(self, way="propose", data=A_PUT, **caller):
@@ -60,6 +61,7 @@ class Rig:
 
     def tick(self):
         self.proposals.tick()
+        self.proposals.settle()
         while self.tasks:
             finish(self.tasks.pop())
 
@@ -85,7 +87,8 @@ def test_a_stopped_member_rejects_proposals(rig, way):
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_a_proposal_fails_once_the_first_entry_of_another_leader_is_applied(rig, way):
+def test_an_unbound_proposal_fails_once_the_first_entry_of_another_leader_is_applied(rig, way):
+    rig.member.is_leader = way == "decide_as_leader"  # Otherwise the leader is an etcd member.
     rig.submit(way)
     assert rig.trigger.request.called and rig.flush() == 1
     rig.tick()
@@ -167,8 +170,8 @@ def test_a_leader_change_examines_the_pending_requests_once_and_in_steps(rig):
     rig.trigger.request = lambda: None
     for _ in range(8 * STEP_ITEMS + STEP_REQUESTS):
         rig.submit()
-    rig.proposals.tick()
-    rig.proposals.tick()
+    rig.proposals.settle()
+    rig.proposals.settle()
     assert [len(list(steps)) for steps in rig.tasks] == [2]
 
 

@@ -90,7 +90,7 @@ def test_only_one_of_three_equal_requests_with_the_same_id_takes_the_lock(trio):
 @pytest.mark.parametrize("is_queued", [False, True])
 def test_an_equal_entry_of_etcd_or_a_released_member_is_not_the_members_own(trio, is_queued):
     node, data = trio[trio.followers()[0]], internal_request(SAME_ID, LEASE_GRANT, GRANT)
-    trio.net.dropped_kinds.add(MessageType.PROP)
+    trio.net.dropped_kinds.add(MessageType.TERM_PROP)
     outcomes = propose(node, LEASE_GRANT, GRANT)
     if not is_queued:
         trio.run(0.1)
@@ -108,7 +108,7 @@ def test_a_restarted_member_does_not_get_the_result_of_its_earlier_process(trio)
     trio.stop(name)
     trio.start(name)
     trio.run_until(lambda: trio[name].published)
-    (earlier,) = [message for message in delayed if message.type == MessageType.PROP]
+    (earlier,) = [message for message in delayed if message.type == MessageType.TERM_PROP]
     leader.engine.replication.mailbox.received(earlier)
     outcomes = propose(trio[name], TXN, TAKE_LOCK)
     trio.run_until(lambda: outcomes)  # The leader does not drop the second proposal as a copy.

@@ -74,7 +74,7 @@ class Leader:
     def next_request_id(self) -> int:
         return 5
 
-    def propose(self, request_id: int, data: bytes, finish: Any, context: Any) -> None:
+    def propose_own(self, request_id: int, data: bytes, finish: Any, context: Any) -> None:
         request = AlarmRequest.decode(parse_internal(data)[2])
         assert request.alarm == AlarmType.CORRUPT
         self.alarms.append(request.memberID)

@@ -115,7 +115,7 @@ class FakeHost:
     def next_request_id(self) -> int:
         return 5
 
-    def propose(self, request_id: int, data: bytes, finish: Any, context: Any) -> None:
+    def propose_own(self, request_id: int, data: bytes, finish: Any, context: Any) -> None:
         request = AlarmRequest.decode(parse_internal(data)[2])
         self.alarms.append(AlarmMember(memberID=request.memberID, alarm=request.alarm))
 
