@@ -27,7 +27,12 @@ def test_a_check_reads_only_new_entries(monkeypatch: pytest.MonkeyPatch) -> None
     plain = Log.between
     monkeypatch.setattr(Log, "between", between)
     invariants = Invariants()
-    raw = node(3, 0, tuple(Entry(0, 2, index) for index in range(2, 50)))
+    entries = [Entry(0, 2, index) for index in range(2, 50)]
+    durable = invariants.durable(1)
+    durable.snapshot(1, 1)
+    durable.saved(HardState(3, 0, 1), entries)
+    durable.synced()
+    raw = node(3, 0, tuple(entries))
     for _ in range(10):
         invariants.observe(1, raw)
     assert read == list(range(2, 50))
