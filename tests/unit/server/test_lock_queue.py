@@ -19,7 +19,7 @@ from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
 
 DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE = 5, 8, 9
 LOCK, CAMPAIGN = b"/v3lockpb.Lock/Lock", b"/v3electionpb.Election/Campaign"
-OBSERVE = b"/v3electionpb.Election/Observe"
+UNLOCK, OBSERVE = b"/v3lockpb.Lock/Unlock", b"/v3electionpb.Election/Observe"
 
 
 class Call:
@@ -27,7 +27,7 @@ class Call:
 
     def __init__(self):
         self.identity = self.answer = self.on_cancel = self.on_message = self.on_drain = None
-        self.has_ended = False
+        self.has_ended = self.cancelled = False
         self.head = RequestHeaders([])
         self.queued_bytes = 0
         self.sent = []
@@ -46,8 +46,9 @@ class Call:
         self.sent.append(e.LeaderResponse.decode(body).kv.value)
 
     def leave(self):
-        self.has_ended = True
-        self.on_cancel()
+        self.has_ended = self.cancelled = True
+        if self.on_cancel is not None:
+            self.on_cancel()
 
 
 class World:
@@ -319,12 +320,31 @@ def test_an_observer_that_reads_slowly_gets_no_older_value_after_the_latest(trio
     assert observer.sent == [b"2"]
 
 
+def test_a_cancelled_unlock_does_not_release_the_clients_next_hold(trio):
+    """The Unlock is lost with a partitioned leader, which must not propose it again."""
+    cluster = trio.cluster
+    trio.grant(1, 2)
+    old, (other, _) = cluster.leader(), cluster.followers()
+    trio.answer(trio.lock(other, 1))
+    waiter = trio.lock(other, 2)
+    cluster.run(0.1)
+    cluster.net.cut(old)
+    unlock = trio.call(old, UNLOCK, UnlockRequest(key=b"l/1"))
+    cluster.run(0.5)
+    unlock.leave()
+    cluster.run_until(lambda: cluster.leader(besides=old))
+    assert LockResponse.decode(trio.answer(trio.lock(other, 1))).key == b"l/1"
+    cluster.net.heal()
+    cluster.run(2.0)
+    assert waiter.answer is None and trio.keys() == 2
+
+
 class Client:
     """Requests the lock repeatedly, with short timeouts, at any member."""
 
     def __init__(self, trio, lease, chance):
         self._trio, self._lease, self._chance = trio, lease, chance
-        self._call = None
+        self._call = self._unlock = None
         self._until_s = 0.0
         self.turns = 0
         self.holds = False
@@ -337,10 +357,12 @@ class Client:
                 self.holds = False
                 names = [name for name in "abc" if trio.cluster[name].running]
                 unlock = UnlockRequest(key=b"l/%x" % self._lease)
-                trio.call(chance.choice(names), b"/v3lockpb.Lock/Unlock", unlock)
+                self._unlock = trio.call(chance.choice(names), UNLOCK, unlock)
                 self._until_s = now_s + 0.5
         elif self._call is None:
             if now_s >= self._until_s:
+                if self._unlock is not None and self._unlock.answer is None:
+                    self._unlock.leave()
                 names = [name for name in "abc" if trio.cluster[name].running]
                 self._call = trio.lock(chance.choice(names), self._lease)
                 self._until_s = now_s + chance.choice((0.05, 0.2, 3.0))
