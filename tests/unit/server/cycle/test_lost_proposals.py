@@ -337,13 +337,24 @@ def test_a_write_that_went_to_an_older_leader_is_not_retried(in_memory_cluster, 
 # -- copies of a forwarded proposal ----------------------------------------------------------------
 
 
-@pytest.mark.parametrize("is_doubled", [False, True])
-def test_an_aborted_transfer_appends_the_kept_proposals_once(rig, is_doubled):
+def test_a_leader_appends_each_of_several_repeated_and_reordered_proposals_once(rig):
+    outcomes = [rig.lose_put(key, connection()) for key in (b"1", b"2")]
+    first, second = rig.dropped
+    for message in (second, second, first, second, first):
+        rig.cluster[rig.old].engine.replication.mailbox.received(message)
+        rig.cluster.run(0.1)
+    rig.succeed(*outcomes)
+    assert rig.applied_keys() == [b"2", b"1"]
+
+
+def test_an_aborted_transfer_appends_the_kept_proposals_once(rig):
     cluster, term = rig.cluster, rig.cluster[rig.old].member.term
     cluster.net.dropped_kinds.add(MessageType.TIMEOUT_NOW)
-    cluster.net.doubles = is_doubled
     rig.fail("transfer")
-    outcomes = [rig.put(key) for key in (b"1", b"2")]
+    outcomes = [rig.lose_put(key) for key in (b"1", b"2")]
+    for message in rig.dropped * 2:
+        cluster[rig.old].engine.replication.mailbox.received(message)
+    cluster.run(0.1)
     assert not rig.writes_in_log(rig.old)
     rig.succeed(*outcomes)
     assert (rig.applied_keys(), rig.retried) == ([b"1", b"2"], 0)
