@@ -15,6 +15,7 @@ from testkit.member import Member
 from testkit.proxy import Network, Proxy
 from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, MOVE_LEADER
 from testkit.servers import START_TIMEOUT_S, Server, ServerFailed, replace_disk
+from testkit.socket_owners import owner_of_port
 
 POLL_S = 0.05
 CHANGE_TIMEOUT_S = 20.0  # of membership: the leader must first be connected to the others
@@ -56,6 +57,16 @@ class ProxiedCluster(Cluster):
         await self.wait_healthy(START_TIMEOUT_S)
         for member in self.members:
             await self.learn_id(member)
+
+    def identify_callers_by_process(self) -> None:
+        """Makes the links' faults apply to peer TLS too. Call this before `start`. Needs Linux."""
+
+        def caller_at(port: int) -> str | None:
+            names = {member.process.pid: member.name for member in self.members if member.process}
+            pid = owner_of_port(port, names)
+            return None if pid is None else names[pid]
+
+        self.network.caller_at = caller_at
 
     async def learn_id(self, member: Server) -> None:
         answer = await status(member)

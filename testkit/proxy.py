@@ -3,7 +3,8 @@
 All peers reach a member at the same address, so the member's proxy identifies the caller from the
 requests of a connection: every Raft request has an `X-Server-From` header. Connections without
 that header, such as requests for the version or the member list, and all TLS connections use the
-link `Network.unidentified`, which by default has no faults.
+link `Network.unidentified`, which by default has no faults, unless `Network.caller_at` identifies
+the caller by its port.
 
     a dials b:   a ====> proxy of b ====> b        bytes from a use the link a -> b,
                    <====            <====          bytes from b use the link b -> a
@@ -68,13 +69,17 @@ LOST.held = True
 
 
 class Network:
-    """All links of a cluster, by names. `names` knows members by the ids that they send."""
+    """All links of a cluster, by names. `names` knows members by the ids that they send.
+
+    `caller_at` returns the name of the member that connects from a port, if it is known.
+    """
 
     def __init__(self, chance: random.Random, unidentified: Link = PASSING) -> None:
         self.chance = chance
         self.unidentified = unidentified
         self.links: dict[tuple[str, str], Link] = {}
         self.names: dict[int, str] = {}
+        self.caller_at: Callable[[int], str | None] = lambda port: None
         self.proxies: list[Proxy] = []
 
     def link(self, source: str, target: str) -> Link:
@@ -93,7 +98,7 @@ class Network:
         """Its connections are lost for good; new ones are not."""
         for proxy in self.proxies:
             for connection in proxy.connections:
-                if member in (proxy.target, self.names.get(connection.sender_id)):
+                if member in (proxy.target, connection.sender()):
                     connection.is_lost = True
 
     def proxy_of(self, member: str) -> "Proxy":
@@ -196,6 +201,7 @@ class Connection:
     def __init__(self, proxy: Proxy) -> None:
         self.proxy = proxy
         self.sender_id = 0  # not known
+        self.caller_name: str | None = None
         self.is_lost = False
         self.head: bytes | None = b""  # the last bytes, while the sender is not known
         self.caller, self.called = End(self, True), End(self, False)
@@ -203,6 +209,9 @@ class Connection:
         self.response = Flow(self, self.called, self.caller, self.response_link)
 
     def begin(self) -> None:
+        assert self.caller.transport is not None
+        if address := self.caller.transport.get_extra_info("peername"):
+            self.caller_name = self.proxy.network.caller_at(address[1])
         self.proxy.connections.add(self)
         loop = asyncio.get_running_loop()
         dialling = loop.create_task(self.dial())
@@ -229,18 +238,22 @@ class Connection:
             self.sender_id = int(found[1], 16)
             self.link_changed()
 
+    def sender(self) -> str | None:
+        """Returns the name of the calling member, if it is known."""
+        return self.caller_name or self.proxy.network.names.get(self.sender_id)
+
     def request_link(self) -> Link:
         if self.is_lost:
             return LOST
         network = self.proxy.network
-        sender = network.names.get(self.sender_id)
+        sender = self.sender()
         return network.link(sender, self.proxy.target) if sender else network.unidentified
 
     def response_link(self) -> Link:
         if self.is_lost:
             return LOST
         network = self.proxy.network
-        sender = network.names.get(self.sender_id)
+        sender = self.sender()
         return network.link(self.proxy.target, sender) if sender else network.unidentified
 
     def link_changed(self) -> None:
