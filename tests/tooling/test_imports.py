@@ -243,7 +243,7 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
                 continue  # the incidents' applications use the public client
             if path.parent.name in ("disasters", "leaks") and name.endswith(".authority.Authority"):
                 continue  # it issues the same certificates for all servers
-            if path.parent.name == "loads" and name.endswith(".self_signed"):
+            if path.parent.name in ("failover", "loads") and name.endswith(".self_signed"):
                 continue  # likewise
             if path.parent.name == "leaks" and is_within(name, "petcd.api.json_gateway"):
                 continue  # it encodes the requests for the JSON gateway
