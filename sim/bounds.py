@@ -132,7 +132,11 @@ TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
     },
     "server.peers.rafthttp.pipeline": {"IN_FLIGHT_MAX": (1,), "QUEUED_MAX": (2, 8)},
     "server.peers.rafthttp.snapshot_sink": {"WAITING_BYTES_MAX": (1, 4096)},
-    "server.peers.rafthttp.snapshot_upload": {"CHUNK_BYTES": (1000, 4096)},
+    "server.peers.rafthttp.snapshot_upload": {
+        "CHUNK_BYTES": (1000, 4096),
+        "STALL_MAX_S": (5,),
+        "RESPONSE_TIMEOUT_S": (5,),
+    },
     "server.peers.renewal_batches": {"IN_FLIGHT_MAX": (1, 1, 2)},
     "server.snapshots.catch_up_window": {"BASE_BYTES": (0, 2000), "READ_ENTRIES": (1, 3)},
     "server.snapshots.sender": {"IN_FLIGHT_MAX": (1, 2), "TRIES_OF_A_BODY_MAX": (1, 2)},
@@ -157,8 +161,8 @@ DEFAULT_PINS = (
 )
 # With this pin, only --snapshot-count decides when a small log is truncated.
 WHOLE_LOG_NEEDS = "wal_truncation.SPAN_BYTES=production"
-# A snapshot upload to a host that dies takes minutes to fail, and must not block all others.
-SERVER_NEEDS = "sender.IN_FLIGHT_MAX=production"
+# Otherwise a host that dies during a snapshot upload counts as alive for longer than a run lasts.
+SERVER_NEEDS = "snapshot_upload.STALL_MAX_S=tiny,snapshot_upload.RESPONSE_TIMEOUT_S=tiny"
 
 
 class Bound(NamedTuple):

@@ -7,8 +7,7 @@ import traceback
 from pathlib import Path
 from unittest.mock import patch
 
-from petcd.core.cluster import kinds
-from petcd.server.cycle import lost_proposals
+from petcd.core.raft import replica
 from sim.bounds import with_bounds
 from sim.faults import FAULTS, STAGED_FAULTS
 from sim.features import features_of
@@ -38,8 +37,8 @@ def _needs(options: Options) -> str:
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Simulate one cluster, and write its history if a path is given."""
     gc.collect()  # frees the previous run
-    level = kinds.LEVEL + 1 if features_of(options).has("old-leaders") else kinds.LEVEL
-    with applied_setups(options), patch.object(lost_proposals, "TERM_PROPOSAL_LEVEL", level):
+    is_announced = int(not features_of(options).has("old-leaders"))
+    with applied_setups(options), patch.object(replica, "KNOWS_TERM_PROP", is_announced):
         return _simulate(options, history_path)
 
 

@@ -392,7 +392,7 @@ class Invariants:
         if stamp := stamp_of(entry.data):
             name = request_id_of(entry.data) if entry.type == EntryType.NORMAL else entry.data
             first = self._first_indexes.setdefault((name, stamp[:-_STAMP_TIME_BYTES]), entry.index)
-            if first != entry.index:
+            if first != entry.index and name:  # the suite `raft` has no requests
                 broken("a proposal was applied twice", f"{entry}, first at {first}")
 
     def _check_quorum(self, member: int, view: _View, raft: Node) -> None:

@@ -6,7 +6,8 @@ The stamp is the last protobuf field of an InternalRaftRequest, a bare v2 reques
 etcd and petcd before 0.4.0 skip it as an unknown field, and write no stamps. Applying an entry
 never depends on the stamp. `petcd.server.cycle.request_ids` explains what the stamp guarantees.
 
-If a member proposes an entry without a client, the field 2046 with the value 1 precedes the stamp.
+A mark, field 2046, can precede the stamp. It is 1 if a member has proposed the entry without a
+client, and 2 if a client has requested a kind of entry that members also propose by themselves.
 
 A snapshot record in the WAL ends with the stamp of the last stamped entry that it covers, if the
 member knows that stamp.
@@ -19,6 +20,7 @@ from petcd.wire.varint import DecodeError, read_varint
 
 STAMP_BYTES: Final = 25
 OWN_MARK: Final = b"\xf0\x7f\x01"
+CLIENT_MARK: Final = b"\xf0\x7f\x02"
 _START: Final = b"\xfa\x7f\x16"  # the field's tag and length
 _TIME_BYTES: Final = 6
 _TIME_MS_MAX: Final = (1 << 48) - 1
@@ -51,11 +53,11 @@ def stamp_field(data: bytes) -> bytes:
     return stamp if stamp and _is_field_boundary(data, len(data) - STAMP_BYTES) else b""
 
 
-def is_own(data: bytes) -> bool:
-    """Whether an entry's payload is marked as proposed without a client."""
+def has_mark(data: bytes, mark: bytes) -> bool:
+    """Whether `mark` precedes the stamp of an entry's payload."""
     end = len(data) - STAMP_BYTES
-    has_mark = bool(stamp_of(data)) and data.endswith(OWN_MARK, 0, end)
-    return has_mark and _is_field_boundary(data, end - len(OWN_MARK))
+    is_there = bool(stamp_of(data)) and data.endswith(mark, 0, end)
+    return is_there and _is_field_boundary(data, end - len(mark))
 
 
 def _is_field_boundary(data: bytes, boundary: int) -> bool:

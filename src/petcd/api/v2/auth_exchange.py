@@ -103,7 +103,7 @@ class Exchange:
         for field, message in changes:
             request_id, applied = self.host.next_request_id(), Promise[Any]()
             data = internal_request(request_id, field, message.encode(), *self._who)
-            self.host.propose(request_id, data, Promise.resolve, applied)
+            self.host.propose(request_id, data, Promise.resolve, applied, self._respond)
             await applied
 
 

@@ -36,19 +36,20 @@ class InnerCall:
     Implements `transport.http2.call.UnaryCall`.
     """
 
-    __slots__ = ("_call", "_resume")
+    __slots__ = ("_call", "_is_cleanup", "_resume")
 
     def __init__(self, call: CancellableCall, resume: Callable[[bytes | CallError], None]) -> None:
         self._call = call
         self._resume = resume
+        self._is_cleanup = getattr(call, "cancelled", False)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._call, name)
 
     @property
     def cancelled(self) -> bool:
-        """Always False: an inner request may be the cleanup after the client has gone."""
-        return False
+        """Whether the client has gone. A request made after that is cleanup, and must run."""
+        return getattr(self._call, "cancelled", False) and not self._is_cleanup
 
     @property
     def identity(self) -> Any:

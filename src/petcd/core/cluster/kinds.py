@@ -47,9 +47,7 @@ from petcd.core.cluster.ids import format_id
 # * Level 7: in addition, the member reports its retention, quota and backups to its peers (see
 #   `petcd.server.retention`). It also records which members an operator has retired, and lets the
 #   leader name its v2 POSTs (see `petcd.core.member.v2.in_order`).
-# * Level 8: in addition, the member accepts proposals that are bound to its term (see
-#   `petcd.server.cycle.lost_proposals`).
-LEVEL = 8
+LEVEL = 7
 AUTOPILOT_LEVEL = 4
 RECONCILER_LEVEL = 5
 RENEWAL_BATCH_LEVEL = 6
@@ -57,7 +55,6 @@ DIRECTORY_ID_LEVEL = 6
 HISTORY_LEVEL = 7
 RETIREMENT_LEVEL = 7
 IN_ORDER_LEVEL = 7
-TERM_PROPOSAL_LEVEL = 8
 
 OPEN, WAITING, REFUSED = range(3)
 

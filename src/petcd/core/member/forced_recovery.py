@@ -17,10 +17,10 @@ from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.types import Entry, EntryType
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
-from petcd.wire.stamp import is_own
+from petcd.wire.stamp import CLIENT_MARK, OWN_MARK, has_mark
 
-# A member marks each entry that it proposes without a client, so new kinds need no mention here.
-# These kinds are no writes even without the mark, which etcd and petcd before 0.7.0 do not add.
+# Marks tell where an entry came from (`petcd.server.cycle.proposals`). Without a mark, these kinds
+# lose no data, or are what etcd and petcd before 0.7.0 propose by themselves.
 _NO_WRITES = (
     *(apply.CLUSTER_MEMBER_ATTR_SET, apply.CLUSTER_VERSION_SET, apply.COMPACTION, apply.ALARM),
     *(apply.LEASE_REVOKE, apply.LEASE_CHECKPOINT, AUTHENTICATE),
@@ -73,9 +73,9 @@ def _changes_backwards(member: Member) -> Iterator[Entry]:
 
 
 def _is_no_change(entry: Entry) -> bool:
-    if entry.type != EntryType.NORMAL:
+    if entry.type != EntryType.NORMAL or has_mark(entry.data, CLIENT_MARK):
         return False
-    if not entry.data or is_own(entry.data):
+    if not entry.data or has_mark(entry.data, OWN_MARK):
         return True
     with suppress(DecodeError):  # a v2 request
         return parse_internal(entry.data)[1] in _NO_WRITES

@@ -14,11 +14,17 @@ from petcd.wire.stamp import stamp_of
 
 
 class Follower:
-    """A voter or a learner within one term. `leader_id` is NONE while it knows no leader."""
+    """A voter or a learner within one term.
+
+    Attributes:
+        leader_id: NONE while it knows no leader.
+        leader_knows_term_prop: Whether the leader of this term has announced that message type.
+    """
 
     def __init__(self, state: State) -> None:
         self._state = state
         self.leader_id = NONE
+        self.leader_knows_term_prop = False
         self.timer = ElectionTimer(state)
         self._acknowledged = 0  # the index in the last acknowledgement
 
@@ -31,6 +37,8 @@ class Follower:
         """Handle an append, a heartbeat or a snapshot of the current term. Raises OtherHistory."""
         self.leader_id = message.from_
         self.timer.restart()
+        if message.reject_hint:
+            self.leader_knows_term_prop = True
         if message.type == MessageType.APP:
             self._append(message)
         elif message.type == MessageType.HEARTBEAT:

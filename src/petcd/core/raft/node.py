@@ -186,10 +186,18 @@ class Node:
             entries = [Entry(kind, 0, 0, data) for data in payloads]
             self._proposal(Message(MessageType.PROP, from_=self.state.id, entries=entries))
 
+    @property
+    def can_propose_in_term(self) -> bool:
+        """Whether the leader of the current term is known to support `propose_in_term`."""
+        role = self.role
+        if isinstance(role, Follower):
+            return role.leader_knows_term_prop
+        return isinstance(role, Leader)
+
     def propose_in_term(self, payloads: list[bytes], origin: bytes) -> None:
         """Propose normal entries that are appended at most once, and only in the current term.
 
-        `origin` identifies this process. The leader must know TERM_PROP. Raises ProposalDropped.
+        `origin` identifies this process. Raises ProposalDropped.
         """
         if isinstance(self.role, Leader):
             self.role.propose(EntryType.NORMAL, payloads)

@@ -26,6 +26,8 @@ from petcd.core.raft.types import Entry, Message, Snapshot, SnapshotMetadata
 # one follower. etcd has the same limits.
 MESSAGE_BYTES_MAX = 1024 * 1024
 INFLIGHT_MESSAGES_MAX = 512
+# Announces in the unused `reject_hint` of appends and heartbeats that this leader knows TERM_PROP.
+KNOWS_TERM_PROP = 1
 
 
 class Flow(Enum):
@@ -178,6 +180,7 @@ class Replica:
         append = state.message(MessageType.APP, self.id)
         append.index, append.log_term = self.position, log.term(self.position)
         append.entries, append.commit = entries, log.committed
+        append.reject_hint = KNOWS_TERM_PROP
         if self._needs_stamp:
             append.context = history.append_context(log, self.position)
         state.outbox.append(append)
@@ -198,4 +201,5 @@ class Replica:
         state = self._state
         heartbeat = state.message(MessageType.HEARTBEAT, self.id)
         heartbeat.commit, heartbeat.context = min(state.log.committed, self.match), context
+        heartbeat.reject_hint = KNOWS_TERM_PROP
         state.outbox.append(heartbeat)

@@ -11,20 +11,19 @@ therefore applied every entry of term T that will ever be committed. A bound pro
 not met is lost for certain, and goes back to the front of the queue. The request keeps its
 deadline, and the queue drops it if its caller has gone.
 
-No other member takes part in the argument, so members may join, or run etcd or an older petcd. If
-the leader is such a member, it gets an ordinary proposal, which is not bound. If its published
-feature level is outdated by a downgrade, it rejects the unknown message type, and appends nothing.
+No other member takes part in the argument, so members may join, or run etcd or an older petcd. Such
+a leader gets ordinary proposals, which are not bound. A leader announces TERM_PROP in its own
+messages, and a term has one leader process, so no downgrade or restore can outdate that evidence.
 
 A lost proposal fails as on etcd in these cases:
 
 * This member has installed a snapshot, which may include the proposal.
 * A later request of the same connection has been applied, so a retry would change their order. For
   the same reason, nothing new is proposed while proposals of an earlier term are open.
-* It is a membership change or a leader's decision. Both rest on observations of the cluster that
-  the loss of a leader has outdated.
+* It is a membership change, or the member has made it without a client. Both rest on observations
+  of the cluster that the loss of a leader has outdated.
 """
 
-from petcd.core.cluster.kinds import TERM_PROPOSAL_LEVEL, level_of
 from petcd.core.member import Member
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import READY, Proposal
@@ -43,14 +42,6 @@ class LostProposals:
         self._member = member
         self._pending = pending
         self._term = 0
-
-    @property
-    def can_bind(self) -> bool:
-        """Whether a proposal that is made now can be bound to the current term."""
-        member = self._member
-        if member.is_leader:
-            return True
-        return level_of(member.membership.kind_of(member.leader_id) or "") >= TERM_PROPOSAL_LEVEL
 
     @property
     def is_waiting(self) -> bool:
@@ -73,11 +64,17 @@ class LostProposals:
         """Queue the lost proposals again. The outcomes of all applied entries must be delivered."""
         if not self._pending.bound_count or self._member.applied_term <= self._term:
             return
-        lost = [proposal for proposal in self._unbind_all() if not proposal.is_overtaken]
-        for proposal in lost:
+        pending = self._pending
+        lost = self._unbind_all()
+        retried = [each for each in lost if self._may_retry(each)]
+        for proposal in retried:
             proposal.stage, proposal.data = READY, proposal.data[:-STAMP_BYTES]
-        self._pending.queue.put_back(lost)
-        self.retried_total += len(lost)
+        pending.queue.put_back(retried)
+        self.retried_total += len(retried)
+        pending.fail_lost([each for each in lost if each.stage != READY])
+
+    def _may_retry(self, proposal: Proposal) -> bool:
+        return not (proposal.is_own or proposal.is_overtaken or self._pending.is_late(proposal))
 
     def _unbind_all(self) -> list[Proposal]:
         """Return the proposals that were bound, in order of arrival."""

@@ -14,8 +14,8 @@ it has almost certainly been lost. After a leadership transfer, this member wait
 timeout before it fails the request, because the previous leader may still forward the request to
 the new leader (see `LeadershipTransfer`).
 
-Invariant: every request leaves through `forget`, exactly once. Operations on all requests run in
-bounded steps. `proposal_queue` decides the order of the requests.
+Invariant: every request leaves through `forget`, exactly once. The callbacks of many requests run
+in bounded steps. `proposal_queue` decides the order of the requests.
 """
 
 from collections.abc import Callable, Generator
@@ -171,12 +171,18 @@ class PendingRequests:
             self._is_expiring = True
             self._run("request timeouts", self._expiry_steps())
 
+    def is_late(self, proposal: Proposal) -> bool:
+        """Whether a request has timed out, although it has not been failed yet."""
+        return self._timeout_began_s(proposal) <= self._now_s() - self._timeout_s
+
+    def _timeout_began_s(self, proposal: Proposal) -> float:
+        return proposal.arrived_s + min(self._paused_s - proposal.paused_s, PAUSE_S_MAX)
+
     def _oldest(self, until_s: float) -> list[Proposal]:
         """Return one step's worth of the oldest requests whose timeout began by `until_s`."""
         oldest: list[Proposal] = []
         for proposal in self.by_id.values():
-            paused_s = min(self._paused_s - proposal.paused_s, PAUSE_S_MAX)
-            if proposal.arrived_s + paused_s > until_s or len(oldest) == steps.STEP_REQUESTS:
+            if self._timeout_began_s(proposal) > until_s or len(oldest) == steps.STEP_REQUESTS:
                 break
             oldest.append(proposal)
         return oldest
@@ -196,19 +202,19 @@ class PendingRequests:
 
     def fail_orphans(self, leader_number: int) -> None:
         """Start failing the requests that were sent to a leader before this one."""
-        if self.by_id:
-            self._run("leader change", self._orphan_steps(leader_number))
+        sent = [each for each in self.by_id.values() if each.stage == PROPOSED]
+        self.fail_lost([each for each in sent if each.leader_number < leader_number])
 
-    def _orphan_steps(self, leader_number: int) -> Generator[None, None, None]:
-        examined = failed = 0
-        for proposal in list(self.by_id.values()):
-            if examined == 4 * steps.STEP_ITEMS or failed == steps.STEP_REQUESTS:
-                examined = failed = 0
+    def fail_lost(self, lost: list[Proposal]) -> None:
+        """Start failing requests that were lost in a leader change."""
+        if lost:
+            self._run("leader change", self._lost_steps(lost))
+
+    def _lost_steps(self, lost: list[Proposal]) -> Generator[None, None, None]:
+        for position, proposal in enumerate(lost):
+            if position and position % steps.STEP_REQUESTS == 0:
                 yield
-            examined += 1
-            is_orphan = proposal.stage == PROPOSED and proposal.leader_number < leader_number
-            if is_orphan and not proposal.is_bound:
-                failed += 1
+            if proposal.stage == PROPOSED:
                 self.failed_total += 1
                 self.end(proposal, TimedOutByLeaderFailure())
 

@@ -18,6 +18,7 @@ from petcd.api.service_host import Applied, ContextT
 from petcd.base.scheduler import CallerGone
 from petcd.core.cluster import kinds
 from petcd.core.member import Member
+from petcd.core.member.apply import LEASE_REVOKE
 from petcd.core.member.errors import NoLeader, NotLeader, Stopped, V2NotWritable
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange
@@ -29,9 +30,11 @@ from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Proposal
 from petcd.server.cycle.request_ids import RequestIds
 from petcd.server.peers.v2_entries import is_v2_request
 from petcd.server.process.loop_and_clocks import Loop
-from petcd.wire.stamp import OWN_MARK
+from petcd.wire.stamp import CLIENT_MARK, OWN_MARK
 
 _NOT_BLOCKED: Final = -1
+# Without a mark, a revocation could also be an expiry that an older member has proposed.
+_LEASE_REVOKE_TAG: Final = LEASE_REVOKE << 3 | 2
 
 
 class Proposals:
@@ -83,17 +86,24 @@ class Proposals:
         caller: object = None,
     ) -> None:
         """Queue an encoded internal request. `petcd.api.service_host.Host.propose` has details."""
-        if self._trigger.is_stopped:
-            finish(context, Stopped())
-            return
-        self.pending.enqueue(self._new(request_id, data, finish, context, caller))
-        self._trigger.request()
+        if data and data[0] == _LEASE_REVOKE_TAG:
+            data += CLIENT_MARK
+        self._enqueue(self._new(request_id, data, finish, context, caller))
 
     def propose_own(
         self, request_id: int, data: bytes, finish: Applied[ContextT], context: ContextT
     ) -> None:
         """Like `propose`, for a request that this member makes without a client."""
-        self.propose(request_id, data + OWN_MARK, finish, context)
+        proposal = self._new(request_id, data + OWN_MARK, finish, context, None)
+        proposal.is_own = True
+        self._enqueue(proposal)
+
+    def _enqueue(self, proposal: Proposal) -> None:
+        if self._trigger.is_stopped:
+            proposal.finish(proposal.context, Stopped())
+            return
+        self.pending.enqueue(proposal)
+        self._trigger.request()
 
     def propose_change(
         self,
@@ -197,8 +207,7 @@ class Proposals:
         """Pass the next batch of requests, and all membership changes, to Raft."""
         member = self._member
         if self._held_back and member.membership.v2_writes != kinds.WAITING:
-            self._queue.put_back(self._held_back)
-            self._held_back = []
+            self._release_held_back()
         self._queue.widen()
         if not (self._queue.ready or self._changes) or self.lost.is_waiting:
             return
@@ -214,8 +223,12 @@ class Proposals:
             self._queue.put_back(batch)
             self._blocked_by = member.leader_id
 
+    def _release_held_back(self) -> None:
+        self._queue.put_back(self._held_back)
+        self._held_back = []
+
     def _propose_batch(self, batch: list[Proposal]) -> None:
-        is_bound = self.lost.can_bind
+        is_bound = self._member.node.can_propose_in_term
         stamped = self._propose_stamped([proposal.data for proposal in batch], is_bound=is_bound)
         for position, proposal in enumerate(batch):
             self._mark_proposed(proposal, stamped[position])
@@ -276,8 +289,10 @@ class Proposals:
     def settle(self) -> None:
         """Retry or fail the requests that were sent to a previous leader, once they are lost.
 
-        Call this after entries are applied, and after each tick.
+        Call this in every Raft cycle, right after applying.
         """
+        if self._held_back and self.lost.is_waiting:
+            self._release_held_back()  # so that the earlier, lost requests get in front of them
         self.lost.retry()
         self._follow_leader()
         member = self._member

@@ -119,6 +119,7 @@ class RaftCycles:
         self._effects.perform()
         if self.applying.step():
             self._effects.perform()  # a membership change can make Raft send messages
+        self._proposals.settle()
         reads.advance(self._loop.time())
         if member.applied_index != self._seen_index or member.leader_id != self._seen_leader_id:
             self._seen_index, self._seen_leader_id = member.applied_index, member.leader_id

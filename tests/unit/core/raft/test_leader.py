@@ -24,7 +24,7 @@ from tests.unit.core.raft.harness import (
 
 def test_a_new_leader_probes_every_member_with_an_empty_entry_of_its_term():
     leader = Member(learners=[4], log=[1, 2], commit=1).win()
-    probes = [Message(M.APP, to, 1, 3, 2, 2, entries(3, after=2), 1) for to in (2, 3, 4)]
+    probes = [Message(M.APP, to, 1, 3, 2, 2, entries(3, after=2), 1, False, 1) for to in (2, 3, 4)]
     assert leader.flush() == probes
 
 
@@ -33,7 +33,9 @@ def test_an_idle_leader_sends_only_one_heartbeat_per_member_and_tick():
     assert not leader.node.has_output and not leader.node.has_write
     assert leader.node.take_messages() == []
     for _ in range(2):
-        assert leader.tick() == [Message(M.HEARTBEAT, to, 1, 2, commit=1) for to in (2, 3, 4)]
+        assert leader.tick() == [
+            Message(M.HEARTBEAT, to, 1, 2, commit=1, reject_hint=1) for to in (2, 3, 4)
+        ]
         assert leader.receive(M.HEARTBEAT_RESP, 2) == []
 
 

@@ -5,18 +5,16 @@ from types import SimpleNamespace
 import pytest
 
 from petcd.base.scheduler import CallerGone
-from petcd.core.cluster import kinds
 from petcd.core.member.apply import DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, PUT, TXN
 from petcd.core.member.errors import TimedOut, TimedOutByLeaderFailure
 from petcd.core.member.user_requests import ROLE_ADD
 from petcd.core.raft.types import ConfChange, ConfChangeType, EntryType, MessageType
-from petcd.server.membership import publication
 from petcd.server.metrics.member_samples import counters
 from petcd.wire.auth import AuthRoleAddRequest
 from petcd.wire.fast.hot import internal_request, parse_internal
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
-from petcd.wire.stamp import is_own
+from petcd.wire.stamp import OWN_MARK, has_mark
 from tests.unit.server.test_v2_in_order import Queue
 
 TERM_PROP = MessageType.TERM_PROP
@@ -110,7 +108,11 @@ class Failover:
     def writes_in_log(self, name):
         log = self.cluster[name].member.log
         entries = map(log.entry, range(self._start_index + 1, log.last + 1))
-        return [e for e in entries if e.type == EntryType.NORMAL and e.data and not is_own(e.data)]
+        return [
+            e
+            for e in entries
+            if e.type == EntryType.NORMAL and e.data and not has_mark(e.data, OWN_MARK)
+        ]
 
     def applied_writes(self):
         """Let the running members catch up, and return the writes that each has applied."""
@@ -324,8 +326,8 @@ def test_a_membership_change_is_not_retried(rig):
 
 
 def test_a_write_that_went_to_an_older_leader_is_not_retried(in_memory_cluster, monkeypatch):
-    for module in (kinds, publication):
-        monkeypatch.setattr(module, "LEVEL", kinds.TERM_PROPOSAL_LEVEL - 1)
+    """Its published feature level is current, as after etcd has restored petcd's snapshot."""
+    monkeypatch.setattr("petcd.core.raft.replica.KNOWS_TERM_PROP", 0)
     rig = Failover(in_memory_cluster("a", "b", "c"))
     outcome = rig.lose_put(b"key")
     assert [message.type for message in rig.dropped] == [MessageType.PROP]
@@ -386,3 +388,16 @@ def test_a_leader_does_not_append_a_delayed_copy_from_its_earlier_term(rig, even
         node.engine.replication.mailbox.received(copy)
         cluster.run(0.1)
     assert (rig.applied_keys(), rig.retried) == ([b"key"], 0 if was_appended else 1)
+
+
+def test_a_members_own_request_is_not_retried(rig):
+    engine, outcome = rig.cluster[rig.writer].engine, []
+    rig.drops = lambda _, message: message.type == TERM_PROP
+    request_id = engine.runtime.next_request_id()
+    data = internal_request(request_id, PUT, PutRequest(key=b"own").encode())
+    engine.runtime.propose_own(request_id, data, list.append, outcome)
+    rig.cluster.run(0.01)
+    assert rig.dropped
+    rig.drops = lambda *_: False
+    rig.fail("crash")
+    assert rig.error_of(outcome) is TimedOutByLeaderFailure

@@ -6,7 +6,7 @@ import pytest
 from isolated import isolated
 
 from petcd.base.memory_budget import Account
-from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS, finish
+from petcd.base.steps import STEP_REQUESTS, finish
 from petcd.core.cluster import kinds
 from petcd.core.member.apply import PUT, V2
 from petcd.core.member.errors import (
@@ -47,7 +47,6 @@ class Rig:
         self.trigger, self.member, self.queue = mocks.trigger, mocks.member, self.pending.queue
         self.trigger.is_stopped = mocks.transfer.may_still_come.return_value = False
         self.member.leader_id = self.member.term = self.member.applied_term = 1
-        self.member.membership.kind_of.return_value = ""
         self.member.membership.v2_writes, mocks.ids.stamp.return_value = kinds.OPEN, b""
 
     def submit(self, way="propose", data=A_PUT, **caller):
@@ -89,6 +88,7 @@ def test_a_stopped_member_rejects_proposals(rig, way):
 @pytest.mark.parametrize("way", WAYS)
 def test_an_unbound_proposal_fails_once_the_first_entry_of_another_leader_is_applied(rig, way):
     rig.member.is_leader = way == "decide_as_leader"  # Otherwise the leader is an etcd member.
+    rig.member.node.can_propose_in_term = False
     rig.submit(way)
     assert rig.trigger.request.called and rig.flush() == 1
     rig.tick()
@@ -166,13 +166,17 @@ def test_a_request_fails_exactly_at_its_timeout(rig):
     assert (rig.outcomes, rig.pending.failed_total) == ([TimedOut], 1)
 
 
-def test_a_leader_change_examines_the_pending_requests_once_and_in_steps(rig):
-    rig.trigger.request = lambda: None
-    for _ in range(8 * STEP_ITEMS + STEP_REQUESTS):
+def test_a_leader_change_fails_the_lost_requests_once_and_in_steps(rig):
+    rig.member.node.can_propose_in_term = False
+    for _ in range(2 * STEP_REQUESTS + 1):
         rig.submit()
+    while rig.flush():
+        pass
+    rig.member.leader_id = rig.member.term = rig.member.applied_term = 2
     rig.proposals.settle()
     rig.proposals.settle()
     assert [len(list(steps)) for steps in rig.tasks] == [2]
+    assert rig.outcomes == [TimedOutByLeaderFailure] * (2 * STEP_REQUESTS + 1)
 
 
 def test_an_error_while_requests_fail_is_fatal(rig):

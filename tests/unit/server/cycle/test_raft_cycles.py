@@ -22,7 +22,8 @@ def test_the_messages_and_reads_that_applying_releases_are_handled_in_the_same_c
     assert take_calls(mocks) == [
         *("wal_writer.finish", "wal_truncation.maybe_finish", "mailbox.step_received"),
         *("proposals.flush", "reads.advance", "effects.perform"),
-        *("applying.step", "effects.perform", "reads.advance", "mailbox.send_held"),
+        *("applying.step", "effects.perform", "proposals.settle"),
+        *("reads.advance", "mailbox.send_held"),
     ]
 
 

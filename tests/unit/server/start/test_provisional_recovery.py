@@ -9,8 +9,8 @@ from petcd.core.member.forced_recovery import is_provisional
 from petcd.server.space_quota import ALARM_PAUSE_S
 from petcd.wire.fast.hot import internal_request, parse_internal
 from petcd.wire.kv import PutRequest
-from petcd.wire.lease import LeaseGrantRequest
-from petcd.wire.stamp import OWN_MARK, is_own
+from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
+from petcd.wire.stamp import OWN_MARK, has_mark
 from tests.unit.server.test_v2_in_order import Queue
 
 
@@ -47,7 +47,7 @@ def test_a_recovery_stays_provisional_through_the_entries_of_the_member_itself(v
     member = cluster["a"].member
     entries = map(member.log.entry, range(last_index + 1, member.log.last + 1))
     payloads = [entry.data for entry in entries if entry.data and not entry.type]
-    assert all(map(is_own, payloads))
+    assert all(has_mark(data, OWN_MARK) for data in payloads)
     assert {parse_internal(data)[1] for data in payloads} >= {
         *(apply.V2, apply.LEASE_REVOKE, apply.ALARM),
         *(apply.COMPACTION, apply.CLUSTER_MEMBER_ATTR_SET),
@@ -65,6 +65,16 @@ def test_a_marked_entry_of_any_kind_is_no_write(v2, kind):
     node.engine.runtime.propose_own(request_id, data, list.append, outcome)
     v2.cluster.run_until(lambda: outcome)
     assert not isinstance(outcome[0], Exception) and is_provisional(node.member)
+
+
+def test_a_clients_lease_revocation_makes_a_recovery_final(v2):
+    recover(v2.cluster)
+    node, outcome = v2.cluster["a"], []
+    request_id = node.engine.runtime.next_request_id()
+    data = internal_request(request_id, apply.LEASE_REVOKE, LeaseRevokeRequest(ID=1).encode())
+    node.engine.runtime.propose(request_id, data, list.append, outcome)
+    v2.cluster.run_until(lambda: outcome)
+    assert not is_provisional(node.member)
 
 
 @pytest.mark.parametrize("value", [b"value", OWN_MARK])
