@@ -11,7 +11,7 @@
 | `causes`, `repetition` | Which finding explains which, and which findings are the same |
 | `advice`, `fallbacks` | The first commands for each finding, and the steps if those cannot help |
 | `rebuilding`, `recovery` | Which copy of the data is kept, and the steps that replace the others |
-| `interruptions` | Which members the advice may stop without costing the quorum |
+| `quorum`, `interruptions` | Which members the advice may stop without costing the quorum |
 | `situation`, `steps` | The commands for clients and for hosts |
 | `installed`, `pods` | Their conversion for `petcd apply` and for the Helm chart |
 | `examination`, `report` | Collects the facts from a source, and builds the report from them |

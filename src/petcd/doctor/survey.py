@@ -7,6 +7,7 @@ from itertools import combinations, permutations
 from typing import NamedTuple, Protocol
 
 from petcd.base.data_faults import fault_in
+from petcd.doctor.quorum import has_connected_majority
 from petcd.wire.cluster import Member
 from petcd.wire.doctor import CRASHED, DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
 from petcd.wire.maintenance import AlarmType, StatusResponse
@@ -375,10 +376,7 @@ class Survey:
 
     @property
     def failure_tolerance(self) -> int:
-        """How many voters, whichever they are, can fail and leave a fully connected majority.
-
-        One voter that reaches a majority is not enough: its log may be too old to win an election.
-        """
+        """How many voters, whichever they are, can fail and leave a fully connected majority."""
         if not self.has_quorum or len(self.clusters) > 1:
             return 0
         healthy = self.healthy_voters
@@ -398,11 +396,7 @@ class Survey:
     def has_majority_without(self, absent: Collection[Surveyed]) -> bool:
         """Return whether the other voters include a healthy majority whose links all work."""
         remaining = [each for each in self.healthy_voters if each not in absent]
-        broken = self.broken_links
-        for majority in combinations(remaining, self.quorum):
-            if not any(a in majority and b in majority for a, b in broken):
-                return True
-        return False
+        return has_connected_majority(remaining, len(self.voters), self.broken_links)
 
     def count_voters(self, *healths: str) -> int:
         """Return the number of voters whose health is one of `healths`."""

@@ -203,7 +203,7 @@ class _Rollout:
             case Action.PACKAGE:
                 self._install_package(target, survey.upgrades.get(target, ""))
             case Action.INSTALL:
-                remote.install(login, site.files[target], self._progress)
+                remote.install(login, site.files(target), self._progress)
             case Action.CREATE:
                 self._create(target)
             case Action.RESTART:
@@ -248,12 +248,12 @@ class _Rollout:
             self._await_write(target)
 
     def _create(self, target: Target) -> None:
-        files = self.site.files[target] | {ROOT_PASSWORD: read(self.folder.at(ROOT_PASSWORD))}
+        files = self.site.files(target) | {ROOT_PASSWORD: read(self.folder.at(ROOT_PASSWORD))}
         remote.install(self.site.login(target), files, self._progress, is_new_cluster=True)
         self.description.has_run, self.description.new_link = True, ""
         self._save()
         for other in self.site.members[:-1]:  # Each host records that it has had data.
-            remote.install(self.site.login(other), self.site.files[other], lambda line: None)
+            remote.install(self.site.login(other), self.site.files(other), lambda line: None)
 
     def _progress(self, line: str) -> None:
         self.report(f"    {line}")

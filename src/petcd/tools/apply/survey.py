@@ -13,7 +13,7 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 from petcd.tools import ToolError
-from petcd.tools.apply import remote
+from petcd.tools.apply import freshness, remote
 from petcd.tools.apply.ordering import Action, Listed, Program, State, Step, Target
 from petcd.tools.apply.packages import Package
 from petcd.tools.apply.remote import Status
@@ -22,7 +22,7 @@ from petcd.tools.cluster_files.description import Description, member_files
 from petcd.tools.cluster_files.folder import Folder
 from petcd.tools.cluster_files.members import member_of
 from petcd.tools.cluster_files.stamp import STAMP
-from petcd.tools.cluster_files.versions import comparison, differences, member_version, settings_of
+from petcd.tools.cluster_files.versions import settings_of
 
 T = TypeVar("T")
 _RETIRED_TIMEOUT_S = 60.0
@@ -46,7 +46,6 @@ class Site:
     """The hosts of a description. Methods raise ToolError.
 
     Attributes:
-        files: What each member's host gets. A later edit of the directory does not change it.
         statuses: What `read` has found.
         unreachable: The reason for each host that the rollout skips.
     """
@@ -58,12 +57,15 @@ class Site:
         self.members = [_target(each.name, each.peer_url) for each in places]
         self._former = list(dict.fromkeys(_target(*each) for each in description.retired))
         self.retired = [each for each in self._former if each not in self.members]
-        stamp = {STAMP: description.stamp.encode()}
-        self.files = {each: member_files(folder, each.name) | stamp for each in self.members}
+        self._files = {each: member_files(folder, each.name) for each in self.members}
         self.statuses: dict[Target, Status] = {}
         self.unreachable: dict[str, str] = {}
         self._locks: dict[str, Callable[[], bool]] = {}
         self._root_hosts: set[str] = set()
+
+    def files(self, member: Target) -> dict[str, bytes]:
+        """Return what a member's host gets. A later edit of the directory does not change it."""
+        return self._files[member] | {STAMP: self._description.stamp.encode()}
 
     def login(self, target: Target) -> Login:
         """Return the login on a member's host."""
@@ -117,7 +119,7 @@ class Site:
         if target.host in self.unreachable:
             return Status(Program.UNREACHABLE)
         if target in self.members:
-            return remote.status(self.login(target), self.files[target])
+            return remote.status(self.login(target), self.files(target))
         if [target.name, target.peer_url] not in self._description.to_clean:
             return Status(Program.MISSING)
         try:
@@ -144,9 +146,10 @@ class Site:
     def survey(self, package: Package | None) -> Survey:
         """Read the hosts, and compare them with the description."""
         self.read()
-        for target in self.members:
-            self._check_stamp(target)
-        self._check_origin()
+        statuses = {member: self.statuses[member] for member in self.members}
+        freshness.check(
+            self._path, self._description, statuses, lambda host: remote.export(self.login(host))
+        )
         result = Survey()
         if serving := self.serving():
             result.listed = self.statuses[serving[0]].members
@@ -179,7 +182,7 @@ class Site:
             return state
         if any(each.host == target.host and self._runs(each, status) for each in self.retired):
             return state
-        changes, restarts, notes = remote.preview(self.login(target), self.files[target])
+        changes, restarts, notes = remote.preview(self.login(target), self.files(target))
         result.notes += [f"{target.name}: {note}" for note in notes]
         if runs:
             result.details[Step(Action.INSTALL, target)] = changes
@@ -199,53 +202,6 @@ class Site:
         if old not in ("", new) and not is_downgrade:
             result.upgrades[target] = old
         return old != new
-
-    def _check_stamp(self, target: Target) -> None:
-        status, own = self.statuses[target], self._description
-        if status.token != own.cluster and status.name and (status.stamp or status.is_serving):
-            if status.has_data or status.is_serving:
-                raise ToolError(
-                    f"{target.host} runs {status.name} of another cluster than the one in "
-                    f"{self._path}; use that cluster's directory. If it is lost, run "
-                    f"`petcd init NEW-DIRECTORY --rebuild {target.host}`, which keeps the data"
-                )
-        elif status.stamp and (how := own.stamp.relation_to(status.stamp)) in ("stale", "diverged"):
-            lacking = [each for each in status.stamp.history if each not in own.history]
-            members = own.latest["members"]  # A retired host keeps only the history.
-            found = differences(status.stamp.description.get("members", members), members)
-            raise ToolError(
-                f"{self._path} {'is outdated' if how == 'stale' else 'has diverged'}: it lacks "
-                f"these versions of {target.name}:\n"
-                + "".join(f"  {each}\n" for each in lacking)
-                + (f"The differences are:\n{comparison(found)}" if found else "")
-                + _advice(target)
-            )
-
-    def _check_origin(self) -> None:
-        """Hosts of 0.5.0 have no history, so the directory must have matched them at its import."""
-        origin, latest = self._description.origin, self._description.latest["members"]
-        for target in (each for each in self.members if each.name in origin):
-            status, name = self.statuses[target], target.name
-            if (
-                status.program is Program.CURRENT
-                and self._runs(target, status)
-                and not status.stamp
-            ):
-                host = {name: member_version(remote.export(self.login(target)))}
-                unexplained = {each.subject for each in differences(host, {name: origin[name]})}
-                found = differences(host, {name: latest[name]})
-                if found := [each for each in found if each.subject in unexplained]:
-                    raise ToolError(
-                        f"{self._path} is outdated, or has changes of an earlier release that "
-                        f"were never installed:\n{comparison(found)}{_advice(target)}"
-                    )
-
-
-def _advice(target: Target) -> str:
-    return (
-        f"Use the current directory, or update this one with `petcd init --rebuild {target.host}`, "
-        "and repeat your change."
-    )
 
 
 def _target(name: str, peer_url: str) -> Target:
