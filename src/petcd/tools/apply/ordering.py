@@ -10,7 +10,8 @@ Steps that add a serving voter, or drop a dead one, come before steps that take 
 A member that an earlier rollout has broken is thus tried first, and the fault cannot spread. The
 plan depends only on the hosts' present state, so planning again continues an interrupted rollout.
 A plan in which any step would cost the quorum is refused as a whole. The exception is a restart in
-a healthy cluster of one or two voters, which no order can hide.
+a healthy cluster of one or two voters, which no order can hide. `petcd doctor`'s rule decides
+whether the voters that remain during a step are a quorum.
 """
 
 import enum
@@ -18,6 +19,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from petcd.doctor.quorum import has_connected_majority
 from petcd.tools import ToolError
 
 
@@ -70,6 +72,7 @@ class State:
         differs: The host's files are not those of the description.
         restarts: Installing the files restarts the member.
         needs_restart: The operator has asked for a restart.
+        cut_off_from: The peer URLs of the members to which the member's link is broken.
     """
 
     target: Target
@@ -83,6 +86,7 @@ class State:
     differs: bool = False
     restarts: bool = False
     needs_restart: bool = False
+    cut_off_from: frozenset[str] = frozenset()
 
 
 class Step(NamedTuple):
@@ -98,30 +102,54 @@ def plan(states: Sequence[State], listed: Collection[Listed], *, may_create: boo
     `listed` is empty unless a member of the description serves clients. While a member's program is
     outdated, the plan ends with the upgrades, and the caller must plan again after them.
     """
-    members = [each for each in states if not each.is_retired]
-    reachable = [each for each in members if each.program is not Program.UNREACHABLE]
-    for each in reachable:
-        if each.program is not Program.CURRENT and not each.needs_package:
-            what = "no petcd" if each.program is Program.MISSING else "a petcd before 0.6.0"
-            raise ToolError(f"{each.target.host} has {what}; pass --package FILE, or install it")
+    members = _reachable_members(states)
     if listed:
-        return _RunningCluster(states, listed).plan(reachable)
-    # New files can bring the quorum back, or reveal it, and an upgrade must then preserve it.
-    later = [each for each in reachable if each.is_installed and each.has_traces and each.differs]
-    upgraded = [each for each in reachable if each.needs_package and each not in later]
-    steps = [Step(Action.PACKAGE, each.target) for each in upgraded]
-    if any(each.program is Program.OUTDATED for each in reachable):
-        return steps
-    if not may_create or any(each.has_traces for each in states):
-        # Installed members only wait. A recovery or a restore needs their files.
-        return steps + [Step(Action.INSTALL, each.target) for each in reachable if each.differs]
-    if reachable != members:
+        return _RunningCluster(states, listed).plan(members)
+    upgrades = _upgrades_without_quorum(members)
+    if _has_outdated(members):
+        return upgrades
+    if may_create and not any(state.has_traces for state in states):
+        return upgrades + _create_cluster(states)
+    # Installed members only wait. A recovery or a restore needs their files.
+    return upgrades + _installations(members)
+
+
+def _reachable_members(states: Sequence[State]) -> list[State]:
+    members = [state for state in states if not state.is_retired]
+    reachable = [member for member in members if member.program is not Program.UNREACHABLE]
+    for member in reachable:
+        if member.program is not Program.CURRENT and not member.needs_package:
+            what = "no petcd" if member.program is Program.MISSING else "a petcd before 0.6.0"
+            raise ToolError(f"{member.target.host} has {what}; pass --package FILE, or install it")
+    return reachable
+
+
+def _has_outdated(members: Sequence[State]) -> bool:
+    return any(member.program is Program.OUTDATED for member in members)
+
+
+def _upgrades_without_quorum(members: Sequence[State]) -> list[Step]:
+    """New files can bring the quorum back, or reveal it, and an upgrade must then preserve it."""
+    steps = []
+    for member in members:
+        gets_files_first = member.is_installed and member.has_traces and member.differs
+        if member.needs_package and not gets_files_first:
+            steps.append(Step(Action.PACKAGE, member.target))
+    return steps
+
+
+def _installations(members: Sequence[State]) -> list[Step]:
+    return [Step(Action.INSTALL, member.target) for member in members if member.differs]
+
+
+def _create_cluster(states: Sequence[State]) -> list[Step]:
+    members = [state for state in states if not state.is_retired]
+    if any(member.program is Program.UNREACHABLE for member in members):
         raise ToolError("a new cluster needs all of its hosts; nothing was changed")
-    hosts = {each.target.host for each in members}
-    former = [each for each in states if each.is_retired and each.is_installed]
-    steps += [Step(Action.CLEAN, each.target) for each in former if each.target.host in hosts]
-    steps += [Step(Action.INSTALL, each.target) for each in members[:-1] if each.differs]
-    return [*steps, Step(Action.CREATE, members[-1].target)]
+    hosts = {member.target.host for member in members}
+    former = [state.target for state in states if state.is_retired and state.is_installed]
+    cleanups = [Step(Action.CLEAN, target) for target in former if target.host in hosts]
+    return [*cleanups, *_installations(members[:-1]), Step(Action.CREATE, members[-1].target)]
 
 
 class _RunningCluster:
@@ -133,47 +161,54 @@ class _RunningCluster:
 
     def __init__(self, states: Sequence[State], listed: Collection[Listed]) -> None:
         self.steps: list[Step] = []
-        self.retired = [each for each in states if each.is_retired]
-        self.serving = {each.target for each in states if each.is_serving}
+        self.retired = [state for state in states if state.is_retired]
+        self.serving = {state.target for state in states if state.is_serving}
         self.listed: set[Target] = set()
         self.voters: set[Target] = set()
         for entry in listed:
             if target := _target_of(entry, states):
                 self.listed.add(target)
-                self.voters |= set() if entry.is_learner else {target}
-        unreachable = [each for each in states if each.program is Program.UNREACHABLE]
-        self.awaited = {each.target for each in unreachable if not each.is_retired} - self.voters
+                if not entry.is_learner:
+                    self.voters.add(target)
+        self.awaited = _unreachable_members(states) - self.voters
+        self.broken_links = _broken_links(states)
 
     def plan(self, members: Sequence[State]) -> list[Step]:
-        serving = [each for each in members if each.is_serving]
-        others = [each for each in members if not each.is_serving]
-        others.sort(key=lambda each: each.needs_package)  # The package may be why one is down.
-        if any(each.program is Program.OUTDATED for each in members):
-            for each in others:
-                if each.program is Program.OUTDATED:
-                    self._upgrade(each)
-                    return self.steps
-                if each.target in self.listed:
-                    self._start(each)
-            for each in serving:
-                self._upgrade(each)
-            return self.steps
-        for each in self.retired:
-            if not each.is_serving:
-                self._remove(each.target)
-        for each in sorted(others, key=lambda each: each.target not in self.listed):
-            self._start(each)
-        for each in serving:
-            self._upgrade(each)
-        for each in serving:
-            self._update(each)
-        for each in list(self.retired):
-            self._retire(each)
+        serving = [member for member in members if member.is_serving]
+        down = [member for member in members if not member.is_serving]
+        down.sort(key=lambda member: member.needs_package)  # The package may be why one is down.
+        if _has_outdated(members):
+            self._plan_upgrades(down, serving)
+        else:
+            self._plan_changes(down, serving)
         return self.steps
+
+    def _plan_upgrades(self, down: Sequence[State], serving: Sequence[State]) -> None:
+        for member in down:
+            if member.program is Program.OUTDATED:
+                self._upgrade(member)
+                return
+            if member.target in self.listed:
+                self._start(member)
+        for member in serving:
+            self._upgrade(member)
+
+    def _plan_changes(self, down: Sequence[State], serving: Sequence[State]) -> None:
+        for member in self.retired:
+            if not member.is_serving:
+                self._remove(member.target)
+        for member in sorted(down, key=lambda member: member.target not in self.listed):
+            self._start(member)
+        for member in serving:
+            self._upgrade(member)
+        for member in serving:
+            self._update(member)
+        for member in list(self.retired):
+            self._retire(member)
 
     def _start(self, member: State) -> None:
         target = member.target
-        for former in [each for each in self.retired if each.target.host == target.host]:
+        for former in [state for state in self.retired if state.target.host == target.host]:
             self._retire(former)
         self._upgrade(member)
         if target not in self.listed:
@@ -186,11 +221,14 @@ class _RunningCluster:
         self.serving.add(target)
 
     def _readmit(self, member: State) -> None:
-        if len(self.voters) == 1:  # The member counts as a voter before it runs.
+        """The member counts as a voter before it runs."""
+        if len(self.voters) == 1:
             raise ToolError(
                 f"the return of {member.target.name} would stop the only other member's writes; "
                 "retire it, and add its host under a new name"
             )
+        if not has_connected_majority(self.voters, len(self.voters) + 1, self.broken_links):
+            raise self._refusal(f"cannot add {member.target.name}")
         if member.is_installed and member.differs:
             self.steps.append(Step(Action.CLEAN, member.target))
         self.steps.append(Step(Action.READMIT, member.target))
@@ -219,33 +257,63 @@ class _RunningCluster:
         if target in self.listed:
             self.listed.remove(target)
             self.voters.discard(target)
-            if target in self.serving and len(self.voters & self.serving) <= len(self.voters) // 2:
+            if target in self.serving and not self._has_quorum_without(target):
                 raise self._refusal(f"removing {target.name} would cost the cluster its quorum")
             if target in self.serving and self.awaited:
                 raise self._refusal(f"cannot remove {target.name}")
             self.steps.append(Step(Action.REMOVE, target))
 
     def _check_restart(self, target: Target) -> None:
-        up = self.voters & self.serving
-        is_complete = up == self.voters and not self.awaited
-        if target in up and not is_complete and len(up) - 1 <= len(self.voters) // 2:
+        may_pause = len(self.voters) <= 2 and self.voters <= self.serving and not self.awaited
+        is_needed = target in self.voters & self.serving and not self._has_quorum_without(target)
+        if is_needed and not may_pause:
             raise self._refusal(f"a restart of {target.name} would cost the cluster its quorum")
 
+    def _has_quorum_without(self, target: Target) -> bool:
+        remaining = (self.voters & self.serving) - {target}
+        return has_connected_majority(remaining, len(self.voters), self.broken_links)
+
     def _refusal(self, what: str) -> ToolError:
-        down = ", ".join(sorted(each.name for each in (self.voters | self.awaited) - self.serving))
+        down = sorted(member.name for member in (self.voters | self.awaited) - self.serving)
+        if not down:
+            links = (link for link in self.broken_links if self.voters.issuperset(link))
+            pairs = sorted({" and ".join(sorted((a.name, b.name))) for a, b in links})
+            return ToolError(
+                f"{what} while the link between {', and between '.join(pairs)} is broken; repair "
+                "the network or the firewall. `petcd doctor` on a host has the details"
+            )
         return ToolError(
-            f"{what} while {down} is down; repair that host, or retire it with "
-            "`petcd init --retire NAME`. To undo all changes that no host has, run "
+            f"{what} while {', '.join(down)} is down or unreachable over SSH; repair that host, or "
+            "retire it with `petcd init --retire NAME`. To undo all changes that no host has, run "
             "`petcd init --rebuild HOST`"
         )
 
 
+def _unreachable_members(states: Sequence[State]) -> set[Target]:
+    unreachable = [state for state in states if state.program is Program.UNREACHABLE]
+    return {state.target for state in unreachable if not state.is_retired}
+
+
+def _broken_links(states: Sequence[State]) -> set[tuple[Target, Target]]:
+    return {
+        (state.target, peer.target)
+        for state in states
+        for peer in states
+        if peer.target.peer_url in state.cut_off_from
+    }
+
+
 def _target_of(entry: Listed, states: Sequence[State]) -> Target | None:
     """A retired member and its successor can share an address, and then the name decides."""
-    found = [each for each in states if each.target.peer_url in entry.peer_urls]
-    found = [each for each in found if not each.is_retired or entry.name in ("", each.target.name)]
+    found = [
+        state
+        for state in states
+        if state.target.peer_url in entry.peer_urls
+        if not state.is_retired or entry.name in ("", state.target.name)
+    ]
     if found:
-        return min(found, key=lambda each: (each.target.name != entry.name, each.is_retired)).target
+        best = min(found, key=lambda state: (state.target.name != entry.name, state.is_retired))
+        return best.target
     if entry.is_learner:
         return None
     raise ToolError(

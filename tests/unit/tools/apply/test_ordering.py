@@ -3,6 +3,7 @@
 import random
 from collections import Counter
 from dataclasses import replace
+from itertools import combinations
 
 import pytest
 
@@ -32,7 +33,13 @@ class Model:
 
     def has_quorum(self, without: Target | None = None) -> bool:
         up = [each for each in self.voters if self.states[each].is_serving and each != without]
-        return 2 * len(up) > len(self.voters)
+        if not any(self.states[each].cut_off_from for each in up):
+            return 2 * len(up) > len(self.voters)
+        return any(map(self.is_connected, combinations(up, len(self.voters) // 2 + 1)))
+
+    def is_connected(self, group: tuple[Target, ...]) -> bool:
+        urls = {each.peer_url for each in group}
+        return all(urls.isdisjoint(self.states[each].cut_off_from) for each in group)
 
     def plan(self) -> list[Step]:
         listed = [Listed(each.name, (each.peer_url,)) for each in self.voters]
@@ -89,6 +96,10 @@ def generated(rng: random.Random) -> Model:
             state = replace(state, needs_restart=change == 1, needs_package=upgrades)
             if upgrades and rng.random() < 0.3:
                 state = replace(state, program=Program.OUTDATED)
+        if number and state.is_serving and rng.random() < 0.15:
+            peer = rng.choice(voters)
+            if peer.is_serving:
+                state = replace(state, cut_off_from=frozenset([peer.target.peer_url]))
         voters.append(state)
     for number in range(10, 10 + rng.randrange(3)):
         state = replace(empty(number), was_retired=rng.random() < 0.3, needs_package=upgrades)
@@ -103,6 +114,7 @@ def roll_out(model: Model, rng: random.Random) -> str:
             steps = model.plan()
         except ToolError as error:
             is_degraded = not all(model.states[each].is_serving for each in model.voters)
+            is_degraded |= any(model.states[each].cut_off_from for each in model.voters)
             assert is_degraded or "under a new name" in str(error)
             return "refused"
         if not steps:
@@ -140,6 +152,17 @@ def words(steps: list[Step]) -> str:
 def test_only_a_dead_member_leaves_before_its_successor_joins(old: State, expected: str) -> None:
     model = Model([healthy(1), healthy(2), replace(old, is_retired=True)], [empty(4)])
     assert words(model.plan()) == expected
+
+
+def test_the_only_member_that_both_others_reach_neither_restarts_nor_leaves() -> None:
+    cut = [healthy(2), replace(healthy(3), cut_off_from=frozenset([healthy(2).target.peer_url]))]
+    for change in "needs_restart", "needs_package", "restarts", "is_retired":
+        with pytest.raises(ToolError, match="the link between m2 and m3 is broken"):
+            Model([replace(healthy(1), **{change: True}), *cut], []).plan()
+    cut[0] = replace(cut[0], needs_restart=True)
+    assert words(Model([replace(healthy(1), differs=True), *cut], []).plan()) == (
+        "install m1, restart m2"
+    )
 
 
 def test_a_broken_member_is_updated_first() -> None:
