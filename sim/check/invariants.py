@@ -383,6 +383,9 @@ class Invariants:
             elif known[0] != term:
                 detail = f"{member:x} committed entry {index} of term {term}, others of {known[0]}"
                 broken("members committed different entries", detail)
+            elif raft.term < known[1] and _has_led(view, raft):
+                # Delayed acknowledgements let a deposed leader commit after its successor.
+                self._committed[index] = (term, raft.term)
         if _has_led(view, raft):
             self._check_quorum(member, view, raft)
         view.committed = committed
