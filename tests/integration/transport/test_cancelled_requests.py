@@ -9,7 +9,7 @@ import pytest
 import uvloop
 
 from petcd.transport import dialing
-from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.client import HttpClient, Unreachable
 
 RESPONSE = b"HTTP/1.1 204 No Content\r\n\r\n"
 
@@ -37,6 +37,21 @@ def test_a_cancelled_fetch_closes_its_connection_unless_it_is_pooled(library, is
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.setblocking(False)
+        library.run(run())
+
+
+@pytest.mark.parametrize("library", [asyncio, uvloop])
+def test_an_upload_without_a_response_fails_instead_of_ending_as_cancelled(library):
+    async def body():
+        yield b"data"
+
+    async def run():
+        client, url = HttpClient(30), f"http://127.0.0.1:{server.getsockname()[1]}"
+        with pytest.raises(Unreachable, match="did not respond"):
+            await client.post(url, "/", [], 4, body(), 30, 0.01)
+        await client.close()
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
         library.run(run())
 
 

@@ -239,7 +239,8 @@ class HttpClient:
             raise Unreachable(f"{url} stopped reading the request or did not respond") from None
         finally:
             connection.close()
-            if not sink.done.cancel():
+            sink.done.cancel()
+            if not sink.done.cancelled():  # The timeout may have cancelled it already.
                 sink.done.exception()  # mark the exception as retrieved
             del sink  # A failure in `sink.done` refers to this frame, which would form a cycle.
         return Response(head, answer, perf_counter() - began)
