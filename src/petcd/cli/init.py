@@ -16,6 +16,13 @@ from petcd.tools import ToolError
 
 DAYS_MAX = 3650
 SSH = Flag("ssh", STRING, "", "user to log in as (default: from ssh's configuration)", guard=None)
+SSH_ADDRESS = Flag(
+    "ssh",
+    STRING_ARRAY,
+    [],
+    "SSH address of a member, as NAME=DESTINATION; or USER for --rebuild",
+    guard=None,
+)
 REBUILD = Flag("rebuild", STRING, "", "restore the directory from this member's host", guard=None)
 
 FLAGS = (
@@ -54,8 +61,8 @@ FLAGS = (
         "etcd flag for all members, as NAME=VALUE; NAME= removes it",
         guard=None,
     ),
-    Flag("retire", STRING, "", "name of a member to take out of the cluster", guard=None),
-    Flag("lost", BOOL, False, "with --retire: the host is destroyed or stolen", guard=None),
+    Flag("retire", STRINGS, [], "comma-separated members to take out of the cluster", guard=None),
+    Flag("lost", BOOL, False, "with --retire: the hosts are destroyed or stolen", guard=None),
     Flag("days", INT, 365, "certificate lifetime in days; renewals keep it", guard=None),
     Flag(
         "config-dir",
@@ -134,7 +141,9 @@ def reported_errors(after_interrupt: str) -> Iterator[None]:
 def reject_empty(flags: FlagSet, *names: str) -> None:
     """Raise UsageError for an empty value, which usually comes from an unset shell variable."""
     for name in names:
-        if name in flags.given and not flags.string(name):
+        value = flags.get(name)
+        items = value if isinstance(value, list) else [value]
+        if name in flags.given and not (items and all(items)):
             raise UsageError(f"--{name} is empty")
 
 
@@ -152,8 +161,6 @@ def selected_action(flags: FlagSet) -> str:
     selected = [flag.name for flag in ACTIONS if flag.name != "all" and flags.boolean(flag.name)]
     if "rebuild" in flags.given:
         selected.append("rebuild")
-    elif "ssh" in flags.given:
-        raise UsageError("--ssh requires --rebuild; otherwise, pass it to petcd apply")
     if len(selected) > 1:
         raise UsageError(f"--{selected[0]} cannot be combined with --{selected[1]}")
     if len(flags.args) > 1:
@@ -161,19 +168,28 @@ def selected_action(flags: FlagSet) -> str:
     if not 0 < flags.integer("days") <= DAYS_MAX:
         raise UsageError(f"--days must be from 1 to {DAYS_MAX}")
     action = selected[0] if selected else ""
+    reject_empty(flags, "backup-dir", "retire", "rebuild", "ssh")
+    _check_combination(action, flags)
+    if "grant" in flags.given:
+        _check_grant(flags)
+    return action
+
+
+def _check_combination(action: str, flags: FlagSet) -> None:
     if flags.boolean("all") and action != "renew":
         raise UsageError("--all requires --renew")
     if "lost" in flags.given and "retire" not in flags.given:
         raise UsageError("--lost requires --retire")
-    conflicting = sorted(flags.given & ({flag.name for flag in FLAGS} - {"days"}))
-    if action and conflicting:
+    changes = {flag.name for flag in (*FLAGS, SSH_ADDRESS)} - {"days"}
+    if action == "rebuild":
+        changes.remove("ssh")
+    elif not all("=" in text for text in flags.strings("ssh")):
+        raise UsageError("expected --ssh NAME=DESTINATION; pass --ssh USER to petcd apply")
+    if action and (conflicting := sorted(flags.given & changes)):
         raise UsageError(f"--{conflicting[0]} cannot be combined with --{action}")
-    reject_empty(flags, "backup-dir", "retire", "rebuild", "ssh")
-    if "retire" in flags.given and (others := sorted(flags.given - {"retire", "member", "lost"})):
+    others = sorted(flags.given - {"retire", "member", "lost", "ssh"})
+    if "retire" in flags.given and others:
         raise UsageError(f"--{others[0]} cannot be combined with --retire")
-    if "grant" in flags.given:
-        _check_grant(flags)
-    return action
 
 
 def _check_grant(flags: FlagSet) -> None:
@@ -209,10 +225,12 @@ Your own edits of a member's etcd.yaml are kept.""",
         ("% init --client app --grant /app/", "add an application that reads and writes /app/"),
         ("% init --member m4=10.0.0.4", "add a member that will join the running cluster"),
         ("% init --retire m3 --member m4=10.0.0.4", "replace a host"),
+        ("% init --retire m2,m3 --lost --member m4=10.0.0.4,m5=10.0.0.5", "replace lost hosts"),
+        ("% init --ssh m1=admin@etcd1", "reach a member's host by another SSH address"),
         ("% init --rebuild 10.0.0.1", "restore a lost or outdated directory from the hosts"),
         ("% init --set backup-retention=7d", "change a setting of all members"),
         ("% init --renew", "renew certificates; running members reload them without a restart"),
     ),
-    (*FLAGS, *ACTIONS, REBUILD, SSH),
+    (*FLAGS, *ACTIONS, REBUILD, SSH_ADDRESS),
     flag_error_code=UsageError.EXIT_CODE,
 )

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from petcd.cli import init_retire
 from petcd.cli.framework.flags import FlagSet
 from petcd.cli.init_output import (
     apply_lines,
@@ -18,7 +19,6 @@ from petcd.cli.init_output import (
     etcdctl_line,
     install_lines,
     program_called,
-    remove_line,
     root_line,
     start_lines,
     table,
@@ -29,7 +29,13 @@ from petcd.tools.cluster_files import application_users, production
 from petcd.tools.cluster_files import description as descriptions
 from petcd.tools.cluster_files.description import REBUILD, Description
 from petcd.tools.cluster_files.folder import BACKUP_KEY, FOLDER, Folder, FolderError, Hosts
-from petcd.tools.cluster_files.members import PlannedMember, checked_name, member_of, members_from
+from petcd.tools.cluster_files.members import (
+    PlannedMember,
+    checked_name,
+    member_of,
+    members_from,
+    ssh_addresses_from,
+)
 
 MEMBER = "m1=127.0.0.1"
 CLIENT = "root"
@@ -113,7 +119,10 @@ def _rotate(action: str, folder: Folder, description: Description) -> str:
 
 def _rebuild(folder: Folder, flags: FlagSet) -> str:
     lines: list[str] = []
-    login = Login(flags.string("rebuild"), flags.string("ssh"), may_prompt=sys.stderr.isatty())
+    users = [text for text in flags.strings("ssh") if "=" not in text]
+    login = Login(
+        flags.string("rebuild"), users[-1] if users else "", may_prompt=sys.stderr.isatty()
+    )
     has_new_authority = rebuild.rebuild(folder, rebuild.collect(login, lines.append), lines.append)
     lines.append(f"rebuilt {folder.path} with the members {', '.join(folder.configurations())}")
     if has_new_authority:
@@ -131,9 +140,9 @@ def _check_creation(folder: Folder, action: str, flags: FlagSet) -> None:
     if (
         action
         or flags.given & {"retire", "grant"}
-        or flags.given & {"set", "backup-dir"} == {"set"}
+        or (flags.given & {"set", "ssh"} and "backup-dir" not in flags.given)
     ):
-        if "set" in flags.given and "member" in flags.given:
+        if flags.given & {"set", "ssh"} and "member" in flags.given:
             _reject_production_flags(flags)
         raise FolderError(f"{problem}, or restore a lost one with {REBUILD}")
     if "backup-dir" in flags.given or CLIENT in flags.strings("client"):
@@ -163,7 +172,7 @@ def _are_additions(members: Sequence[PlannedMember], folder: Folder, flags: Flag
 
 
 def _reject_production_flags(flags: FlagSet) -> None:
-    names = {"set", "retire", "grant", "commands", "history", "new-backup-key"}
+    names = {"set", "ssh", "retire", "grant", "commands", "history", "new-backup-key"}
     for name in sorted(flags.given & names):
         raise FolderError(f"--{name} needs the production setup; add that with --backup-dir first")
 
@@ -190,12 +199,14 @@ def _create_for_production(
     folder: Folder, members: Sequence[PlannedMember], clients: Sequence[str], flags: FlagSet
 ) -> str:
     changes, backup_dir = _changes(flags), _backup_dir(flags, members)
+    addresses = ssh_addresses_from(flags.strings("ssh"), [member.name for member in members])
     description = Description(days=folder.days)
 
     def add_production(part: Folder) -> None:
         production.enable(part, backup_dir)
         production.change_settings(part, changes)
         production.complete(part)
+        part.set_ssh_addresses(addresses)
         os.remove(part.at(production.SHELL_FILE))  # It has the paths of the unfinished directory.
         descriptions.adopt_members(part, description)
         descriptions.revise(part, description, "created")
@@ -220,71 +231,67 @@ def _key_advice(folder: Folder) -> str:
 
 
 def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
-    """Retire a member, and add the production setup, settings, members and clients."""
+    """Retire members, and add the production setup, settings, members, clients and SSH addresses.
+
+    All checks come before the first change.
+    """
+    leaving = {name: production.retiring(folder, name) for name in flags.strings("retire")}
+    is_lost = flags.boolean("lost")
     members, clients = _additions(folder, flags)
-    changes, text = _changes(flags), ""
+    changes = _changes(flags)
     known = [member_of(values) for values in folder.configurations().values()]
-    folder.check_additions(members, clients)
+    names = [member.name for member in (*known, *members)] + list(folder.configurations("retired"))
+    addresses = ssh_addresses_from(flags.strings("ssh"), dict.fromkeys(names))
+    init_retire.check(description, leaving, members, is_lost=is_lost)
+    with_new_names = [member for member in members if not (is_lost and member.name in leaving)]
+    folder.check_additions(with_new_names, clients)
     if members:
-        folder.entries()  # fails before any change if a CA's key is missing
-    if "retire" in flags.given:
-        text = _retire(folder, description, flags.string("retire"), is_lost=flags.boolean("lost"))
+        folder.check_can_issue()
+    recovers = is_lost and init_retire.loses_quorum(description, leaving)
+
+    text = init_retire.retire(folder, description, leaving, is_lost=is_lost) if leaving else ""
     if "backup-dir" in flags.given:
         text = "" if folder.is_production else _key_advice(folder) + _AUTH_ADVICE
         production.enable(folder, _backup_dir(flags, [*known, *members]))
         descriptions.adopt_members(folder, description)
     production.change_settings(folder, changes)
-    folder.add(members, clients, _hosts(flags))
+    folder.add(members, clients, _hosts(flags), replaced=list(leaving.values()))
     description.members += [member.name for member in members]
-    production.change_join(folder, add=members)
+    production.change_join(folder, add=members, drop=map(member_of, leaving.values()))
     production.complete(folder)
+    folder.set_ssh_addresses(addresses)
+
     text = "".join(f"wrote {folder.at(name)}\n" for name in dict.fromkeys(folder.written)) + text
+    text += _local_start_lines(folder, description, members)
+    if members or flags.given & {"set", "backup-dir", "retire"}:
+        text += _update_lines(folder, recovers=recovers)
+    for name in clients:
+        text += (
+            f"\nThe certificate {folder.at(f'clients/{name}.pem')} logs in as the user {name}.\n"
+        )
+    return text or "no host needs an update\n"
+
+
+def _local_start_lines(
+    folder: Folder, description: Description, members: Sequence[PlannedMember]
+) -> str:
+    text = ""
     for member in (member for member in members if member.is_local):
         text += f"\nadd {member.name} to the cluster:\n"
         if any(url == member.place.peer_url for _, url in description.retired):
             words = f"member add {member.name} --peer-urls {shlex.quote(member.place.peer_url)}"
             text += root_line(folder, "etcdctl", words)
         text += start_lines(folder, [member.name])
-    if members or flags.given & {"set", "backup-dir", "retire"}:
-        text += _update_lines(folder)
-    for name in clients:
-        text += (
-            f"\nThe certificate {folder.at(f'clients/{name}.pem')} logs in as the user {name}.\n"
-        )
     return text
 
 
-def _update_lines(folder: Folder) -> str:
-    if lines := apply_lines(folder):
-        return f"\nupdate the members:\n{lines}"
+def _update_lines(folder: Folder, *, recovers: bool = False) -> str:
+    if lines := apply_lines(folder, recovers=recovers):
+        title = (
+            "recover the cluster, which has lost its quorum" if recovers else "update the members"
+        )
+        return f"\n{title}:\n{lines}"
     return "\nThe members read their new settings at their next start.\n"
-
-
-def _retire(folder: Folder, description: Description, name: str, *, is_lost: bool) -> str:
-    values = production.retiring(folder, name)
-    member = member_of(values)
-    if set(description.applied) & set(description.members) == {name}:
-        raise FolderError(
-            f"only {name} has the data; add the other members with `petcd apply` first"
-        )
-    if name in description.members:
-        production.change_join(folder, drop=[member])
-        description.members.remove(name)
-        description.retired.append([name, member.place.peer_url])
-        description.to_clean.append([name, member.place.peer_url])
-        description.must_clean.append(name)
-        descriptions.revise(folder, description, f"retired {name}")
-        descriptions.save(folder, description)
-        production.move_to_retired(folder, name)
-    if is_lost:
-        description.must_clean = [each for each in description.must_clean if each != name]
-    text = (
-        f"retired {name}\nThe certificates of {name} still give root access. If a copy remains, "
-        "as on a lost\nhost or a disk image, rotate the CA with --new-ca and --end-old-ca.\n"
-    )
-    if member.is_local:
-        text += f"\nremove {name} from the cluster:\n{remove_line(folder, values)}"
-    return text
 
 
 def _changes(flags: FlagSet) -> dict[str, str]:
@@ -308,9 +315,13 @@ def _backup_dir(flags: FlagSet, members: Sequence[PlannedMember]) -> str:
     return os.path.normpath(path)
 
 
-def _check_hosts(members: Sequence[PlannedMember]) -> None:
+def _check_hosts_reach_each_other(members: Sequence[PlannedMember]) -> None:
     if len({member.is_local for member in members}) > 1:
         raise FolderError("other hosts cannot reach a loopback address; use the member's own")
+
+
+def _check_hosts(members: Sequence[PlannedMember]) -> None:
+    _check_hosts_reach_each_other(members)
     hosts = [member.place.host for member in members if not member.is_local]
     for host in (host for host in hosts if hosts.count(host) > 1):
         raise FolderError(f"{host} would run two members; use another host, or --retire one first")
@@ -318,12 +329,13 @@ def _check_hosts(members: Sequence[PlannedMember]) -> None:
 
 def _additions(folder: Folder, flags: FlagSet) -> tuple[list[PlannedMember], list[str]]:
     known = [member_of(values) for values in folder.configurations().values()]
-    known = [member for member in known if member.name != flags.string("retire")]
-    members = members_from(flags.strings("member"), known)
+    staying = [member for member in known if member.name not in flags.strings("retire")]
+    members = members_from(flags.strings("member"), staying)
     clients = [checked_name(name) for name in flags.strings("client")]
     if folder.is_production and members:
-        _check_hosts([*known, *members])
-    if not (members or clients or flags.given & {"set", "backup-dir", "retire"}):
+        _check_hosts([*staying, *members])
+        _check_hosts_reach_each_other([*known, *members])
+    if not (members or clients or flags.given & {"set", "backup-dir", "retire", "ssh"}):
         raise FolderError(
             f"{folder.path} already exists: use --list to show its certificates, --client or "
             "--member to add to it, or --renew to renew certificates"

@@ -18,14 +18,17 @@ STAGING_DIR = "/run/petcd"
 """Receives a member's directory on its host. Only root can write to /run, and a boot empties it."""
 
 
-def apply_lines(folder: Folder) -> str:
+def apply_lines(folder: Folder, *, recovers: bool = False) -> str:
     """Return the commands that bring the directory's changes to the members."""
     if any(member_of(values).is_local for values in folder.configurations().values()):
         return install_lines(folder)
+    command = f"{program_called('petcd')} apply {shlex.quote(folder.path)}"
+    if recovers:
+        return f"  {command} --recover\n"  # A recovery can lose data, so it gets no --yes.
     # A script that runs the printed commands cannot confirm. A script for 0.5.0 may select
     # the commands by the words "petcd install", and would silently skip a renewal without them.
     ending = "" if sys.stdout.isatty() else " --yes  # runs petcd install on each host"
-    return f"  {program_called('petcd')} apply {shlex.quote(folder.path)}{ending}\n"
+    return f"  {command}{ending}\n"
 
 
 def install_lines(folder: Folder) -> str:
@@ -134,18 +137,21 @@ def table(entries: Sequence[Entry], folder: Folder) -> str:
     """Format a table with one row for each certificate."""
     rows = [("FILE", "FOR", "SIGNED BY", "UNTIL", "")]
     for entry in entries:
-        left = (entry.expires - folder.now).days
-        state = (
-            "expired"
-            if entry.expires <= folder.now
-            else f"{left} days{', soon' * entry.expires_soon}"
-        )
         whom = f"{entry.name} ({', '.join(entry.hosts)})" if entry.hosts else entry.name
         issuer = "itself" if entry.is_authority else entry.authority
-        rows.append((entry.path, whom, issuer, f"{entry.expires:%Y-%m-%d}", state))
+        rows.append(
+            (entry.path, whom, issuer, f"{entry.expires:%Y-%m-%d}", _time_left(entry, folder))
+        )
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
     return "\n".join(lines) + "\n"
+
+
+def _time_left(entry: Entry, folder: Folder) -> str:
+    if entry.expires <= folder.now:
+        return "expired"
+    text = f"{(entry.expires - folder.now).days} days"
+    return f"{text}, soon" if entry.expires_soon else text
 
 
 def program_called(name: str) -> str:

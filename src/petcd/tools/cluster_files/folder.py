@@ -9,6 +9,7 @@
                  ca.pem       the CA certificates for verifying clients
                  peer.pem     its key and certificate for the peer port
                  peer-ca.pem  the CA certificates for verifying peers
+                 ssh-address  optional: the destination with which ssh reaches its host
 
 `production` adds the files for backup, authentication and self-replacement.
 
@@ -26,10 +27,11 @@ import glob
 import os
 import secrets
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from petcd.base.saved_text import decode
 from petcd.storage.files import OsFiles, make_directory, replace_file, sync_directory
 from petcd.tools.cluster_files.authority import (
     CLIENT,
@@ -46,6 +48,7 @@ from petcd.tools.cluster_files.authority import (
 from petcd.tools.cluster_files.members import (
     LOCAL,
     PlannedMember,
+    checked_ssh_address,
     configuration,
     directory_of,
     member_of,
@@ -59,6 +62,7 @@ DESCRIPTION = "cluster.json"
 CONFIGURATION = "etcd.yaml"
 BACKUP_KEY = "backup.key"
 ROOT_CERTIFICATE = "root.pem"
+SSH_ADDRESS = "ssh-address"
 JOIN_FILES = ("join-cert-file", "join-key-file")
 UNFINISHED = ".part"
 """The subdirectory in which `create` builds all files before it moves them into place. While this
@@ -220,22 +224,33 @@ class Folder:
         for name in clients:
             self.add_client(name, f"clients/{name}.pem")
 
-    def add(self, members: Sequence[PlannedMember], clients: Sequence[str], hosts: Hosts) -> None:
-        """Add clients, and members that will join the running cluster."""
+    def add(
+        self,
+        members: Sequence[PlannedMember],
+        clients: Sequence[str],
+        hosts: Hosts,
+        replaced: Sequence[dict[str, Any]] = (),
+    ) -> None:
+        """Add clients, and members that will join the running cluster.
+
+        New members get the settings that the others share. If fewer than two others remain, the
+        settings of the `replaced` members help to tell shared settings from individual ones.
+        """
         if len(members) > 1 and not self.is_production:
             raise FolderError(
                 "members must join a running cluster one at a time: pass one --member"
             )
         self.check_additions(members, clients)
-        known = self.configurations()
+        known = list(self.configurations().values())
+        models = known if len(known) > 1 else [*known, *replaced]
         if self.is_production:
-            hosts = _hosts_like(list(known.values()), hosts)
+            hosts = _hosts_like(models, hosts)
         for member in members:
-            cluster = [*(member_of(values) for values in known.values()), member]
-            token = next((str(each["initial-cluster-token"]) for each in known.values()), "")
+            cluster = [*map(member_of, known), member]
+            token = str(models[0]["initial-cluster-token"]) if models else ""
             values = _placed(member, cluster, hosts, self.path, token=token, state="existing")
             if self.is_production:
-                values = _like(list(known.values()), values)
+                values = _like(models, values)
             self.add_member(member, values)
         for name in clients:
             self.add_client(name, f"clients/{name}.pem")
@@ -246,6 +261,11 @@ class Folder:
         for name in [*names, *(f"members/{member.name}" for member in members)]:
             if os.path.lexists(self.at(name)):
                 raise FolderError(f"{self.at(name)} already exists: use --renew to reissue it")
+
+    def check_can_issue(self) -> None:
+        """Raise ValueError or OSError if a CA has expired, or if its key is not here."""
+        for role in ROLES:
+            self._sign(self._authority(role), "test", [], CLIENT, "")
 
     def add_member(self, member: PlannedMember, values: dict[str, Any]) -> None:
         """Write a member's files to a temporary directory, then rename it into place."""
@@ -423,6 +443,38 @@ class Folder:
             return Identity.read(read(self.at(path)))
         except Unusable as error:
             raise FolderError(f"{self.at(path)} cannot be used: {error}") from None
+
+    # -- SSH addresses -----------------------------------------------------------------------------
+
+    def ssh_address(self, name: str, peer_url: str = "") -> str:
+        """Return the SSH destination of a present or retired member, or "" if it has none.
+
+        A present member may have a retired member's name. `peer_url` tells the two apart.
+        """
+        path = self._ssh_address_path(name, peer_url)
+        if not (path and os.path.exists(self.at(path))):
+            return ""
+        try:
+            return checked_ssh_address(decode(read(self.at(path))).strip())
+        except ValueError as error:
+            raise FolderError(f"{self.at(path)}: {error}") from None
+
+    def set_ssh_addresses(self, addresses: Mapping[str, str]) -> None:
+        """Store the SSH destinations of present or retired members. "" removes a destination."""
+        for name, address in addresses.items():
+            path = self._ssh_address_path(name)
+            assert path, name
+            if address:
+                self.write(path, f"{address}\n".encode())
+            else:
+                OsFiles().remove(self.at(path))
+
+    def _ssh_address_path(self, name: str, peer_url: str = "") -> str:
+        for group in "members", "retired":
+            values = self.configurations(group).get(name)
+            if values and peer_url in ("", member_of(values).place.peer_url):
+                return f"{group}/{name}/{SSH_ADDRESS}"
+        return ""
 
     # -- files -------------------------------------------------------------------------------------
 

@@ -9,7 +9,7 @@ The configuration is a YAML file for the `--config-file` flag of petcd or etcd.
 import ipaddress
 import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -76,6 +76,27 @@ def checked_name(name: str) -> str:
     if not _NAME.fullmatch(name):
         raise ValueError(f"a name must be 1 to 64 letters, digits or any of _ . @ -, not {name!r}")
     return name
+
+
+def ssh_addresses_from(words: Iterable[str], names: Collection[str]) -> dict[str, str]:
+    """Parse the values NAME=DESTINATION of `--ssh` for the members `names`. Raises ValueError."""
+    addresses = {}
+    for word in words:
+        name, _, address = word.partition("=")
+        if name not in names:
+            raise ValueError(f"--ssh {word} names no member; the members are {', '.join(names)}")
+        addresses[name] = checked_ssh_address(address)
+    return addresses
+
+
+def checked_ssh_address(address: str) -> str:
+    """Reject a destination that ssh would take for an option or a command. Raises ValueError."""
+    if address.startswith("-") or " " in address or not address.isprintable():
+        raise ValueError(
+            f"invalid SSH address {address!r}; use an alias, [USER@]HOST or "
+            "ssh://[USER@]HOST:PORT, and put options in ~/.ssh/config"
+        )
+    return address
 
 
 def _member(name: str, hosts: Sequence[str], others: Sequence[PlannedMember]) -> PlannedMember:

@@ -148,7 +148,8 @@ def change_join(
     folder: Folder, *, add: Iterable[PlannedMember] = (), drop: Iterable[PlannedMember] = ()
 ) -> None:
     """Add and remove client URLs in every member's `join`, and keep any other URLs."""
-    added, dropped = ([member.place.client_url for member in each] for each in (add, drop))
+    added = [member.place.client_url for member in add]
+    dropped = {member.place.client_url for member in drop}.difference(added)
     files = _settings_files(folder)
     for file in files.values():
         urls = dict.fromkeys([*listed(file.values.get("join")), *added])
@@ -158,7 +159,7 @@ def change_join(
 
 
 def retiring(folder: Folder, name: str) -> dict[str, Any]:
-    """Return the settings of a member that may retire, or has retired. Raises FolderError."""
+    """Return the settings of a present or retired member. Raises FolderError."""
     known = folder.configurations()
     if name not in known:
         if name in (gone := folder.configurations("retired")):
@@ -168,10 +169,6 @@ def retiring(folder: Folder, name: str) -> dict[str, Any]:
                 raise FolderError(f"{name} is already retired, and {other} now has its address")
             return gone[name]
         raise FolderError(f"{folder.path} has no member {name}; its members are {', '.join(known)}")
-    if len(known) == 1:
-        raise FolderError(
-            f"cannot retire {name}, the last member; add another member, and apply that first"
-        )
     return known[name]
 
 
