@@ -1,4 +1,4 @@
-"""Compares and installs petcd's .deb or .rpm on a host.
+"""Compares, checks and installs petcd's .deb or .rpm on a host.
 
 The host's own tools read the package, so the admin machine can have any operating system.
 Each host keeps the files of its last two packages, so that a failed upgrade can be rolled back.
@@ -10,40 +10,14 @@ from typing import NamedTuple
 
 from petcd.tools import ToolError
 from petcd.tools.apply.remote import INSTALL_LOCK
+from petcd.tools.apply.scripts import script
 from petcd.tools.apply.ssh import Login
 from petcd.tools.cluster_files.folder import read
 from petcd.tools.cluster_files.systemd_files import PACKAGE_CACHE_DIR
 
-
-class _Format(NamedTuple):
-    """Scripts that identify $file, print a completely installed version, and install $file."""
-
-    magic: bytes
-    identify: str
-    query: str
-    install: str
-
-
-_FORMATS = {
-    "deb": _Format(
-        b"!<arch>\ndebian-binary",
-        """dpkg-deb --fsys-tarfile "$file" >/dev/null
-dpkg-deb --show --showformat '${Package} ${Version}' "$file" """,
-        "dpkg-query -Wf '${db:Status-Status} ${Version}' petcd | sed -n 's/^installed //p'",
-        """export DEBIAN_FRONTEND=noninteractive
-dpkg --configure -a || true  # completes an installation that a power cut has interrupted
-apt-get install -y --reinstall --allow-downgrades -o DPkg::Lock::Timeout=120 "$file" """,
-    ),
-    "rpm": _Format(
-        b"\xed\xab\xee\xdb",
-        """rpm -qp --qf '%{NAME} %{VERSION}-%{RELEASE}' "$file" """,
-        "! rpm -q --quiet petcd || rpm -q --qf '%{VERSION}-%{RELEASE}' petcd",
-        'dnf install -y --allowerasing "$file"',
-    ),
-}
-_WORK = """work=$(mktemp -d /var/tmp/petcd-package.XXXXXX)
-trap 'rm -rf "$work"' EXIT"""
-_COMPARE = """echo "$old,$(printf '%s\\n' "$old" "$new" | sort -V | head -1)" """
+_MAGIC = {"deb": b"!<arch>\ndebian-binary", "rpm": b"\xed\xab\xee\xdb"}
+_REMOVE = {"deb": "apt-get remove", "rpm": "dnf remove"}
+_ETCD_SERVERS = ("etcd", "etcd-server")
 
 
 class Comparison(NamedTuple):
@@ -54,64 +28,75 @@ class Comparison(NamedTuple):
     is_downgrade: bool
 
 
+def installed_version(login: Login) -> str:
+    """Return the version of the host's completely installed petcd package, or ""."""
+    return login.run(script("package_version") + "installed_version")
+
+
 class Package:
     """A package file. The constructor and the methods raise ToolError and OSError."""
 
     def __init__(self, path: str) -> None:
-        self.path, self._content = path, read(path)
-        kinds = [kind for kind, each in _FORMATS.items() if self._content.startswith(each.magic)]
+        self.path = path
+        self._content = read(path)
+        kinds = [kind for kind, magic in _MAGIC.items() if self._content.startswith(magic)]
         if not kinds:
             raise ToolError(f"{path} is neither a .deb nor an .rpm package")
-        self._kind, self._format = kinds[0], _FORMATS[kinds[0]]
-        self._version, self._lock = "", threading.Lock()
-        self._receive = f"""{_WORK}
-file=$work/petcd.{kinds[0]}
-cat >"$file"
-[ "$(wc -c <"$file")" = {len(self._content)} ]
-"""
+        self._kind = kinds[0]
+        self._version = ""
+        self._lock = threading.Lock()
 
     def compare(self, login: Login) -> Comparison:
         """Compare the package with the one that the host has."""
         new = self._identify(login)
-        script = f"new={shlex.quote(new)}; old=$({self._format.query})\n{_COMPARE}"
-        old, _, lower = login.run(script).partition(",")
+        old, _, lower = self._call(login, "compare", new).partition(",")
         return Comparison(old, new, lower != old)
+
+    def check(self, login: Login) -> None:
+        """Fail if the installation would fail or harm other software. The host is not changed."""
+        self._identify(login)
+        removals = self._call(login, "check", data=self._content).split()
+        if not removals:
+            return
+        problem = f"{login.host}: installing petcd would remove {', '.join(removals)}"
+        if any(name in _ETCD_SERVERS for name in removals):
+            raise ToolError(
+                f"{problem}, because the host has etcd. Migrate its cluster as the migration "
+                "guide describes, or choose a host without etcd"
+            )
+        command = login.as_typed(f"{_REMOVE[self._kind]} {shlex.join(removals)}")
+        raise ToolError(f"{problem}. If the host does not need that, run `{command}` there first")
+
+    def install(self, login: Login) -> None:
+        """Install the package, which begins a restart of a running member."""
+        self._call(login, "upgrade", self._identify(login), data=self._content)
+
+    def roll_back(self, login: Login, version: str) -> None:
+        """Install the host's earlier package `version`, and begin a restart of the member."""
+        self._call(login, "roll_back", version)
 
     def _identify(self, login: Login) -> str:
         """Return the package's version. Only the first call sends the file."""
         with self._lock:
             if not self._version:
-                output = login.run(self._receive + self._format.identify, self._content)
-                name, _, version = output.partition(" ")
+                name, _, version = self._call(login, "identify", data=self._content).partition(" ")
                 if name != "petcd":
                     raise ToolError(f"{self.path} is the package {name}, not petcd")
                 self._version = version
             return self._version
 
-    def install(self, login: Login) -> None:
-        """Install the package, which begins a restart of a running member."""
-        cached = self._cached(self._identify(login))
-        script = f"""old=$({self._format.query})
-install -d {PACKAGE_CACHE_DIR}
-[ -z "$old" ] || find {PACKAGE_CACHE_DIR} -type f ! -name "petcd_$old.*" -delete
-mv "$file" {cached}; file={cached}; sync "$file"
-{self._installation()}"""
-        login.run(self._receive + script, self._content)
-
-    def roll_back(self, login: Login, version: str) -> None:
-        """Install the host's earlier package `version`, and begin a restart of the member."""
-        missing = "the host lacks that file; pass it with --package, or install it by hand"
-        login.run(f"""{_WORK}
-file={self._cached(version)}
-[ -e "$file" ] || {{ echo "{missing}" >&2; exit 1; }}
-{self._installation()}
-systemctl reset-failed etcd || true
-systemctl start --no-block etcd  # The package restarts only a running member.""")
-
-    def _cached(self, version: str) -> str:
-        return shlex.quote(f"{PACKAGE_CACHE_DIR}/petcd_{version}.{self._kind}")
-
-    def _installation(self) -> str:
-        """The package manager writes to a file, so a lost connection does not interrupt it."""
-        return f"""umask 077; exec 9>>{INSTALL_LOCK}; flock 9; umask 022
-({self._format.install}) >"$work/log" 2>&1 9>&- || {{ tail -n 12 "$work/log" >&2; exit 1; }}"""
+    def _call(self, login: Login, *words: str, data: bytes = b"") -> str:
+        """Call a function of package.sh on the host."""
+        parts = (
+            script("package_version"),
+            script(f"package_{self._kind}", unhold=login.as_typed("apt-mark unhold petcd")),
+            script(
+                "package",
+                kind=self._kind,
+                size=len(self._content),
+                cache=PACKAGE_CACHE_DIR,
+                install_lock=INSTALL_LOCK,
+            ),
+            shlex.join(words),
+        )
+        return login.run("".join(parts), data)

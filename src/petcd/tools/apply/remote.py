@@ -13,6 +13,7 @@ from typing import Any
 
 from petcd.tools import ToolError
 from petcd.tools.apply.ordering import Listed, Program
+from petcd.tools.apply.scripts import script
 from petcd.tools.apply.ssh import Login
 from petcd.tools.cluster_files.settings_file import SettingsFile
 from petcd.tools.cluster_files.stamp import Stamp
@@ -22,37 +23,6 @@ Report = Callable[[str], None]
 
 INSTALL_LOCK = "/run/petcd-install.lock"
 _SHELL_FILE = "/etc/etcd/etcdctl.env"
-_CONNECT = f". {_SHELL_FILE}"
-_STATUS = f"""[ ! -e {INSTALL_LOCK} ] || flock {INSTALL_LOCK} true
-command -v petcd >/dev/null || {{ echo missing; exit; }}
-if status=$(petcd install $source --status); then echo current; echo "$status"; exit; fi
-case $(petcd install --help 2>&1) in *--status*) exit 1; esac
-echo outdated"""
-_OLD_CONFIGURATION = """file=$(sed -n 's/^ETCD_CONFIG_FILE=//p' /etc/etcd/etcd.conf | tr -d '"')
-[ ! -f "$file" ] || cat "$file" """
-_OLD_MEMBERS = f"""systemctl -q is-active etcd || exit 0
-[ -e {_SHELL_FILE} ] || {{ echo unmanaged; exit; }}
-{_CONNECT}; ETCDCTL_ENDPOINTS=${{ETCDCTL_ENDPOINTS%%,*}}
-if etcdctl get health >/dev/null; then etcdctl member list -w json; fi"""
-_AWAIT_START = """while [ -n "$(systemctl list-jobs --no-legend etcd.service)" ]; do
-    [ $SECONDS -lt 300 ] || break
-    sleep 0.5
-done
-sleep 6  # The other members reject membership changes for five seconds.
-systemctl -q is-active etcd && exit
-echo "the member has not started; the end of its log is:" >&2
-journalctl -u etcd -o cat -n 8 --no-pager >&2
-exit 1"""
-# Without a quorum, a start never completes. Only the time after the old process's exit counts.
-_KEEPS_RUNNING = """seen=0
-while [ $seen -lt 15 ] && [ $SECONDS -lt 300 ]; do
-    case $(systemctl show -p SubState --value etcd) in
-        start|running) seen=$((seen + 1));;
-        *) [ -n "$(systemctl list-jobs --no-legend etcd.service)" ] || exit 0; seen=0;;
-    esac
-    sleep 1
-done
-[ $seen -lt 15 ] || echo yes"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,8 +45,8 @@ class Status:
 
 def status(login: Login, files: Files | None = None, timeout_s: float = 900) -> Status:
     """Read a host. On a host without a member, `files` say where to look for data."""
-    script = f"source={'-' if files else ''}\n{_STATUS}"
-    output = login.run(script, _archive(files) if files else b"", timeout_s=timeout_s)
+    command = script("status", install_lock=INSTALL_LOCK, source="-" if files else "")
+    output = login.run(command, _archive(files) if files else b"", timeout_s=timeout_s)
     kind, _, text = output.partition("\n")
     try:
         if kind == "missing":
@@ -94,8 +64,8 @@ def _parsed(values: Mapping[str, Any]) -> Status:
         token=values["token"],
         stamp=values["stamp"] and Stamp.parse(json.dumps(values["stamp"])),
         members=tuple(
-            Listed(each["name"], tuple(each["peer_urls"]), each["is_learner"])
-            for each in values["members"]
+            Listed(member["name"], tuple(member["peer_urls"]), member["is_learner"])
+            for member in values["members"]
         ),
         write_error=values["write_error"],
         has_data=values["has_data"],
@@ -105,7 +75,8 @@ def _parsed(values: Mapping[str, Any]) -> Status:
 
 def _old_status(login: Login) -> Status:
     """Read just enough of a host of 0.5.0 to upgrade its package safely."""
-    text, listing = (login.run(each, timeout_s=120) for each in (_OLD_CONFIGURATION, _OLD_MEMBERS))
+    text = login.run(script("old_configuration"), timeout_s=120)
+    listing = login.run(script("old_members", shell_file=_SHELL_FILE), timeout_s=120)
     if listing == "unmanaged":
         raise ToolError(
             f"{login.host} runs a member of an earlier release without the production setup; "
@@ -113,8 +84,8 @@ def _old_status(login: Login) -> Status:
         )
     values = SettingsFile("etcd.yaml", text.encode()).values if text else {}
     members = tuple(
-        Listed(each.get("name", ""), tuple(each["peerURLs"]), each.get("isLearner", False))
-        for each in (json.loads(listing)["members"] if listing else ())
+        Listed(member.get("name", ""), tuple(member["peerURLs"]), member.get("isLearner", False))
+        for member in (json.loads(listing)["members"] if listing else ())
     )
     name, token = (str(values.get(key, "")) for key in ("name", "initial-cluster-token"))
     return Status(Program.OUTDATED, name, token, members=members)
@@ -150,8 +121,7 @@ def remove_member(login: Login, peer_url: str, report: Report) -> None:
 
 def readmit_member(login: Login, name: str, peer_url: str) -> None:
     """Let a removed member join again. The cluster may refuse that briefly after a change."""
-    add = shlex.join(["etcdctl", "member", "add", name, "--peer-urls", peer_url])
-    login.run(f"{_CONNECT}; for _ in 1 2 3 4 5; do {add} 2>&1 && exit; sleep 3; done; {add}")
+    login.run(script("readmit_member", shell_file=_SHELL_FILE, name=name, peer_url=peer_url))
 
 
 def retire(login: Login, name: str, report: Report) -> None:
@@ -166,12 +136,12 @@ def restart(login: Login) -> None:
 
 def await_start(login: Login) -> None:
     """Wait until a restart has succeeded."""
-    login.run(_AWAIT_START)
+    login.run(script("await_start"))
 
 
 def keeps_running(login: Login) -> bool:
     """Whether the member's process runs for 15 seconds. This check needs no quorum."""
-    return bool(login.run(_KEEPS_RUNNING))
+    return bool(login.run(script("keeps_running")))
 
 
 def _archive(files: Files) -> bytes:

@@ -4,16 +4,21 @@ Other users can see a script in the process list, so secrets travel only on stdi
 """
 
 import contextlib
+import getpass
 import os
+import re
 import shlex
+import socket
 import subprocess
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import IO
 
 from petcd.tools import ToolError
+from petcd.tools.apply import scripts
 
 _SSH_FAILED = 255
 _OPTIONS = (
@@ -24,20 +29,15 @@ _OPTIONS = (
     "ForwardAgent=no",  # A stolen host could log in to the others with the admin's agent.
 )
 _BEGIN = "petcd-output-begins"
-"""Separates a script's output from what the login shell prints."""
-_AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec bash -c "$0"; else exec sudo -n bash -c "$0"; fi'
-_PREAMBLE = f"set -e; cd /; PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin; echo {_BEGIN}\n"
+"""Separates a script's output from what the login shell prints. The login's user ID follows."""
+_AS_ROOT = (
+    'set -- bash -c "$0" bash "$(id -u)"; if [ "$5" = 0 ]; then exec "$@"; fi; exec sudo -n "$@"'
+)
+_PREAMBLE = f"set -e; cd /; PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin; echo {_BEGIN} $1; shift\n"
+_CHAINED_COMMAND = re.compile(r"""(?=[^\s&])(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|(?!&&).)+""")
+_SESSION_END_S = 5.0
 _HEARTBEAT_S = 1.0
 LOCK_PATH = "/run/petcd-apply.lock"
-# The lock ends with its connection, or after 30 seconds without a heartbeat. Each heartbeat changes
-# the file. A second rollout therefore fails at once beside a live one, and outwaits a dead one.
-_LOCK = """umask 077; exec 9>>"$lock"; seen=$(cat "$lock")
-until flock -n 9; do
-    sleep 0.5
-    if [ "$(cat "$lock")" != "$seen" ] || [ $SECONDS -gt 60 ]; then echo busy; exit; fi
-done
-echo locked
-while read -r -t 30 _; do echo $$ $SECONDS >"$lock"; done"""
 
 
 class Unreachable(ToolError):
@@ -54,14 +54,36 @@ class SudoDenied(ToolError):
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A host, and the user to log in as. An empty `user` leaves the choice to ssh's configuration.
+    """A way to log in to a host. Methods raise ToolError.
 
-    With `may_prompt`, ssh can ask about host keys and for passphrases. Methods raise ToolError.
+    Attributes:
+        host: The host's name in messages, and the default SSH destination.
+        user: The user to log in as, unless `address` has one. If empty, ssh chooses.
+        may_prompt: Whether ssh can ask about host keys and for passphrases.
+        address: The SSH destination: an alias, `user@host` or `ssh://user@host:port`.
     """
 
     host: str
     user: str = ""
     may_prompt: bool = False
+    address: str = ""
+    # What earlier scripts have shown, by destination and user. `replace` shares it among copies.
+    _is_root: dict[tuple[str, str], bool] = field(default_factory=dict, compare=False, repr=False)
+
+    @property
+    def destination(self) -> str:
+        return self.address or self.host
+
+    @property
+    def chosen_user(self) -> str:
+        """The user in `address`, or else `user`. If empty, ssh's configuration chooses."""
+        return self.address.removeprefix("ssh://").rpartition("@")[0] or self.user
+
+    def as_typed(self, command: str) -> str:
+        """Return a command, or an `&&` chain, as this login must type it on the host."""
+        if self._is_root.get((self.destination, self.chosen_user), self.chosen_user == "root"):
+            return command
+        return _CHAINED_COMMAND.sub(r"sudo \g<0>", command)
 
     def run(
         self,
@@ -79,7 +101,7 @@ class Login:
             timer = threading.Timer(timeout_s, process.kill)
             timer.start()
             try:
-                for line in _output(process.stdout):
+                for line in self._output(process.stdout):
                     lines.append(line)
                     report(line)
                 if process.wait():
@@ -89,19 +111,27 @@ class Login:
         return "\n".join(lines)
 
     @contextlib.contextmanager
+    def session(self, script: str) -> Iterator[str]:
+        """Start `script`, and yield the first line of its output, or "" if it exits without one.
+
+        The script must exit when its input ends, which happens when the block or this process ends.
+        """
+        with self._session(script) as (line, _):
+            yield line
+
+    @contextlib.contextmanager
     def locked(self) -> Iterator[Callable[[], bool]]:
         """Hold the host's rollout lock. Yields a function that says whether it is still held."""
         ended = threading.Event()
-        with self._started(f"lock={shlex.quote(LOCK_PATH)}; {_LOCK}") as process:
-            assert process.stdin and process.stdout and process.stderr
-            answer = next(_output(process.stdout), "")
-            if answer == "busy":
+        script = scripts.script("lock", lock=LOCK_PATH, owner=_lock_owner())
+        with self._session(script) as (line, process):
+            assert process.stdin
+            if line != "locked":
+                owner = line.removeprefix("busy").strip()
+                whose = f" ({owner})" if owner else ""
                 raise ToolError(
-                    f"another petcd apply is working on {self.host}; retry when it has ended"
+                    f"another petcd apply is working on {self.host}{whose}; retry when it has ended"
                 )
-            if answer != "locked":
-                errors = process.stderr.read()
-                raise self._failure(process.wait(), errors)
             heartbeat = threading.Thread(target=_beat, args=(process.stdin.fileno(), ended))
             heartbeat.start()
             try:
@@ -111,12 +141,34 @@ class Login:
                 heartbeat.join()
 
     @contextlib.contextmanager
+    def _session(self, script: str) -> Iterator[tuple[str, "subprocess.Popen[bytes]"]]:
+        with ThreadPoolExecutor(1) as pool, self._started(script) as process:
+            assert process.stdin and process.stdout and process.stderr
+            errors = pool.submit(process.stderr.read)
+            line = next(self._output(process.stdout), None)
+            if line is None and process.wait():
+                raise self._failure(process.returncode, errors.result())
+            try:
+                yield line or "", process
+            finally:
+                process.stdin.close()
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.wait(_SESSION_END_S)
+
+    def _output(self, stream: IO[bytes]) -> Iterator[str]:
+        lines = (line.decode(errors="replace").rstrip("\r\n") for line in stream)
+        for line in lines:
+            if found := re.search(rf"{_BEGIN} (\d+)$", line):
+                self._is_root[self.destination, self.chosen_user] = found[1] == "0"
+                yield from lines
+
+    @contextlib.contextmanager
     def _started(self, script: str) -> Iterator["subprocess.Popen[bytes]"]:
         options = [*_OPTIONS, "RemoteCommand=none"]
         options += [] if self.may_prompt else ["BatchMode=yes"]
-        words = ["ssh", "-T", *(f"-o{each}" for each in options)]
-        words += ["-l", self.user] if self.user else []
-        words += ["--", self.host, shlex.join(["sh", "-c", _AS_ROOT, _PREAMBLE + script])]
+        words = ["ssh", "-T", *(f"-o{option}" for option in options)]
+        words += ["-l", self.user] if self.user and "@" not in self.address else []
+        words += ["--", self.destination, shlex.join(["sh", "-c", _AS_ROOT, _PREAMBLE + script])]
         pipe = subprocess.PIPE
         try:
             process = subprocess.Popen(words, stdin=pipe, stdout=pipe, stderr=pipe)
@@ -136,7 +188,7 @@ class Login:
                 advice = "choose the user with --ssh USER"
                 return LoginDenied(f"cannot reach {self.host}: {last}; {advice}")
             if "Host key verification failed" in last:
-                last += f"; check the key with `ssh {self.host}`"
+                last += f"; check the key with `ssh {self.destination}`"
             return Unreachable(f"cannot reach {self.host}: {'no response' if code < 0 else last}")
         if any(sign in last for sign in ("sudo: ", "sudo-rs: ", "sudoers")):
             advice = "pass --ssh root, or a user who may run sudo without a password"
@@ -144,10 +196,13 @@ class Login:
         return ToolError(f"{self.host}: {text.partition('Error: ')[2] or text}")
 
 
-def _output(stream: IO[bytes]) -> Iterator[str]:
-    lines = (line.decode(errors="replace").rstrip("\r\n") for line in stream)
-    if any(line.endswith(_BEGIN) for line in lines):
-        yield from lines
+def _lock_owner() -> str:
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):  # A container's user may have no name.
+        user = "a user"
+    since = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime())
+    return f"{user} on {socket.gethostname()}, since {since}"
 
 
 def _send(stream: IO[bytes], data: bytes) -> None:
