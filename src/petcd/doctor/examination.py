@@ -42,6 +42,16 @@ _FOLLOWING = (UNKNOWN, LAGGING)
 
 async def examine(source: Source, options: Options) -> DoctorResponse:
     """Run the checks on the cluster behind `source`. Raises the errors of `source.survey`."""
+    survey = await survey_health(source)
+    await _learn_auth(source, survey, options)
+    await _learn_hashes(source, survey, options)
+    if options.ssh_user and report_of(survey, options).verdict != HEALTHY:
+        await read_hosts(options.ssh_user, survey)
+    return report_of(survey, options)
+
+
+async def survey_health(source: Source) -> Survey:
+    """Return the members with their health and links. Raises the errors of `source.survey`."""
     survey = await source.survey()
     survey.members.sort(key=lambda each: (each.name, each.id))
     statuses = [each.status for each in survey.members if each.status is not None]
@@ -51,11 +61,7 @@ async def examine(source: Source, options: Options) -> DoctorResponse:
     await observe(source.probe, survey)
     if survey.count_voters(HEALTHY) < survey.quorum and survey.has_quorum:
         await _refresh(source, survey)  # shows whether the leader still commits
-    await _learn_auth(source, survey, options)
-    await _learn_hashes(source, survey, options)
-    if options.ssh_user and report_of(survey, options).verdict != HEALTHY:
-        await read_hosts(options.ssh_user, survey)
-    return report_of(survey, options)
+    return survey
 
 
 async def _let_members_catch_up(source: Source, survey: Survey) -> None:

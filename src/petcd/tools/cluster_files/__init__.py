@@ -17,6 +17,7 @@ host_files     reads and writes files as root, and keeps the service from changi
 host_system    the host's user, directories and units
 host_status    describes the host to `petcd apply`
 live_cluster   the quorum and write checks, and the lock for restarts
+restart_rule   whether the quorum survives a restart, from the survey of `petcd doctor`
 rollback       the record of the previous files
 retirement     takes a member and its secrets off the host
 systemd_files  the systemd unit, sysusers file and environment files

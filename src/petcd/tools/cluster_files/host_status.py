@@ -1,6 +1,7 @@
 """Describes this host to `petcd apply`. The functions raise ValueError and OSError."""
 
 import os
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Any
 
@@ -25,10 +26,12 @@ def status(source: str = "") -> dict[str, Any]:
     retired = None if member else retirement.last_stamp()
     stamp = installation.stamp_in(os.path.join(place, INSTALLED)) if member else retired
     members, write_error = [], "the member does not serve clients"
+    broken_links = []
     if member:
         cluster = LiveCluster(member.config, place)
         if members := cluster.serving([cluster.own_url]).get(cluster.own_url, []):
             write_error = cluster.write_error(cluster.own_url)
+            broken_links = cluster.broken_links()
     planned = None
     if source and not member:
         planned = member_from(checked_config(installation.read_source(source), {}))
@@ -44,7 +47,8 @@ def status(source: str = "") -> dict[str, Any]:
         "write_error": write_error,
         "interrupted": bool(rollback.pending()),
         "was_member": bool(member) and os.path.exists(os.path.join(place, INSTALLED, HAS_RUN)),
-        "members": [asdict(each) | {"id": f"{each.id:x}"} for each in members],
+        "members": [asdict(listed) | {"id": f"{listed.id:x}"} for listed in members],
+        "broken_links": broken_links,
         **_storage(member or planned),
     }
 
@@ -54,8 +58,9 @@ def export() -> dict[str, str]:
     _, place = installation.required()
     record, texts = rollback.pending(), {}
     for name in (*FILES, STAMP):
-        paths = [os.path.join(place, name)] * (name != STAMP)
-        paths += [os.path.join(place, INSTALLED, name)] * (name in (CONFIGURATION, STAMP))
+        paths = [] if name == STAMP else [os.path.join(place, name)]
+        if name in (CONFIGURATION, STAMP):
+            paths.append(os.path.join(place, INSTALLED, name))
         for path in paths:
             saved = record and record.files.get(path)
             if content := bytes.fromhex(saved[0]) if saved else read_or_none(path):
@@ -73,4 +78,12 @@ def _storage(member: InstalledMember | None) -> dict[str, Any]:
         "has_old_data": bool(member and has_old_data(member.data_dir)),
         "has_backup": has_backup,
         "missing_volume": volume,
+        "database_bytes": _database_bytes(member) if member else 0,
     }
+
+
+def _database_bytes(member: InstalledMember) -> int:
+    """The file's size is known even while the member is stopped."""
+    with suppress(OSError):
+        return os.path.getsize(os.path.join(member.data_dir, "member", "snap", "db"))
+    return 0

@@ -1,29 +1,36 @@
 """What `petcd install` asks of the running cluster. No request here changes a key or a revision."""
 
+import asyncio
 import os
 import socket
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import aclosing, closing, contextmanager, suppress
 from dataclasses import dataclass
 from http.client import HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
 
 from petcd.client.blocking.client import Client
 from petcd.client.blocking.leases import Lease
+from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError, FailedPrecondition, InvalidArgument, ResourceExhausted
 from petcd.client.reports import Member
 from petcd.client.requests.leases import grant
 from petcd.client.settings import Tls
+from petcd.client.tls import ClientTls
 from petcd.client.transactions import Key, Put
 from petcd.core.member.quota import Quota
+from petcd.doctor.client_source import ClientSource, Timeouts
+from petcd.doctor.examination import survey_health
 from petcd.doctor.pages import facts_in_state, state_target
+from petcd.doctor.survey import LOOP_PAUSE_S_MAX, Survey, Surveyed
 from petcd.server.config.settings import ServerConfig
+from petcd.tools.cluster_files import restart_rule
 from petcd.tools.cluster_files.folder import ROOT_CERTIFICATE
 from petcd.tools.cluster_files.installation import InstallError
 from petcd.transport.tls.contexts import TlsError, TlsSettings, client_context
-from petcd.wire.doctor import StateFacts
+from petcd.wire.doctor import MemberFacts, StateFacts
 
 _REQUEST_TIMEOUT_S = 3.0
 _RETRY_S = 20.0
@@ -35,6 +42,8 @@ _LOCK_LEASE_ID = int.from_bytes(b"\0install")
 _LOCK_TTL_S = 15
 _LOCK_TIMEOUT_S = 900.0
 _TURN_S = 8.0
+_BRIEF_TIMEOUT_S = 1.0
+"""For a survey that only informs, and that a dead host must not delay."""
 _ERRORS = (ClientError, OSError, ValueError)
 
 
@@ -86,15 +95,39 @@ class LiveCluster:
                     return str(error)
             time.sleep(_POLL_S)
 
+    def facts_at(self, url: str) -> MemberFacts | None:
+        """Return what the member at `url` reports about itself, or None. Needs no quorum."""
+        files = TlsSettings(cert_file=self._pair, key_file=self._pair, trusted_ca_file=self._ca)
+        with suppress(OSError, HTTPException, TlsError):
+            tls = client_context(files)
+            host = urlsplit(url).netloc
+            with closing(HTTPSConnection(host, timeout=_REQUEST_TIMEOUT_S, context=tls)) as http:
+                http.request("GET", state_target([host]))
+                return facts_in_state(http.getresponse().read().decode(errors="replace"))
+        return None
+
+    def state_at(self, url: str) -> StateFacts | None:
+        """Return the startup state of the member at `url`, or None. Needs no quorum."""
+        facts = self.facts_at(url)
+        return facts.state if facts else None
+
     def links(self, urls: Iterable[str]) -> dict[tuple[int, int], bool]:
         """Return, for each pair of responding members, whether the first connects to the second."""
-        states = {state.member_id: state for state in map(self._state_at, urls) if state}
+        states = {state.member_id: state for state in map(self.state_at, urls) if state}
         return {
             (member_id, peer.ID): peer.is_dialed
             for member_id, state in states.items()
             for peer in state.peers
             if peer.ID in states
         }
+
+    def broken_links(self) -> list[tuple[str, str]]:
+        """Return the peer URLs of each pair of healthy voters that cannot reach each other."""
+        links = _broken_links_in(self._survey(_BRIEF_TIMEOUT_S))
+        if links:  # A member that has just started may still be connecting.
+            time.sleep(2 * _POLL_S)
+            links &= _broken_links_in(self._survey(_BRIEF_TIMEOUT_S))
+        return sorted(links)
 
     def check_links(self, urls: Sequence[str], before: dict[tuple[int, int], bool]) -> None:
         """Fail unless the `links` that worked before a restart work again.
@@ -153,31 +186,33 @@ class LiveCluster:
         if len(members) < 2:
             yield
             return
-        with self._client([url for each in members for url in each.client_urls[:1]]) as client:
-            lease = self._wait_for_turn(client, members, report)
+        urls = [url for member in members for url in member.client_urls[:1]]
+        with self._client(urls) as client:
+            lease = self._wait_for_turn(client, report)
             try:
-                if down := self._missing_for_quorum(self._members() or members):
-                    raise InstallError(
-                        f"a restart of {self.config.name} would cost the cluster its quorum, "
-                        f"because {', '.join(down)} is not serving; repair that first, or accept "
-                        "the outage with `systemctl stop etcd`, and repeat this command"
-                    )
+                self._await_spare_quorum(members, report, has_lock=lease is not None)
                 yield
             finally:
                 if lease and not lease.lost:  # A lost lease may be another host's by now.
                     with suppress(ClientError):
                         lease.revoke()
 
+    def check_restart(self) -> None:
+        """Refuse a restart that would now cost the quorum, without a lock and without waiting."""
+        survey = self._survey(_REQUEST_TIMEOUT_S)
+        if survey.has_quorum and (obstacle := self._obstacle(survey)):
+            raise self._refusal(obstacle)
+
     def remove_member(self, peer_url: str) -> None:
         """Remove a member, unless the cluster no longer lists it."""
         until_s, why = time.monotonic() + _RETRY_S, "no member serves clients"
         while time.monotonic() < until_s:
             if members := self._members():
-                leaving = [each for each in members if peer_url in each.peer_urls]
+                leaving = [member for member in members if peer_url in member.peer_urls]
                 if not leaving:
                     return None
-                rest = [each for each in members if each not in leaving and not each.is_learner]
-                urls = list(self.serving(url for each in rest for url in each.client_urls[:1]))
+                rest = [m for m in members if m not in leaving and not m.is_learner]
+                urls = list(self.serving(url for member in rest for url in member.client_urls[:1]))
                 why = "the other members would have no quorum"
                 if len(urls) > len(rest) // 2:
                     try:
@@ -188,9 +223,8 @@ class LiveCluster:
             time.sleep(_POLL_S)
         raise InstallError(f"cannot remove the member at {peer_url}: {why}; see `petcd doctor`")
 
-    def _wait_for_turn(
-        self, client: _RootClient, members: Sequence[Member], report: Callable[[str], None]
-    ) -> Lease | None:
+    def _wait_for_turn(self, client: _RootClient, report: Callable[[str], None]) -> Lease | None:
+        """Return the lock, or None if the cluster grants no lease."""
         started_s = answered_s = time.monotonic()
         while time.monotonic() < started_s + _LOCK_TIMEOUT_S:
             try:
@@ -201,35 +235,74 @@ class LiveCluster:
                 answered_s = time.monotonic()
             except ClientError as error:
                 if _is_full(error) or time.monotonic() > answered_s + _RETRY_S:
-                    self._wait_for_time_slot(members)
                     return None
             time.sleep(_POLL_S)
         raise InstallError("petcd install is still running on another host; retry when it ends")
+
+    def _await_spare_quorum(
+        self, members: Sequence[Member], report: Callable[[str], None], *, has_lock: bool
+    ) -> None:
+        """Wait while another member lags, reconnects, or has restarted a moment ago."""
+        timeout_s = _RETRY_S if has_lock else len(members) ** 2 * _TURN_S
+        started_s = time.monotonic()
+        shown = ""
+        if not has_lock:
+            report("the cluster grants no lock, so waiting for this host's time slot")
+        while True:
+            if not has_lock:
+                self._wait_for_time_slot(members)
+            survey = self._survey(_REQUEST_TIMEOUT_S)
+            if not (obstacle := self._obstacle(survey)):
+                return
+            # After a few failed rollouts, the peers report a restart loop for a while.
+            if any(map(survey.restart_loop, survey.voters)):
+                timeout_s = max(timeout_s, LOOP_PAUSE_S_MAX + _RETRY_S)
+            if time.monotonic() > started_s + timeout_s:
+                raise self._refusal(obstacle)
+            if obstacle != shown:
+                report(f"waiting to restart {self.config.name}, because {obstacle}")
+                shown = obstacle
+            time.sleep(_POLL_S)
 
     def _wait_for_time_slot(self, members: Sequence[Member]) -> None:
         """A cluster that rejects writes grants no lease, but may need new settings to recover.
 
         The hosts then take turns by their clocks, which must agree within a few seconds.
         """
-        ranked = sorted(members, key=lambda each: each.id)
-        rank = next((n for n, each in enumerate(ranked) if self._is_own(each)), 0)
-        for _ in members:
-            time.sleep((rank * _TURN_S - time.time()) % (len(members) * _TURN_S))
-            if not self._missing_for_quorum(members):
-                return
+        ranked = sorted(members, key=lambda member: member.id)
+        rank = next((n for n, member in enumerate(ranked) if self._is_own(member)), 0)
+        time.sleep((rank * _TURN_S - time.time()) % (len(members) * _TURN_S))
 
-    def _missing_for_quorum(self, members: Sequence[Member]) -> list[str]:
-        """Name the voters that do not serve, if the cluster therefore needs this host's member.
+    def _obstacle(self, survey: Survey) -> str:
+        return restart_rule.obstacle(survey, next(filter(self._is_own, survey.members), None))
 
-        That member counts even if it is too slow to respond.
-        """
-        voters = [each for each in members if not each.is_learner]
-        others = [each for each in voters if not self._is_own(each)]
-        serving = self.serving(url for each in others for url in each.client_urls[:1])
-        down = [m.name or m.peer_urls[0] for m in others if not set(m.client_urls) & set(serving)]
-        return down if len(others) - len(down) <= len(voters) // 2 else []
+    def _refusal(self, obstacle: str) -> InstallError:
+        return InstallError(
+            f"a restart of {self.config.name} would cost the cluster its quorum, because "
+            f"{obstacle}; repair that first (see `petcd doctor`), or accept the outage with "
+            "`systemctl stop etcd`, and repeat this command"
+        )
 
-    def _is_own(self, member: Member) -> bool:
+    def _survey(self, timeout_s: float) -> Survey:
+        """Return doctor's survey, which has no members if the certificates are unusable."""
+
+        async def survey() -> Survey:
+            tls = ClientTls("h2", ca_file=self._ca, cert_file=self._pair, key_file=self._pair)
+            source = ClientSource(
+                endpoints=list(map(parse_endpoint, (self.own_url, *self.config.join.urls))),
+                tls=tls,
+                page_tls=tls.with_protocol("http/1.1"),
+                timeouts=Timeouts(dial_s=timeout_s, request_s=max(timeout_s, 2.0)),
+            )
+            async with aclosing(source):
+                return await survey_health(source)
+
+        try:
+            return asyncio.run(survey())
+        except (*_ERRORS, TlsError):
+            return Survey([], is_listed=False)
+
+    def _is_own(self, member: Member | Surveyed) -> bool:
         urls = {self.own_url, *self.config.initial_advertise_peer_urls}
         return not urls.isdisjoint((*member.client_urls, *member.peer_urls))
 
@@ -245,21 +318,17 @@ class LiveCluster:
                 return list(client.members.list())
         return []
 
-    def _state_at(self, url: str) -> StateFacts | None:
-        pair, ca = (os.path.join(self.directory, name) for name in (ROOT_CERTIFICATE, "ca.pem"))
-        with suppress(OSError, HTTPException, TlsError):
-            tls = client_context(TlsSettings(cert_file=pair, key_file=pair, trusted_ca_file=ca))
-            host = urlsplit(url).netloc
-            with closing(HTTPSConnection(host, timeout=_REQUEST_TIMEOUT_S, context=tls)) as http:
-                http.request("GET", state_target([host]))
-                facts = facts_in_state(http.getresponse().read().decode(errors="replace"))
-                return facts.state if facts else None
-        return None
-
     def _client(self, urls: Sequence[str]) -> _RootClient:
-        pair = os.path.join(self.directory, ROOT_CERTIFICATE)
-        tls = Tls(ca=os.path.join(self.directory, "ca.pem"), cert=pair, key=pair)
+        tls = Tls(ca=self._ca, cert=self._pair, key=self._pair)
         return _RootClient(urls, tls=tls, timeout=_REQUEST_TIMEOUT_S)
+
+    @property
+    def _ca(self) -> str:
+        return os.path.join(self.directory, "ca.pem")
+
+    @property
+    def _pair(self) -> str:
+        return os.path.join(self.directory, ROOT_CERTIFICATE)
 
 
 def accepts_connections(url: str) -> bool:
@@ -269,6 +338,11 @@ def accepts_connections(url: str) -> bool:
         socket.create_connection((parts.hostname, parts.port or 0), _REQUEST_TIMEOUT_S).close()
         return True
     return False
+
+
+def _broken_links_in(survey: Survey) -> set[tuple[str, str]]:
+    pairs = [(a.peer_urls[0], b.peer_urls[0]) for a, b in survey.broken_links]
+    return {(min(pair), max(pair)) for pair in pairs}
 
 
 def _is_full(error: Exception) -> bool:

@@ -77,7 +77,7 @@ def copied(directory: str) -> Iterator[str]:
 def copies() -> list[str]:
     """Return the members' directories that were copied to this host for an installation."""
     patterns = (f"{_COPIES_DIR}/*/{name}" for name in (ROOT_PASSWORD, *FILES))
-    return sorted({os.path.dirname(path) for each in patterns for path in glob.glob(each)})
+    return sorted({os.path.dirname(path) for pattern in patterns for path in glob.glob(pattern)})
 
 
 def delete_copies() -> None:
