@@ -57,6 +57,18 @@ def apply(site: Site, command: str = APPLY) -> str:
             site.cluster.wait_for_write()
 
 
+def recover(site: Site, command: str) -> None:
+    """Completes a recovery like `apply`. The cluster need not take writes after an interruption."""
+    seen: set[str] = set()
+    while True:
+        rollout = Rollout(site, f"{command} --yes")
+        is_interrupted = _interrupt_a_new_step(site, rollout, seen)
+        if not rollout.wait():
+            site.cluster.update_application()
+            return
+        assert is_interrupted, f"{command} failed:\n{rollout.output[-1500:]}"
+
+
 def _interrupt_a_new_step(site: Site, rollout: Rollout, seen: set[str]) -> bool:
     for step in rollout.steps():
         if step not in seen and site.rng.random() < site.interruptions:

@@ -3,8 +3,8 @@
 import re
 import time
 
-from faults.lifecycle import admin, operations, verdict
-from faults.lifecycle.site import BACKUP_VOLUME, DATA_VOLUME, LOAD_INTERVAL_S, Site, substituted
+from faults.lifecycle import admin, operations
+from faults.lifecycle.site import BACKUP_VOLUME, DATA_VOLUME, Site, substituted
 from testkit.hosts import manual
 from testkit.hosts.host import Host
 
@@ -80,71 +80,6 @@ def move_to_another_address(site: Site) -> None:
     site.run(site.operator, substituted(describe, names))
     admin.follow(site, "Replace a host", limit=1)
     site.replace_machine(dead)
-
-
-def lose_quorum(site: Site, *, replaces_first: bool = False) -> None:
-    """Loses two machines. With `replaces_first`, new members wait while the survivor recovers."""
-    lost = site.pick(2)
-    for name in lost:
-        site.cluster.wait_for_write()  # After the first loss, every survivor has every write.
-        site.members[name].power_off()
-    survivors = [name for name in site.members if name not in lost]
-    if replaces_first:
-        admin.expect_failure(site, _replace_all(site, lost), "has no quorum", "petcd recover")
-    recover, join = manual.blocks("Recover from a lost quorum")
-    chosen = site.rng.choice(survivors)
-    ended = site.attempt(site.members[chosen], recover.script)
-    if ended.returncode:
-        better = re.search(r"(\w+) has a more recent log", ended.stdout)
-        assert better, ended.stdout
-        site.run_block(recover, chosen=(chosen := better[1]))
-    if not replaces_first:
-        admin.apply(site, _replace_all(site, lost))
-    site.run_block(join, chosen=chosen)
-
-
-def lose_quorum_and_replace_first(site: Site) -> None:
-    lose_quorum(site, replaces_first=True)
-
-
-def lose_all_machines(site: Site) -> None:
-    """Only the shared backup survives. The load pauses, because a backup lags by two seconds."""
-    site.cluster.stop_load()
-    assert not verdict.backup_problems(site, site.members[site.pick()[0]])
-    for host in site.members.values():
-        host.power_off()
-    _expect_no_new_cluster(site, _replace_all(site, list(site.members)))
-    operations.restore(site)
-    site.cluster.start_load("app", LOAD_INTERVAL_S)
-
-
-def lose_all_machines_and_backups(site: Site) -> None:
-    """Only a backup at another site survives, so no host shows that a cluster has existed."""
-    site.cluster.stop_load()
-    source, backup_dir = site.members[site.pick()[0]], site.layout.backup_dir
-    assert not verdict.backup_problems(site, source)
-    source.run(f"systemctl stop etcd; rm -rf /mnt/other-site; cp -a {backup_dir} /mnt/other-site")
-    for host in site.members.values():
-        host.power_off()
-    command = _replace_all(site, list(site.members))
-    for directory in "first-copy", "petcd-tls":
-        _expect_no_new_cluster(site, f"{command} {directory}")
-    source.run(f"cp -a /mnt/other-site/. {backup_dir}")
-    operations.restore(site)
-    site.cluster.start_load("app", LOAD_INTERVAL_S)
-
-
-def _expect_no_new_cluster(site: Site, command: str) -> None:
-    admin.expect_failure(site, command, "not creating an empty cluster", "petcd backup restore")
-    for name in site.members:
-        assert site.unit(name, "ActiveState") != "active", f"{name} serves without its data"
-
-
-def _replace_all(site: Site, names: list[str]) -> str:
-    """Provides new machines, and returns the manual's command that installs them."""
-    for name in names:
-        site.replace_machine(site.members[name])
-    return admin.commands("Replace a host", limit=1)[0]
 
 
 # -- volumes ---------------------------------------------------------------------------------------

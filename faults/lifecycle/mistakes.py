@@ -145,6 +145,33 @@ def apply_while_host_is_down(site: Site) -> None:
 
 
 @_mistake
+def apply_while_link_is_broken(site: Site) -> None:
+    """Of three members, two followers cannot reach each other, so the leader must not restart."""
+    leader, one, other = site.pick(3)
+    member_id = f"$(etcdctl member list | grep ', {leader},' | cut -d, -f1)"
+    site.operator.wait_for(f". petcd-tls/etcdctl.env; etcdctl move-leader {member_id}")
+    address = site.members[other].address
+    site.members[one].filter_packets(f"input ip saddr {address} drop")
+    site.quota = admin.change_quota(site)
+    admin.expect_refusal(site, APPLY, f"link between ({one} and {other}|{other} and {one})")
+    site.members[one].filter_packets()
+
+
+@_mistake
+def add_host_behind_firewall(site: Site) -> None:
+    """The new host rejects its peer port, which looks like a port without a listener."""
+    host = site.free_hosts[0]
+    describe, apply = admin.commands(
+        "Add a host", {"m4=10.0.0.4": operations.new_member(site, host)}
+    )
+    host.filter_packets("input tcp dport 2380 reject")
+    site.run(site.operator, describe)
+    admin.expect_refusal(site, apply, r"cannot connect to m\d+ at https://.*:2380")
+    host.filter_packets()
+    admin.apply(site, apply)
+
+
+@_mistake
 def retire_wrong_host(site: Site) -> None:
     """Of three members, one is down. The admin retires another one, and takes that back."""
     down, name = site.pick(2)
@@ -174,6 +201,17 @@ def interrupted(operation: Step) -> Step:
         admin.expect_no_change(site)
 
     step.__name__ = f"interrupted_{operation.__name__}"
+    return step
+
+
+def interrupted_recovery(disaster: Step) -> Step:
+    """Returns `disaster` with an interruption at every step of its recovery."""
+
+    def step(site: Site) -> None:
+        with site.interrupting(1.0):
+            disaster(site)
+
+    step.__name__ = f"interrupted_{disaster.__name__}"
     return step
 
 

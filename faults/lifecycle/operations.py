@@ -32,11 +32,20 @@ def change_setting(site: Site) -> None:
 
 
 def edit_settings(site: Site) -> None:
-    """Edits one member's settings, both on its host and on the admin machine."""
+    """Edits one member's settings on the admin machine, and twice on its host.
+
+    The first edit on the host is discarded, and the second one is copied to the directory.
+    """
     [name] = site.pick()
-    host, lines = site.members[name], ["backup-snapshot-interval: 6h", "snapshot-count: 5000"]
-    site.run(host, f"echo {lines[0]} >> /etc/etcd/{name}/etcd.yaml")
-    site.run(site.operator, f"echo {lines[1]} >> petcd-tls/members/{name}/etcd.yaml")
+    host, lines = site.members[name], ["snapshot-count: 5000", "backup-snapshot-interval: 6h"]
+    on_host, described = f"/etc/etcd/{name}/etcd.yaml", f"petcd-tls/members/{name}/etcd.yaml"
+    site.run(site.operator, f"echo {lines[0]} >> {described}")
+    site.run(host, f"echo max-txn-ops: 77 >> {on_host}")
+    admin.expect_failure(site, admin.APPLY, "max-txn-ops", "--discard-edits")
+    site.run(host, f"grep max-txn-ops {on_host}")
+    admin.apply(site, f"{admin.APPLY} --discard-edits")
+    site.run(host, f"if grep max-txn-ops {on_host}; then false; fi; echo {lines[1]} >> {on_host}")
+    site.run(site.operator, f"echo {lines[1]} >> {described}")
     admin.apply(site)
     site.settings[host.name] = lines
 
@@ -166,7 +175,7 @@ def upgrade(site: Site) -> None:
 
 def restore(site: Site) -> None:
     """Replaces the cluster with the latest state of its backup."""
-    stop, restore_one, join = manual.blocks("Restore from the backup")
+    stop, restore_one, join = manual.blocks("Restore by hand", "disaster-recovery.md")
     site.run_block(stop)
     latest = {name: _last_revision(site, host) for name, host in site.members.items()}
     chosen = max(site.pick(len(latest)), key=latest.__getitem__)

@@ -97,6 +97,9 @@ def replace_debians_etcd(site: Site) -> None:
     site.operator.write("petcd-tls/etcdctl.env", f"export ETCDCTL_ENDPOINTS={urls}\n")
     site.install_package(site.operator)
     site.cluster.start_load("root", LOAD_INTERVAL_S)
+    describe, apply = admin.commands("Install a cluster")
+    site.run(site.operator, f"{describe} mistake")
+    admin.expect_refusal(site, f"{apply} mistake", "runs etcd", "Migrate from etcd")
 
     for host in hosts.values():
         output = site.install_package(host)

@@ -9,7 +9,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 from devtools.packaging.development import released_deb
-from faults.lifecycle import admin, failures, mistakes, operations, origins, verdict, without_apply
+from faults.lifecycle import (
+    admin,
+    disasters,
+    failures,
+    mistakes,
+    operations,
+    origins,
+    verdict,
+    without_apply,
+)
 from faults.lifecycle.site import Layout, Site, Step
 from testkit.hosts.image import CommandFailed
 from testkit.hosts.production import production_hosts
@@ -29,6 +38,7 @@ class Sequence(NamedTuple):
     steps: tuple[Step, ...]
     is_bare: bool = False
     interruptions: float = 0.0
+    host_count: int = 4
 
     def __str__(self) -> str:
         options = [name for name, is_set in self.layout._asdict().items() if is_set]
@@ -57,8 +67,27 @@ NAMED = {
     "disasters": Sequence(
         _PLAIN,
         (
-            *(origins.install, failures.lose_quorum, operations.restore),
-            *(failures.lose_quorum_and_replace_first, failures.lose_all_machines_and_backups),
+            origins.install,
+            disasters.lose_quorum_and_addresses,
+            disasters.lose_all_machines_and_addresses,
+            disasters.lose_quorum,
+        ),
+        is_bare=True,
+        host_count=6,
+    ),
+    "interrupted-disasters": Sequence(
+        _VOLUMES,
+        (
+            origins.install,
+            mistakes.interrupted_recovery(disasters.lose_quorum),
+            mistakes.interrupted_recovery(disasters.lose_all_machines),
+        ),
+    ),
+    "by-hand": Sequence(
+        _PLAIN,
+        (
+            *(origins.install, operations.restore, disasters.lose_quorum_and_recover_by_hand),
+            disasters.lose_all_machines_and_restore_by_hand,
         ),
     ),
     "unit": Sequence(
@@ -73,7 +102,7 @@ NAMED = {
         (
             *(origins.install, failures.delay_volumes, failures.harden_without_backup_directory),
             *(failures.lose_data_volume, failures.unlist_volumes, failures.unlist_one_volume),
-            failures.lose_all_machines,
+            disasters.lose_all_machines,
         ),
     ),
     "mistakes": Sequence(
@@ -81,7 +110,8 @@ NAMED = {
         (
             *(origins.install, mistakes.omit_confirmation, mistakes.set_every_wrong_value),
             *(without_apply.install_while_member_is_down, without_apply.install_in_parallel),
-            mistakes.retire_wrong_host,
+            *(mistakes.retire_wrong_host, mistakes.apply_while_link_is_broken),
+            mistakes.add_host_behind_firewall,
         ),
     ),
     "interruptions": Sequence(_PLAIN, tuple(map(mistakes.interrupted, _ROLLOUTS)), is_bare=True),
@@ -112,8 +142,9 @@ _ANYWHERE = (
     *(operations.change_setting, operations.edit_settings, operations.renew_certificates),
     *(operations.rotate_ca, operations.add_host, operations.retire_host, operations.upgrade),
     *(operations.restore, operations.reset_root_password, failures.delete_data),
-    *(failures.replace_machine, failures.move_to_another_address, failures.lose_quorum),
-    *(failures.lose_quorum_and_replace_first, failures.boot_without_quorum, failures.set_bad_value),
+    *(failures.replace_machine, failures.move_to_another_address, disasters.lose_quorum),
+    disasters.lose_quorum_and_recover_by_hand,
+    *(failures.boot_without_quorum, failures.set_bad_value),
     *(failures.harden_without_backup_directory, without_apply.install_while_member_is_down),
 )
 _MISTAKES = (
@@ -133,7 +164,7 @@ def draw(seed: int) -> Sequence:
     rng = random.Random(seed)
     layout = Layout(rng.random() < 0.5, rng.random() < 0.5)
     choices: list[Step] = [*_ANYWHERE, *_ON_DATA_VOLUME * layout.has_data_volume]
-    choices += [failures.lose_all_machines] * layout.has_shared_backup
+    choices += [disasters.lose_all_machines] * layout.has_shared_backup
     steps: list[Step] = [origins.install]
     drawn = rng.sample(choices, RANDOM_STEPS)
     drawn.insert(rng.randint(0, RANDOM_STEPS), _MISTAKES[seed % len(_MISTAKES)])
@@ -151,7 +182,7 @@ def running_site(name: str, sequence: Sequence, deb: Path, logs: Path) -> Iterat
     logs.mkdir(parents=True, exist_ok=True)
     with (
         tempfile.TemporaryDirectory(prefix="petcd-lifecycle-") as directory,
-        production_hosts(Path(directory), preinstalled, 4) as cluster,
+        production_hosts(Path(directory), preinstalled, sequence.host_count) as cluster,
         (logs / "transcript").open("w") as transcript,
     ):
         try:

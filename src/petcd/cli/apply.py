@@ -6,7 +6,7 @@ from petcd.cli import init
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
-from petcd.cli.framework.flags import BOOL, STRING, Flag
+from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
 
 
 def run(session: Session) -> None:
@@ -14,8 +14,9 @@ def run(session: Session) -> None:
     console, flags = session.console, session.flags
     if len(flags.args) > 1 or any(each.endswith((".deb", ".rpm")) for each in flags.args):
         raise UsageError(f"expected one directory and one --package, got {' '.join(flags.args)}")
-    init.reject_empty(flags, "package", "ssh")
-    from petcd.tools.apply import packages, rollout, ssh  # slow to import
+    init.reject_empty(flags, "package", "ssh", "backup-dir", "timeline")
+    _check_recovery_flags(flags)
+    from petcd.tools.apply import disaster, packages, rollout, ssh  # slow to import
     from petcd.tools.cluster_files.folder import FOLDER, Folder
 
     def report(line: str) -> None:
@@ -30,7 +31,7 @@ def run(session: Session) -> None:
         if console.stdin.readline().strip().lower() not in (b"y", b"yes"):
             raise CommandError(ERROR, "these changes were not applied")
 
-    with init.reported_errors("a host finishes its current step; run petcd apply again"):
+    with init.reported_errors("a host finishes its current step; run the same command again"):
         options = rollout.Options(
             login=ssh.Login("", flags.string("ssh"), may_prompt=console.stdin.isatty()),
             report=report,
@@ -39,8 +40,31 @@ def run(session: Session) -> None:
             is_dry_run=flags.boolean("dry-run"),
             restarts=flags.boolean("restart"),
             is_new_cluster=flags.boolean("new-cluster"),
+            discards_edits=flags.boolean("discard-edits"),
         )
-        rollout.apply(Folder(os.path.abspath((flags.args or [FOLDER])[0]), init.now()), options)
+        folder = Folder(os.path.abspath((flags.args or [FOLDER])[0]), init.now())
+        if flags.boolean("recover"):
+            selection = disaster.Selection(
+                backup_dir=flags.string("backup-dir"),
+                timeline=flags.string("timeline"),
+                ignores_backups=flags.boolean("ignore-backup"),
+            )
+            disaster.recover(folder, options, selection)
+        else:
+            rollout.apply(folder, options)
+
+
+def _check_recovery_flags(flags: FlagSet) -> None:
+    if not flags.boolean("recover"):
+        for name in sorted(flags.given & {"backup-dir", "timeline", "ignore-backup"}):
+            raise UsageError(f"--{name} requires --recover")
+        return
+    for name in sorted(flags.given & {"new-cluster", "restart"}):
+        raise UsageError(f"--{name} cannot be combined with --recover")
+    if "backup-dir" in flags.given and flags.boolean("ignore-backup"):
+        raise UsageError("pass either --backup-dir or --ignore-backup, not both")
+    if "backup-dir" in flags.given and not os.path.isabs(flags.string("backup-dir")):
+        raise UsageError("--backup-dir must be an absolute path on one of the hosts")
 
 
 APPLY = Command(
@@ -52,12 +76,20 @@ host over ssh, as root or with passwordless sudo, shows the differences, and ask
 one host at a time, and checks that the cluster accepts writes. If a member fails, the command
 rolls back that host's files or package, and stops. Run it again to continue.
 
-The command refuses an outdated copy of the directory, a second rollout, and steps that would cost
-the quorum. It never creates an empty cluster in place of a lost one.""",
+Before the first change, the command checks all hosts: other software, ports, names, links, clocks,
+disk space and settings. It refuses an outdated copy of the directory, a second rollout, and steps
+that would cost the quorum. It never creates an empty cluster in place of a lost one. It exits with
+code 1 if a setting was edited on a host, or if the hosts have different versions of petcd.
+
+--recover is for a cluster that has permanently lost its quorum, or all of its hosts. The command
+compares the members' data and the backups, shows what can be lost, and asks. It then makes a new
+cluster from the most recent copy, and deletes no data. First describe any new hosts, with
+`petcd init --retire NAMES --lost --member NAME=HOST`.""",
     (
         ("% apply --package ./petcd.deb", "install or upgrade the package, and the members"),
         ("% apply --dry-run", "show the differences"),
         ("% apply --ssh admin --yes", "log in as admin, and do not ask"),
+        ("% apply --recover --package ./petcd.deb", "recover the cluster after a disaster"),
     ),
     (
         Flag("dry-run", BOOL, False, "only show the differences", guard=None),
@@ -66,6 +98,15 @@ the quorum. It never creates an empty cluster in place of a lost one.""",
         init.SSH,
         Flag("restart", BOOL, False, "also restart each member", guard=None),
         Flag("new-cluster", BOOL, False, "confirm that the cluster has never existed", guard=None),
+        Flag("discard-edits", BOOL, False, "undo settings that were edited on a host", guard=None),
+        Flag("recover", BOOL, False, "make a new cluster from the most recent copy", guard=None),
+        Flag(
+            "backup-dir", STRING, "", "with --recover: a copy of the backup on a host", guard=None
+        ),
+        Flag(
+            "timeline", STRING, "", "with --recover: the timeline, if several qualify", guard=None
+        ),
+        Flag("ignore-backup", BOOL, False, "with --recover: use only members' data", guard=None),
     ),
     flag_error_code=UsageError.EXIT_CODE,
 )

@@ -4,6 +4,7 @@ import json
 import os
 import signal
 from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import asdict
 from functools import partial
 
 from petcd.cli.ctl.exits import ERROR, CommandError
@@ -13,7 +14,7 @@ from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.render import installed_etcd
 
 _SYSTEMD = "/run/systemd/system"
-_ACTIONS = ("new-cluster", "dry-run", "status", "export", "retire", "remove-member")
+_ACTIONS = ("new-cluster", "dry-run", "status", "export", "copies", "retire", "remove-member")
 
 
 def run(session: Session) -> None:
@@ -55,6 +56,8 @@ def _action_of(session: Session) -> str:
     action = "".join(actions)
     if flags.boolean("json") and action not in ("dry-run", "status", "export"):
         raise UsageError("--json applies only with --dry-run")
+    if "backup-dir" in flags.given and action != "copies":
+        raise UsageError("--backup-dir applies only with --copies")
     if action in ("export", "retire", "remove-member"):
         if session.args:
             raise UsageError(f"--{action} takes no directory")
@@ -66,7 +69,13 @@ def _action_of(session: Session) -> str:
 
 
 def _act(session: Session, action: str, source: str) -> None:
-    from petcd.tools.cluster_files import host_status, installation, retirement, service
+    from petcd.tools.cluster_files import (
+        host_copies,
+        host_status,
+        installation,
+        retirement,
+        service,
+    )
     from petcd.tools.cluster_files.live_cluster import LiveCluster
 
     flags, program, report = session.flags, installed_etcd(), partial(_report, session)
@@ -75,6 +84,9 @@ def _act(session: Session, action: str, source: str) -> None:
             session.console.line(json.dumps(host_status.status(source)))
         case "export":
             session.console.line(json.dumps(host_status.export()))
+        case "copies":
+            copies = host_copies.copies(source, flags.string("backup-dir"))
+            session.console.line(json.dumps(asdict(copies)))
         case "retire":
             retirement.retire(flags.string(action), program, report)
         case "remove-member":
@@ -124,6 +136,8 @@ has never had data.""",
         Flag("json", BOOL, False, "print the result of --dry-run as JSON", guard=None),
         Flag("status", BOOL, False, "print the state of this host as JSON", guard=None),
         Flag("export", BOOL, False, "print the installed files and keys as JSON", guard=None),
+        Flag("copies", BOOL, False, "describe the member's data and backup as JSON", guard=None),
+        Flag("backup-dir", STRING, "", "with --copies: a further backup directory", guard=None),
         Flag(
             "retire",
             STRING,

@@ -95,6 +95,9 @@ class Step(NamedTuple):
     action: Action
     target: Target
 
+    def __str__(self) -> str:
+        return f"{self.target.name} ({self.target.host}): {self.action.value}"
+
 
 def plan(states: Sequence[State], listed: Collection[Listed], *, may_create: bool) -> list[Step]:
     """Return the steps in their order. Raises ToolError if no order is safe.
@@ -146,10 +149,14 @@ def _create_cluster(states: Sequence[State]) -> list[Step]:
     members = [state for state in states if not state.is_retired]
     if any(member.program is Program.UNREACHABLE for member in members):
         raise ToolError("a new cluster needs all of its hosts; nothing was changed")
-    hosts = {member.target.host for member in members}
+    steps = cleanups(states, {member.target.host for member in members})
+    return [*steps, *_installations(members[:-1]), Step(Action.CREATE, members[-1].target)]
+
+
+def cleanups(states: Sequence[State], hosts: Collection[str]) -> list[Step]:
+    """Return the steps that take retired members off `hosts`, while no cluster runs."""
     former = [state.target for state in states if state.is_retired and state.is_installed]
-    cleanups = [Step(Action.CLEAN, target) for target in former if target.host in hosts]
-    return [*cleanups, *_installations(members[:-1]), Step(Action.CREATE, members[-1].target)]
+    return [Step(Action.CLEAN, target) for target in former if target.host in hosts]
 
 
 class _RunningCluster:

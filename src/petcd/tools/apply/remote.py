@@ -5,11 +5,12 @@ The admin machine needs only SSH, so requests to the cluster are also sent from 
 
 import io
 import json
+import re
 import shlex
 import tarfile
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from petcd.tools import ToolError
 from petcd.tools.apply.ordering import Listed, Program
@@ -23,11 +24,18 @@ Report = Callable[[str], None]
 
 INSTALL_LOCK = "/run/petcd-install.lock"
 _SHELL_FILE = "/etc/etcd/etcdctl.env"
+_OLD_EDIT = re.compile(r"kept this host's own \S+ in \S+|kept \w+ in \S+, which overrides .*")
+"""The notes with which petcd 0.6.0 reports an edited setting."""
 
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """What `petcd install --status` reports. `has_traces` means that a cluster may have run."""
+    """What `petcd install --status` reports.
+
+    Attributes:
+        has_traces: A cluster may have run on the host.
+        broken_links: Pairs of peer URLs, as `petcd doctor` finds them. petcd 0.6.0 reports none.
+    """
 
     program: Program
     name: str = ""
@@ -37,16 +45,29 @@ class Status:
     write_error: str = ""
     has_data: bool = False
     has_traces: bool = False
+    version: str = ""
+    is_running: bool = False
+    broken_links: tuple[tuple[str, str], ...] = ()
+    database_bytes: int = 0
 
     @property
     def is_serving(self) -> bool:
         return bool(self.members)
 
 
+class Preview(NamedTuple):
+    """What `petcd install` would do. `edits` are the host's own settings that it would keep."""
+
+    changes: list[str]
+    restarts: bool
+    notes: list[str]
+    edits: list[str]
+
+
 def status(login: Login, files: Files | None = None, timeout_s: float = 900) -> Status:
     """Read a host. On a host without a member, `files` say where to look for data."""
     command = script("status", install_lock=INSTALL_LOCK, source="-" if files else "")
-    output = login.run(command, _archive(files) if files else b"", timeout_s=timeout_s)
+    output = login.run(command, archive(files) if files else b"", timeout_s=timeout_s)
     kind, _, text = output.partition("\n")
     try:
         if kind == "missing":
@@ -70,6 +91,10 @@ def _parsed(values: Mapping[str, Any]) -> Status:
         write_error=values["write_error"],
         has_data=values["has_data"],
         has_traces=any(values[key] for key in traces),
+        version=values["version"],
+        is_running=values["running"],
+        broken_links=tuple((one, other) for one, other in values.get("broken_links", ())),
+        database_bytes=values.get("database_bytes", 0),
     )
 
 
@@ -96,16 +121,18 @@ def has_keys(login: Login) -> bool:
     return bool(login.run(f"[ ! -e {_SHELL_FILE} ] || echo yes", timeout_s=60))
 
 
-def preview(login: Login, files: Files) -> tuple[list[str], bool, list[str]]:
-    """Return the changes that `install` would make, whether it would restart, and its notes."""
-    values = json.loads(login.run("petcd install - --dry-run --json", _archive(files)))
-    return values["changes"], values["restarts"], values["notes"]
+def preview(login: Login, files: Files, discards_edits: bool) -> Preview:
+    """Return what `install` would do."""
+    command = "petcd install - --dry-run --json" + (" --discard-edits" if discards_edits else "")
+    values = json.loads(login.run(command, archive(files)))
+    edits = values.get("edits", [note for note in values["notes"] if _OLD_EDIT.fullmatch(note)])
+    notes = [note for note in values["notes"] if note not in edits]
+    return Preview(values["changes"], values["restarts"], notes, edits)
 
 
-def install(login: Login, files: Files, report: Report, *, is_new_cluster: bool = False) -> None:
+def install(login: Login, files: Files, report: Report, *flags: str) -> None:
     """Install a member's files. The host checks the result, and reverts a failure."""
-    flag = " --new-cluster" if is_new_cluster else ""
-    login.run(f"petcd install -{flag}", _archive(files), report)
+    login.run(shlex.join(["petcd", "install", "-", *flags]), archive(files), report)
 
 
 def export(login: Login) -> dict[str, bytes]:
@@ -144,7 +171,8 @@ def keeps_running(login: Login) -> bool:
     return bool(login.run(script("keeps_running")))
 
 
-def _archive(files: Files) -> bytes:
+def archive(files: Files) -> bytes:
+    """Return a member's files as `petcd install -` reads them."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for name, content in files.items():

@@ -1,29 +1,30 @@
-"""Shows the steps of `ordering`, asks, and runs them until the first failure.
+"""Checks the hosts, shows the steps of `ordering`, asks, and runs them until the first failure.
 
-No progress is stored, because the hosts' state says what remains. `petcd install` checks the quorum
-and the writes for its own steps. A package or a restart has no such check, so it runs only straight
-after a survey, and is followed by a write.
+No progress is stored, because the hosts' state says what remains.
 """
 
+import contextlib
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from petcd.tools import ToolError
-from petcd.tools.apply import remote
-from petcd.tools.apply.ordering import Action, Program, Step, Target, plan
+from petcd.tools.apply import outcome, steps
+from petcd.tools.apply.ordering import Action, Program, State, Step, Target, plan
 from petcd.tools.apply.packages import Package
-from petcd.tools.apply.ssh import Login, Unreachable
-from petcd.tools.apply.survey import Site, Survey
+from petcd.tools.apply.preflight import Links, Preflight
+from petcd.tools.apply.site import Site, for_each
+from petcd.tools.apply.ssh import Login
+from petcd.tools.apply.survey import Survey, take_survey
 from petcd.tools.cluster_files import description as descriptions
 from petcd.tools.cluster_files import production
-from petcd.tools.cluster_files.description import REBUILD, Description
+from petcd.tools.cluster_files.description import REBUILD
 from petcd.tools.cluster_files.folder import Folder, read
 from petcd.tools.cluster_files.members import member_of
 from petcd.tools.cluster_files.production import ROOT_PASSWORD
 
-_SETTLE_S = 30.0
 _UNCHECKED = (Action.PACKAGE, Action.RESTART)
+"""The steps that restart a member without a check of the quorum on its host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +38,20 @@ class Options:
     is_dry_run: bool = False
     restarts: bool = False
     is_new_cluster: bool = False
+    discards_edits: bool = False
 
 
 def apply(folder: Folder, options: Options) -> None:
     """Make the hosts match the directory. Raises ToolError, ValueError and OSError."""
+    with locked_site(folder, options.login) as site:
+        for reason in site.unreachable.values():
+            options.report(reason)
+        Rollout(site, options).run(Preflight(site, options.report))
+
+
+@contextlib.contextmanager
+def locked_site(folder: Folder, login: Login) -> Iterator[Site]:
+    """Check the directory, and lock it and its hosts. Raises ToolError, ValueError and OSError."""
     if not folder.exists:
         raise ToolError(
             f"{folder.path} is not a petcd init directory; pass the cluster's directory, or "
@@ -53,288 +64,239 @@ def apply(folder: Folder, options: Options) -> None:
                 f"{folder.path} has only the TLS setup; if it is the right directory, add the "
                 "production setup with `petcd init --backup-dir DIRECTORY`"
             )
-        if any(member_of(each).is_local for each in folder.configurations().values()):
+        if any(member_of(values).is_local for values in folder.configurations().values()):
             raise ToolError("members on a loopback address have no host to apply files to")
         production.check(folder)
         descriptions.revise(folder, description)
-        rollout = _Rollout(folder, description, options)
-        with rollout.site.locked():
-            rollout.run()
+        site = Site(folder, description, login)
+        with site.locked():
+            yield site
 
 
-class _Rollout:
-    def __init__(self, folder: Folder, description: Description, options: Options) -> None:
-        self.folder, self.description, self.options = folder, description, options
-        self.site, self.report = Site(folder, description, options.login), options.report
-        self.done: list[Step] = []
+class Rollout:
+    """One run of `petcd apply` on a locked site. The methods raise ToolError and OSError."""
 
-    def run(self) -> None:
-        for reason in self.site.unreachable.values():
-            self.report(reason)
-        survey, steps = self._plan()
+    def __init__(self, site: Site, options: Options) -> None:
+        self._site = site
+        self._options = options
+        self._report = options.report
+        self._broken_links: Links = {}
+        self.steps = steps.Steps(
+            site,
+            options.package,
+            options.report,
+            discards_edits=options.discards_edits,
+            created=self.note_existence,
+        )
+
+    def run(self, preflight: Preflight | None) -> None:
+        """Converge. `preflight` is None if the caller has made those checks."""
+        survey = self.survey()
+        planned = self._plan(survey)
+        if planned and preflight:
+            self.check(preflight, survey)
+            planned = self._plan(survey)
         for note in sorted(survey.notes):
-            self.report(note)
-        if steps and self.options.is_dry_run:
-            self._show(survey, steps)
-            self.report("dry run: nothing was changed")
+            self._report(note)
+        if planned and self._options.is_dry_run:
+            self._show(survey, planned)
+            self._report("dry run: nothing was changed")
             return
+        self._finish(self._converge(survey, planned))
+
+    def survey(self) -> Survey:
+        """Read the hosts."""
+        options = self._options
+        survey = take_survey(self._site, options.package, discards_edits=options.discards_edits)
+        has_traces = any(state.is_installed and state.has_traces for state in survey.states)
+        if has_traces and any(status.has_data for status in self._site.statuses.values()):
+            self.note_existence()
+        return survey
+
+    def check(self, preflight: Preflight, survey: Survey) -> None:
+        """Make the checks that precede the first change."""
+        self._report("checking the hosts' packages, ports and links")
+        if package := self._options.package:
+            targets = [state.target for state in survey.states if state.needs_package]
+            for_each(lambda target: package.check(self._site.login(target)), targets)
+        self._broken_links = preflight.check(survey.states)
+
+    def note_existence(self) -> None:
+        """Record that the cluster has run, so that this directory never creates it again."""
+        description = self._site.description
+        if not description.has_run:
+            description.has_run = True
+            description.new_link = ""
+            self.save()
+
+    def save(self) -> None:
+        """Store the description, which must precede its installation on a host."""
+        if not self._options.is_dry_run:
+            descriptions.save(self._site.folder, self._site.description)
+            production.update_copies(self._site.folder)
+
+    def _plan(self, survey: Survey) -> list[Step]:
+        folder, description = self._site.folder, self._site.description
+        is_new = self._options.is_new_cluster or descriptions.is_new(folder, description)
+        states = [self._completed(state) for state in survey.states]
+        planned = plan(states, survey.listed, may_create=is_new and not description.has_run)
+        for step in planned:
+            if self.steps.done.count(step) > 1:
+                raise ToolError(f"{step}: this step has no lasting effect; check the host")
+        if any(step.action is Action.CREATE for step in planned):
+            read(folder.at(ROOT_PASSWORD))
+        return planned
+
+    def _completed(self, state: State) -> State:
+        """Add what only this rollout knows to a surveyed state."""
+        has_restarted = Step(Action.RESTART, state.target) in self.steps.done
+        return replace(
+            state,
+            needs_restart=self._options.restarts and not has_restarted,
+            cut_off_from=state.cut_off_from.union(self._broken_links.get(state.target, ())),
+        )
+
+    def _converge(self, survey: Survey, planned: list[Step]) -> Survey:
+        """Run the steps, and plan again until none remains. Return the last survey."""
         approved: set[Step] = set()
         while True:
-            if not approved.issuperset(steps):
-                self._show(survey, steps)
-                approved.update(steps)
-                if self.options.confirm:
-                    self.options.confirm()
-                    survey, steps = self._plan()  # The answer may have taken long.
-            elif self._run_some(survey, steps) and self._is_complete(survey, steps):
-                break
-            else:
-                survey, steps = self._plan()
-        self._finish()
+            if not approved.issuperset(planned):
+                self._show(survey, planned)
+                approved.update(planned)
+                if not self._options.confirm:
+                    continue
+                self._options.confirm()  # The answer may take long, so a new survey follows.
+            elif self._run_some(survey, planned) and self._is_complete(survey, planned):
+                return survey
+            survey = self.survey()
+            planned = self._plan(survey)
 
-    def _is_complete(self, survey: Survey, steps: Sequence[Step]) -> bool:
-        """Wait for writes. A plan that was made without a quorum may lack steps."""
-        if steps:
-            self.site.read()
-        if not survey.listed and any(each.needs_package for each in survey.states):
-            return False
-        until_s = time.monotonic() + _SETTLE_S
-        while problem := self._problem():
-            if not survey.listed and self.site.serving():
-                return False
-            if time.monotonic() > until_s:
-                raise ToolError(problem)
-            time.sleep(1)
-            self.site.read()
-        return bool(survey.listed) or any(step.action is Action.CREATE for step in steps)
-
-    def _plan(self) -> tuple[Survey, list[Step]]:
-        survey = self.site.survey(self.options.package)
-        if any(each.is_installed and each.has_traces for each in survey.states):
-            self._note_existence()
-        states = [
-            replace(each, needs_restart=Step(Action.RESTART, each.target) not in self.done)
-            if self.options.restarts
-            else each
-            for each in survey.states
-        ]
-        is_new = self.options.is_new_cluster or descriptions.is_new(self.folder, self.description)
-        steps = plan(states, survey.listed, may_create=is_new and not self.description.has_run)
-        for step in steps:
-            if self.done.count(step) > 1:
-                raise ToolError(f"{_title(step)}: this step has no lasting effect; check the host")
-        if any(step.action is Action.CREATE for step in steps):
-            read(self.folder.at(ROOT_PASSWORD))
-        return survey, steps
-
-    def _note_existence(self) -> None:
-        statuses = self.site.statuses.values()
-        if any(each.has_data for each in statuses) and not self.description.has_run:
-            self.description.has_run, self.description.new_link = True, ""
-            self._save()
-
-    def _save(self) -> None:
-        if not self.options.is_dry_run:
-            descriptions.save(self.folder, self.description)
-            production.update_copies(self.folder)
-
-    def _show(self, survey: Survey, steps: Sequence[Step]) -> None:
-        self.report(f"steps to version {len(self.description.history)} of {self.folder.path}:")
-        for number, step in enumerate(steps, 1):
-            self.report(f"{number}. {_title(step)}")
+    def _show(self, survey: Survey, planned: Sequence[Step]) -> None:
+        site = self._site
+        self._report(f"steps to version {len(site.description.history)} of {site.folder.path}:")
+        for number, step in enumerate(planned, 1):
+            self._report(f"{number}. {step}")
             for line in survey.details.get(step, ()):
-                self.report(f"     {line}")
-        if any(self.site.statuses[each].program is Program.OUTDATED for each in self.site.members):
-            self.report("The members' files are compared after the upgrade.")
-        elif not survey.listed and steps[-1].action is not Action.CREATE:
-            self.report("No member serves clients, and these steps create no cluster.")
-        restarts = any(each.restarts for each in survey.states)
-        restarts |= any(step.action in _UNCHECKED for step in steps)
-        if restarts and survey.listed and len(self.site.members) <= 2:
-            self.report("With fewer than three members, writes pause during a restart.")
+                self._report(f"     {line}")
+        if any(site.statuses[member].program is Program.OUTDATED for member in site.members):
+            self._report("The members' files are compared after the upgrade.")
+        elif not survey.listed and planned[-1].action is not Action.CREATE:
+            self._report("No member serves clients, and these steps create no cluster.")
+        self._show_restarts(survey, planned)
+        for edit in survey.edits:
+            self._report(f"This edit on a host stays: {edit}")
 
-    def _run_some(self, survey: Survey, steps: Sequence[Step]) -> bool:
+    def _show_restarts(self, survey: Survey, planned: Sequence[Step]) -> None:
+        states = {state.target: state for state in survey.states}
+        names = [step.target.name for step in planned if self._restarts(step, states[step.target])]
+        if names:
+            self._report(f"These members restart, in turn: {', '.join(dict.fromkeys(names))}.")
+        elif survey.listed:
+            self._report("No member restarts.")
+        if names and survey.listed and len(self._site.members) <= 2:
+            self._report("With fewer than three members, writes pause during a restart.")
+
+    def _restarts(self, step: Step, state: State) -> bool:
+        if step.action in _UNCHECKED:
+            return state.is_serving or self._site.statuses[step.target].is_running
+        return step.action is Action.INSTALL and state.restarts
+
+    def _run_some(self, survey: Survey, planned: Sequence[Step]) -> bool:
         """Run steps until the hosts must be read again. Return whether no step remains."""
-        self._save()
+        self.save()
         has_new_package = False
-        for index, step in enumerate(steps):
-            interrupts = step.action in _UNCHECKED and self.site.statuses[step.target].is_serving
+        for index, step in enumerate(planned):
+            interrupts = step.action in _UNCHECKED and self._site.statuses[step.target].is_serving
             if (interrupts and index) or (has_new_package and step.action is not Action.PACKAGE):
                 return False
             if step.action is Action.PACKAGE and step.target in survey.upgrades:
-                self._check_package(survey, step.target)
-            self.site.check_locks()
-            self.report(f"==> {_title(step)}")
-            try:
-                self._run(step, survey)
-            except ToolError as error:
-                raise ToolError(
-                    f"{error}\nStopped at {step.target.name}. Correct the cause, and run "
-                    "petcd apply again."
-                ) from None
-            self.done.append(step)
+                self._check_earlier_upgrades(survey, step.target)
+            self.steps.run(step, survey)
             has_new_package |= step.action is Action.PACKAGE
         return not has_new_package
 
-    def _check_package(self, survey: Survey, target: Target) -> None:
+    def _check_earlier_upgrades(self, survey: Survey, target: Target) -> None:
         """Refuse to upgrade a member while another one fails with the package of an earlier run.
 
         That run was interrupted, or could not roll the package back. The upgrades of this run are
         exempt: each was checked, and without a quorum, a fix may need several members.
         """
-        if not self.site.statuses[target].name:
+        if not self._site.statuses[target].name:
             return
-        for state in survey.states:
-            other, status = state.target, self.site.statuses[state.target]
-            has_package = state.is_installed and not (state.is_retired or state.needs_package)
-            if not (has_package and status.has_data) or Step(Action.PACKAGE, other) in self.done:
-                continue
+        for other in filter(self._was_upgraded_earlier, survey.states):
             try:
-                self._await_write(other, accepts_old_error=False)
+                self.steps.await_write(other.target, accepts_old_error=False)
             except ToolError as error:
                 raise ToolError(
-                    f"not upgrading {target.name}: {other.name} has this package, and {error}. "
-                    "Repair that first, or pass the previous package or a corrected one"
+                    f"not upgrading {target.name}: {other.target.name} has this package, and "
+                    f"{error}. Repair that first, or pass the previous package or a corrected one"
                 ) from None
 
-    def _run(self, step: Step, survey: Survey) -> None:
-        site, target, login = self.site, step.target, self.site.login(step.target)
-        match step.action:
-            case Action.PACKAGE:
-                self._install_package(target, survey.upgrades.get(target, ""))
-            case Action.INSTALL:
-                remote.install(login, site.files(target), self._progress)
-            case Action.CREATE:
-                self._create(target)
-            case Action.RESTART:
-                remote.restart(login)
-                self._await_return(target)
-            case Action.READMIT:
-                remote.readmit_member(site.login(site.serving()[0]), target.name, target.peer_url)
-            case Action.REMOVE:
-                remote.remove_member(site.login(site.serving()[0]), target.peer_url, self._progress)
-                self._await_write(site.serving()[0])
-            case Action.CLEAN:
-                remote.retire(login, target.name, self._progress)
+    def _was_upgraded_earlier(self, state: State) -> bool:
+        has_package = state.is_installed and not (state.is_retired or state.needs_package)
+        is_from_this_run = Step(Action.PACKAGE, state.target) in self.steps.done
+        return has_package and self._site.statuses[state.target].has_data and not is_from_this_run
 
-    def _install_package(self, target: Target, previous: str) -> None:
-        """Roll an upgrade back to the version `previous` if the member works worse than before."""
-        package, login = self.options.package, self.site.login(target)
-        assert package, target
-        status = self.site.statuses[target]
-        is_waiting = bool(previous) and target in self.site.members and not status.is_serving
-        is_waiting = is_waiting and remote.keeps_running(login)
-        package.install(login)
-        try:
-            self._await_return(target, was_waiting=is_waiting)
-        except ToolError as error:
-            if not previous or isinstance(error, Unreachable):
-                raise
-            self._progress(f"rolling back to petcd {previous}")
-            try:
-                package.roll_back(login, previous)
-                self._await_return(target, was_waiting=is_waiting)
-            except ToolError as failure:
-                raise ToolError(f"{error}\nThe rollback to {previous} failed: {failure}") from None
-            raise ToolError(f"{error}\n{target.name} runs petcd {previous} again.") from None
+    def _is_complete(self, survey: Survey, planned: Sequence[Step]) -> bool:
+        """Wait for writes. A plan that was made without a quorum may lack steps."""
+        if planned:
+            self._site.read()
+        if not survey.listed and any(state.needs_package for state in survey.states):
+            return False
+        if not self._await_writes(had_quorum=bool(survey.listed)):
+            return False
+        return bool(survey.listed) or any(step.action is Action.CREATE for step in planned)
 
-    def _await_return(self, target: Target, *, was_waiting: bool = False) -> None:
-        """Check a restarted member. `was_waiting` means that it ran, but served no clients."""
-        login = self.site.login(target)
-        if was_waiting and not remote.keeps_running(login):
-            raise ToolError(f"{target.name} has exited; see `journalctl -u etcd` on {target.host}")
-        if self.site.statuses[target].is_serving and target in self.site.members:
-            remote.await_start(login)
-            self._await_write(target)
-
-    def _create(self, target: Target) -> None:
-        files = self.site.files(target) | {ROOT_PASSWORD: read(self.folder.at(ROOT_PASSWORD))}
-        remote.install(self.site.login(target), files, self._progress, is_new_cluster=True)
-        self.description.has_run, self.description.new_link = True, ""
-        self._save()
-        for other in self.site.members[:-1]:  # Each host records that it has had data.
-            remote.install(self.site.login(other), self.site.files(other), lambda line: None)
-
-    def _progress(self, line: str) -> None:
-        self.report(f"    {line}")
-
-    def _await_write(self, target: Target, *, accepts_old_error: bool = True) -> None:
-        """By default, accept a write error that is not new, because a later step may fix it."""
-        before = self.site.statuses[target].write_error if accepts_old_error else ""
-        until_s = time.monotonic() + _SETTLE_S
-        while True:
-            status = remote.status(self.site.login(target))
-            if status.is_serving and status.write_error in ("", before):
-                return
+    def _await_writes(self, *, had_quorum: bool) -> bool:
+        """Return False if a quorum has appeared, but not all members accept writes."""
+        until_s = time.monotonic() + steps.SETTLE_S
+        is_announced = False
+        while problem := outcome.write_problem(self._site):
+            if not had_quorum and self._site.serving():
+                return False
             if time.monotonic() > until_s:
-                raise ToolError(f"a write through {target.name} failed: {status.write_error}")
+                raise ToolError(problem)
+            if not is_announced:
+                self._report(f"waiting {steps.SETTLE_S:.0f} seconds for all members to take writes")
+                is_announced = True
             time.sleep(1)
+            self._site.read()
+        return True
 
-    def _finish(self) -> None:
-        site, description = self.site, self.description
-        if skipped := [each for each in site.members if each.host in site.unreachable]:
-            raise ToolError(
-                "".join(f"{site.unreachable[each.host]}\n" for each in skipped)
-                + f"Skipped {', '.join(each.name for each in skipped)}; the other hosts match. Run "
-                "petcd apply when the host is back, or first `petcd init --retire NAME`."
-            )
-        left = [each for each in site.retired if site.statuses[each].program is not Program.MISSING]
-        for each in left:
-            reason = site.unreachable.get(each.host, "run petcd apply with --package")
-            self.report(
-                f"the host of the retired {each.name} may still have its keys ({reason}); unless "
-                "its disk is destroyed, treat it as stolen, or run petcd apply when it is back"
-            )
-        description.to_clean = [[each.name, each.peer_url] for each in left]
-        description.must_clean = [each.name for each in left if each.name in description.must_clean]
-        description.applied, description.awaits_apply = list(description.members), False
-        description.has_run, description.new_link, description.origin = True, "", {}
-        self._save()
-        result = f"the hosts match version {len(description.history)}; the cluster accepts writes"
+    def _finish(self, survey: Survey) -> None:
+        site, description = self._site, self._site.description
+        outcome.check_all_reached(site)
+        self._record_success(outcome.uncleaned(site))
+        problems = outcome.differences(site, survey)
         if description.must_clean:
-            raise ToolError(
-                f"the keys of the retired {', '.join(description.must_clean)} were not deleted; "
-                f"otherwise, {result}. Run petcd apply again when they can be deleted. For a host "
-                "that is destroyed or stolen, run `petcd init --retire NAME --lost`"
+            problems.append(
+                f"the keys of the retired {', '.join(description.must_clean)} were not deleted. "
+                "Run petcd apply again when they can be deleted. For a host that is destroyed or "
+                "stolen, run `petcd init --retire NAME --lost`."
             )
-        self.report(result if self.done else f"nothing to change: {result}")
+        version = f"version {len(description.history)}"
+        if problems:
+            summary = f"Otherwise, {version} is applied, and the cluster accepts writes."
+            raise ToolError("\n".join([*problems, summary]))
+        exception = ", except as noted above" if survey.notes else ""
+        result = f"the hosts match {version}{exception}; the cluster accepts writes"
+        self._report(result if self.steps.done else f"nothing to change: {result}")
 
-    def _problem(self) -> str:
-        """Say why the cluster takes no writes. Raises ToolError if waiting cannot help."""
-        statuses, serving = self.site.statuses, self.site.serving()
-        if not any(each.has_data for each in statuses.values()):
-            raise ToolError(self._lost_cluster())
-        if not serving:
-            return (
-                "the members are installed, but the cluster has no quorum; start the other hosts, "
-                "and check ports 2379 and 2380. If a majority's data is permanently lost, stop a "
-                "surviving member, and run `petcd recover` on its host"
+    def _record_success(self, uncleaned: Sequence[Target]) -> None:
+        for retired in uncleaned:
+            reason = self._site.unreachable.get(retired.host, "run petcd apply with --package")
+            self._report(
+                f"the host of the retired {retired.name} may still have its keys ({reason}); "
+                "unless its disk is destroyed, treat it as stolen, or run petcd apply when it is "
+                "back"
             )
-        for each in (each for each in self.site.members if each.host not in self.site.unreachable):
-            if each not in serving:
-                return f"{each.name} is not serving; see `systemctl status etcd` on {each.host}"
-            if error := statuses[each].write_error:
-                return f"a write through {each.name} failed: {error}; run `petcd doctor`"
-        return ""
-
-    def _lost_cluster(self) -> str:
-        has_traces = any(each.has_traces for each in self.site.statuses.values())
-        text = (
-            "not creating an empty cluster: no reachable member has data, but the cluster {}. The "
-            "members are installed, and wait. If the data is lost, run on one host: "
-            "`systemctl stop etcd && petcd backup restore && systemctl start etcd`."
-        )
-        if self.description.has_run:
-            return text.format("has run before")
-        if has_traces:
-            advice = (
-                " For a new cluster, move the hosts' backups and old data away, and delete "
-                "/etc/etcd/NAME/.installed/has-run."
-            )
-            return text.format("or an earlier one has left a backup or other files") + advice
-        advice = " If the cluster has never existed, pass --new-cluster."
-        return text.format("may have run, because this directory is a copy or not new") + advice
-
-
-def _title(step: Step) -> str:
-    return f"{step.target.name} ({step.target.host}): {step.action.value}"
+        description = self._site.description
+        names = [retired.name for retired in uncleaned]
+        description.to_clean = [[retired.name, retired.peer_url] for retired in uncleaned]
+        description.must_clean = [name for name in names if name in description.must_clean]
+        description.applied = list(description.members)
+        description.awaits_apply = False
+        description.has_run = True
+        description.new_link = ""
+        description.origin = {}
+        self.save()

@@ -16,6 +16,7 @@ staging        the host's lock, and the temporary copy of a member's directory
 host_files     reads and writes files as root, and keeps the service from changing them
 host_system    the host's user, directories and units
 host_status    describes the host to `petcd apply`
+host_copies    describes the host's data and backups to `petcd apply --recover`
 live_cluster   the quorum and write checks, and the lock for restarts
 restart_rule   whether the quorum survives a restart, from the survey of `petcd doctor`
 rollback       the record of the previous files

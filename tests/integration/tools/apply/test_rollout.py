@@ -12,101 +12,18 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from petcd_commands import run_petcd
 
 from petcd.cli import init
 from petcd.tools import ToolError
-from petcd.tools.apply import remote, rollout
-from petcd.tools.apply.ordering import Listed, Program
+from petcd.tools.apply import remote, steps
+from petcd.tools.apply.ordering import Program
 from petcd.tools.apply.packages import Comparison, Package
 from petcd.tools.apply.remote import Files, Status
-from petcd.tools.apply.ssh import Login, LoginDenied, SudoDenied, Unreachable
-from petcd.tools.cluster_files.settings_file import SettingsFile
-from petcd.tools.cluster_files.stamp import STAMP, Stamp
+from petcd.tools.apply.ssh import Login, LoginDenied, SudoDenied
+from petcd.tools.cluster_files.stamp import STAMP
 from petcd.transport.tls.contexts import TlsSettings
 from petcd.transport.tls.self_check import handshake_failure
-
-
-class Hosts:
-    """Stands in for `remote`. The member mN runs on the host hN."""
-
-    def __init__(self, capsys: pytest.CaptureFixture[str]) -> None:
-        self.capsys = capsys
-        self.files: dict[str, dict[str, bytes]] = {}
-        self.voters: set[str] = set()
-        self.down: set[str] = set()
-        self.after_install: Callable[[], None] = lambda: None
-
-    def run(self, line: str, code: int = 0) -> str:
-        found = run_petcd(line.split())
-        output = "".join(self.capsys.readouterr())
-        assert found == code, output
-        return output
-
-    def change(self, words: str) -> str:
-        return self.run(f"init {words}") + self.run("apply --yes")
-
-    def lose(self) -> None:
-        self.files, self.voters = {}, set()
-
-    def reach(self, login: Login) -> contextlib.nullcontext[Callable[[], bool]]:
-        if login.host in self.down:
-            raise Unreachable(f"cannot reach {login.host}")
-        return contextlib.nullcontext(lambda: True)
-
-    def status(self, login: Login, files: Files | None = None, timeout_s: float = 0) -> Status:
-        self.reach(login)
-        if not (own := self.files.get(login.host)):
-            return Status(Program.CURRENT)
-        values, votes = SettingsFile("", own["etcd.yaml"]).values, login.host in self.voters
-        stamp = Stamp.parse(own[STAMP]) if STAMP in own else None
-        listed = tuple(Listed(f"m{h[1:]}", (f"https://{h}:2380",)) for h in self.voters if votes)
-        name, token = values["name"], values["initial-cluster-token"]
-        return Status(Program.CURRENT, name, token, stamp, listed, "", votes, votes)
-
-    def preview(self, login: Login, files: Files) -> tuple[list[str], bool, list[str]]:
-        own = self.files.get(login.host, {})
-        changes = [name for name in files if own.get(name) != files[name]]
-        return changes, "etcd.yaml" in changes, []
-
-    def install(self, login: Login, files: Files, _: object, is_new_cluster: bool = False) -> None:
-        assert ("root-password" in files) == is_new_cluster
-        self.files[login.host] = dict(files)
-        if is_new_cluster or self.voters:
-            self.voters |= set(self.files) if is_new_cluster else {login.host}
-        self.after_install()
-
-    def export(self, login: Login) -> dict[str, bytes]:
-        return self.files[login.host]
-
-    def remove_member(self, login: Login, peer_url: str, _: object) -> None:
-        self.voters.remove(peer_url.removeprefix("https://").removesuffix(":2380"))
-
-    def retire(self, login: Login, name: str, _: object) -> None:
-        del self.files[login.host]
-
-
-@pytest.fixture
-def new(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> Hosts:
-    hosts = Hosts(capsys)
-    monkeypatch.chdir(tmp_path)
-    for name in "status", "preview", "install", "export", "remove_member", "retire":
-        monkeypatch.setattr(remote, name, getattr(hosts, name))
-    monkeypatch.setattr(Login, "locked", lambda login: hosts.reach(login))
-    monkeypatch.setattr(remote, "has_keys", lambda login: login.host in hosts.files)
-    monkeypatch.delattr(Login, "run")
-    hosts.run("init --member m1=h1,m2=h2,m3=h3 --backup-dir /b --days 900")
-    shutil.copytree("petcd-tls", "copy", symlinks=True)
-    return hosts
-
-
-@pytest.fixture
-def hosts(new: Hosts) -> Hosts:
-    new.run("apply --yes")
-    assert len(new.voters) == 3
-    return new
+from tests.integration.tools.apply.conftest import Hosts
 
 
 def test_nothing_changes_without_a_confirmation_or_a_difference(new: Hosts) -> None:
@@ -312,7 +229,7 @@ def test_a_failing_package_stays_on_one_host(
     monkeypatch.setattr(remote, "keeps_running", lambda login: True)
     monkeypatch.setattr(remote, "status", status)
     monkeypatch.setattr(remote, "await_start", lambda login: None)
-    monkeypatch.setattr(rollout, "_SETTLE_S", 0)
+    monkeypatch.setattr(steps, "SETTLE_S", 0)
     monkeypatch.setattr(Package, "compare", compare)
     monkeypatch.setattr(Package, "install", lambda own, to: versions.update({to.host: own.path}))
     for name in "2", working:

@@ -1,0 +1,295 @@
+"""`petcd apply --recover`: makes a new cluster from the most recent copy of a lost cluster's data.
+
+1. Read the members' data and the backups, choose a copy (`recover.choice`), and ask.
+2. Stop all members, and choose again. Only the choice among stopped members is final.
+3. Set the data of all other members aside.
+4. Recover or restore the first member, and start it.
+5. Let the other members join, with an ordinary rollout.
+
+Step 3 precedes step 4, so the hosts never have two histories that could start. Nothing is deleted.
+After an interruption, the chosen copy is therefore either still the most recent one, or already a
+cluster of one member, which needs only step 5. A file in the directory distinguishes that cluster
+from one that needs no recovery.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from petcd.storage.backup.names import format_time
+from petcd.tools import ToolError
+from petcd.tools.apply import preflight
+from petcd.tools.apply import recovery_commands as commands
+from petcd.tools.apply.ordering import Action, Program, Step, Target, cleanups
+from petcd.tools.apply.rollout import Options, Rollout, locked_site
+from petcd.tools.apply.site import Site, for_each
+from petcd.tools.apply.ssh import Login
+from petcd.tools.apply.survey import Survey
+from petcd.tools.cluster_files.folder import Folder
+from petcd.tools.recover import choice
+from petcd.tools.recover.checks import RecoveryRejected
+from petcd.tools.recover.choice import Source
+from petcd.tools.recover.copies import Backup, Copies
+
+_MARKER = ".recovering"
+_BY_HAND = (
+    'The page "Disaster recovery" (docs/operating/disaster-recovery.md) has the steps by hand.'
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The flags that widen or narrow the copies. `backup_dir` is a path on the hosts."""
+
+    backup_dir: str = ""
+    timeline: str = ""
+    ignores_backups: bool = False
+
+
+def recover(folder: Folder, options: Options, selection: Selection) -> None:
+    """Recover the cluster of the directory. Raises ToolError, ValueError and OSError."""
+    with locked_site(folder, options.login) as site:
+        try:
+            _Recovery(site, options, selection).run()
+        except RecoveryRejected as error:
+            raise ToolError(f"{error}\n{_BY_HAND}") from None
+
+
+class _Recovery:
+    def __init__(self, site: Site, options: Options, selection: Selection) -> None:
+        self._site = site
+        self._options = options
+        self._selection = selection
+        self._report = options.report
+        self._marker = Path(site.folder.at(_MARKER))
+        self._members = {member.name: member for member in site.members}
+        # One confirmation covers the recovery and the rollout that completes it.
+        self._rollout = Rollout(site, replace(options, confirm=None))
+
+    def run(self) -> None:
+        site = self._site
+        if site.unreachable:
+            text = "Nothing was changed: an unreachable host may have the most recent data."
+            lines = [*site.unreachable.values(), text, site.advice_for_lost_hosts()]
+            raise ToolError("\n".join(lines))
+        checks = preflight.Preflight(site, self._report, self._selection.backup_dir)
+        survey = self._rollout.survey()
+        hosts = {} if site.serving() else self._read_copies()
+        if self._has_new_cluster(hosts):
+            self._report("continuing an interrupted recovery")
+            Rollout(site, self._options).run(checks)
+        else:
+            _check_retired_hosts(site)
+            self._rollout.check(checks, survey)
+            self._recover(survey, hosts, checks)
+        if not self._options.is_dry_run:
+            self._marker.unlink(missing_ok=True)
+
+    def _has_new_cluster(self, hosts: dict[str, Copies | None]) -> bool:
+        """Refuse a cluster that needs no recovery, unless an interrupted recovery created it."""
+        known = {name: copies for name, copies in hosts.items() if copies}
+        if self._marker.exists() and not self._options.is_dry_run:
+            for name in (name for name, copies in known.items() if copies.is_half_recovered):
+                self._act(name, "complete the recovery", commands.recover)
+                return True
+        serving = [member.name for member in self._site.serving()]
+        intact = serving or choice.intact_quorum(known)
+        if not intact or self._marker.exists():
+            return bool(intact)
+        state = "serve clients with a quorum" if serving else "have their data, and are a quorum"
+        raise ToolError(
+            f"the cluster needs no recovery, because {', '.join(intact)} {state}; `petcd apply` "
+            "starts and replaces members without losing a write. Nothing was changed."
+        )
+
+    def _recover(
+        self, survey: Survey, hosts: dict[str, Copies | None], checks: preflight.Preflight
+    ) -> None:
+        if packages := self._needed_packages(survey, hosts, checks):
+            self._report("petcd is needed to read these hosts' data and backups:")
+            if not self._confirm(list(map(str, packages))):
+                return
+            for step in packages:
+                self._rollout.steps.run(step, survey)
+            survey = self._rollout.survey()
+            hosts = self._read_copies()
+            self._needed_packages(survey, hosts, checks)
+        source = self._choose(hosts)
+        if not self._confirm(self._describe(source)):
+            return
+        self._rollout.note_existence()
+        self._rollout.save()
+        self._create_first_member(source)
+        self._rollout.run(preflight=None)
+
+    # -- choosing ----------------------------------------------------------------------------------
+
+    def _read_copies(self) -> dict[str, Copies | None]:
+        """Return the copies by member, or None for a host whose petcd cannot report them."""
+        self._report("reading the members' data and the backups")
+        found = for_each(self._copies_on, self._site.members)
+        return {member.name: copies for member, copies in found.items()}
+
+    def _copies_on(self, member: Target) -> Copies | None:
+        site, selection = self._site, self._selection
+        if site.statuses[member].program is not Program.CURRENT:
+            return None
+        copies = commands.copies(site.login(member), site.files(member), selection.backup_dir)
+        if copies and selection.ignores_backups:
+            return replace(copies, backups=(), backup_problem="")
+        return copies
+
+    def _needed_packages(
+        self, survey: Survey, hosts: dict[str, Copies | None], checks: preflight.Preflight
+    ) -> list[Step]:
+        """Return the upgrades of the hosts that may have a copy, but cannot report it."""
+        steps = []
+        for state in survey.states:
+            member = state.target
+            if state.is_retired or hosts[member.name]:
+                continue
+            if not state.needs_package:
+                raise RecoveryRejected(
+                    f"{member.host} has no petcd, or a petcd before 0.7.0; pass --package FILE, or "
+                    "install the current release there."
+                )
+            facts = checks.facts[member]
+            has_backup = facts.may_have_backup and not self._selection.ignores_backups
+            if state.program is not Program.MISSING or facts.has_data or has_backup:
+                steps.append(Step(Action.PACKAGE, member))
+        return steps
+
+    def _choose(self, hosts: dict[str, Copies | None]) -> Source:
+        known = {name: copies for name, copies in hosts.items() if copies}
+        if intact := choice.intact_quorum(known):
+            raise RecoveryRejected(
+                f"the cluster needs no recovery, because {', '.join(intact)} have their data, and "
+                "are a quorum; `petcd apply` starts them without losing a write."
+            )
+        source = choice.choose(known, self._selection.timeline)
+        self._report("copies of the cluster's data:")
+        for other in choice.sources(known):
+            self._report(f"  {'*' if other == source else ' '} {other}")
+        return source
+
+    def _describe(self, source: Source) -> list[str]:
+        """Report what can be lost, and return the steps."""
+        copy, first = source.copy, source.member
+        if isinstance(copy, Backup):
+            lost = f"any writes after {format_time(copy.time_ms)} (revision {copy.revision})"
+            creation = f"restore the backup on {first}"
+        else:
+            lost = f"any writes that {first} had not received"
+            creation = f"recover {first} from its own data"
+        self._report(f"The most recent copy is marked with *. Lost: {lost}, even if acknowledged.")
+        self._report("The lost hosts must never start again with their old data.")
+        return [
+            "stop all members, and set the data that is not used aside; nothing is deleted",
+            f"{creation}, as a new cluster with a higher revision",
+            "install and start the other members, and make all hosts match the directory",
+        ]
+
+    def _confirm(self, steps: Sequence[str]) -> bool:
+        """Return False in a dry run."""
+        for number, step in enumerate(steps, 1):
+            self._report(f"{number}. {step}")
+        if self._options.is_dry_run:
+            self._report("dry run: nothing was changed")
+            return False
+        if self._options.confirm:
+            self._options.confirm()
+        return True
+
+    # -- acting ------------------------------------------------------------------------------------
+
+    def _create_first_member(self, source: Source) -> None:
+        site, name = self._site, source.member
+        survey = self._rollout.survey()  # The answer may have taken long.
+        if site.serving():
+            raise ToolError("the cluster has regained its quorum, and needs no recovery")
+        self._prepare(self._members[name], survey)
+        installed = [member.name for member in site.members if site.statuses[member].name]
+        for other in installed:
+            self._act(other, "stop the member", commands.stop)
+        self._check_final(source)
+        if isinstance(source.copy, Backup):
+            self._restore(name, source.copy, installed)
+        else:
+            self._act(name, "check the recovery", commands.check_recovery)
+            self._set_aside([other for other in installed if other != name])
+            self._act(name, "recover the member", commands.recover)
+        self._act(name, "start the new cluster", commands.start)
+
+    def _restore(self, name: str, backup: Backup, installed: Sequence[str]) -> None:
+        config = self._site.configs[self._members[name]]
+        # Data that is set aside no longer counts as a copy, so the backup must be usable.
+        if config.backup and any(status.has_data for status in self._site.statuses.values()):
+            verify = partial(commands.verify, backup, config.backup.key_file)
+            self._act(name, "verify the backup", verify)
+        self._set_aside(installed)
+        self._act(name, "restore the backup", partial(commands.restore, backup))
+
+    def _set_aside(self, names: Sequence[str]) -> None:
+        self._marker.touch()
+        for name in names:
+            self._act(name, "set the member's data aside", commands.set_aside)
+
+    def _prepare(self, first: Target, survey: Survey) -> None:
+        """A restore takes the name, the key and the directories from the installed member."""
+        if not self._site.is_installed(first, self._site.statuses[first]):
+            for step in (*cleanups(survey.states, [first.host]), Step(Action.INSTALL, first)):
+                self._rollout.steps.run(step, survey)
+            self._site.read()
+
+    def _check_final(self, shown: Source) -> None:
+        """Refuse if the stopped members reveal a better copy than the operator has confirmed."""
+        known = {name: copies for name, copies in self._read_copies().items() if copies}
+        final = None if choice.intact_quorum(known) else choice.choose(known, shown.copy.timeline)
+        if not final or not choice.is_same_state(final, shown):
+            raise ToolError(
+                "the copies have changed since they were shown. The members are stopped, and "
+                "their data is unchanged; run the same command again"
+            )
+
+    def _act(
+        self, name: str, title: str, command: Callable[[Login, Callable[[str], None]], None]
+    ) -> None:
+        member = self._members[name]
+        self._site.check_locks()
+        self._report(f"==> {member.name} ({member.host}): {title}")
+        try:
+            command(self._site.login(member), self._rollout.steps.progress)
+        except ToolError as error:
+            raise ToolError(
+                f"{error}\nStopped at {name}. No data was deleted. Correct the cause, and run the "
+                f"same command again. {_BY_HAND}"
+            ) from None
+
+
+def _check_retired_hosts(site: Site) -> None:
+    """A retired member could have the most recent data, or be part of a running quorum."""
+    for retired in site.retired:
+        status = site.statuses[retired]
+        if status.has_data or status.is_serving:
+            command = site.login(retired).as_typed("systemctl stop etcd && etcdutl set-aside")
+            raise RecoveryRejected(
+                f"the retired {retired.name} still has data, which may be the most recent; add it "
+                f"again with `petcd init --member {retired.name}={retired.host}`, or give its data "
+                f"up with `{command}` on {retired.host}."
+            )
+    lost = [retired for retired in site.retired if retired.host in site.unreachable]
+    for retired in (retired for retired in lost if retired.name in site.description.must_clean):
+        raise RecoveryRejected(
+            f"{site.unreachable[retired.host]}\nThe retired {retired.name} may have the most "
+            f"recent data. If it is lost, run `petcd init --retire {retired.name} --lost`."
+        )
+    if urls := {retired.peer_url for retired in lost}:
+        failed = for_each(
+            lambda member: preflight.failed_connections(site.login(member), urls), site.members
+        )
+        for url in sorted(url for closed in failed.values() for url in urls - closed.keys()):
+            raise RecoveryRejected(
+                f"a lost member still accepts connections at {url}, so the old cluster may still "
+                "run; stop or block that host first."
+            )

@@ -1,0 +1,48 @@
+# shellcheck shell=bash
+# Listens on each HOST:PORT of $addresses until its input ends. A firewall that rejects connections
+# looks like a closed port, so only a listener can show that the way to a new member is open.
+# Prints one line: `listening`, or why the member could not listen either.
+: "${addresses:?}"
+read -ra words <<<"$addresses"
+
+# Prints the error $1, with the programs that listen on the ports.
+fail() {
+    local address holders=""
+    for address in "${words[@]}"; do
+        holders+=$(ss -Hltnp "sport = :${address##*:}" 2>/dev/null |
+            sed -En 's/.*"(.*)",pid=([0-9]+).*/; \1 (process \2) listens on port '"${address##*:}"'/p' |
+            sort -u | tr -d '\n')
+    done
+    echo "$1$holders"
+}
+
+if command -v python3 >/dev/null; then
+    exec 3>&1
+    error=$(python3 -I -c '
+import socket, sys
+held = []
+for address in sys.argv[1:]:
+    host, _, port = address.rpartition(":")
+    try:
+        listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind((host.strip("[]"), int(port)))
+        listener.listen(64)
+    except OSError as error:
+        sys.exit("%s: %s" % (address, error.strerror))
+    held.append(listener)
+print("listening", flush=True)
+sys.stdin.read()' "${words[@]}" 2>&1 >&3) || fail "$error"
+    exit 0
+fi
+
+coproc LC_ALL=C exec systemd-socket-activate --accept "${words[@]/#/--listen=}" true 2>&1
+listener=$COPROC_PID
+trap 'kill "$listener" 2>/dev/null' EXIT
+exec 3<&"${COPROC[0]}"
+for _ in "${words[@]}"; do
+    read -r line <&3 || true
+    [[ $line == Listening* ]] || { fail "$line"; exit 0; }
+done
+echo listening
+cat >/dev/null

@@ -1,0 +1,171 @@
+"""The hosts of a description: their logins, their locks, and their status.
+
+A retired host may be dead, stolen or in other use. It gets no secret and no lock, and its failure
+never keeps the other hosts from their changes.
+"""
+
+import contextlib
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar
+from urllib.parse import urlsplit
+
+from petcd.tools import ToolError
+from petcd.tools.apply import remote
+from petcd.tools.apply.ordering import Program, Target
+from petcd.tools.apply.remote import Status
+from petcd.tools.apply.ssh import Login, LoginDenied, SudoDenied, Unreachable
+from petcd.tools.cluster_files.description import Description, member_files
+from petcd.tools.cluster_files.folder import CONFIGURATION, Folder
+from petcd.tools.cluster_files.members import member_of
+from petcd.tools.cluster_files.production import checked_config
+from petcd.tools.cluster_files.settings_file import SettingsFile
+from petcd.tools.cluster_files.stamp import STAMP
+from petcd.tools.cluster_files.versions import settings_of
+
+T = TypeVar("T")
+_RETIRED_TIMEOUT_S = 60.0
+_CONNECTIONS_MAX = 8
+
+
+class Site:
+    """The hosts of a description. Methods raise ToolError.
+
+    Attributes:
+        former: Every member that was ever retired, even if it is a member again.
+        configs: The settings that the directory has for each member.
+        statuses: What `read` has found.
+        unreachable: The reason for each host that the rollout skips.
+    """
+
+    def __init__(self, folder: Folder, description: Description, login: Login) -> None:
+        self.folder = folder
+        self.description = description
+        self._login = login
+        described = description.latest["members"].values()
+        places = [member_of(settings_of(member)).place for member in described]
+        self.members = [_target(place.name, place.peer_url) for place in places]
+        self.former = list(dict.fromkeys(_target(*entry) for entry in description.retired))
+        self.retired = [target for target in self.former if target not in self.members]
+        self._files = {member: member_files(folder, member.name) for member in self.members}
+        self.configs = {
+            member: checked_config(SettingsFile(CONFIGURATION, files[CONFIGURATION]), {})
+            for member, files in self._files.items()
+        }
+        self.statuses: dict[Target, Status] = {}
+        self.unreachable: dict[str, str] = {}
+        self._locks: dict[str, Callable[[], bool]] = {}
+        self._root_hosts: set[str] = set()
+
+    def files(self, member: Target) -> dict[str, bytes]:
+        """Return what a member's host gets. A later edit of the directory does not change it."""
+        return self._files[member] | {STAMP: self.description.stamp.encode()}
+
+    def reachable(self) -> list[Target]:
+        """Return the members whose hosts are locked."""
+        return [member for member in self.members if member.host not in self.unreachable]
+
+    def login(self, target: Target) -> Login:
+        """Return the login on a member's host."""
+        user = "root" if target.host in self._root_hosts else self._login.user
+        owner = next((member for member in self.members if member.host == target.host), target)
+        address = self.folder.ssh_address(owner.name)
+        return replace(self._login, host=target.host, user=user, address=address)
+
+    def _connect(self, target: Target, use: Callable[[Login], T]) -> T:
+        """Without --ssh, fall back to root, the only login that scripts for 0.5.0 have set up."""
+        login = self.login(target)
+        try:
+            return use(login)
+        except (LoginDenied, SudoDenied):
+            if not login.user:
+                with contextlib.suppress(Unreachable):
+                    result = use(replace(login, user="root"))
+                    self._root_hosts.add(target.host)
+                    return result
+            raise
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """Lock the members' hosts. With one order for all, one of two rollouts gets every lock."""
+        with contextlib.ExitStack() as stack:
+            for host, target in sorted({member.host: member for member in self.members}.items()):
+                try:
+                    self._locks[host] = self._connect(
+                        target, lambda login: stack.enter_context(login.locked())
+                    )
+                except Unreachable as error:
+                    self.unreachable[host] = str(error)
+            # Two rollouts that each lock more than half of the hosts would share a host.
+            if len(self._locks) <= len(self.unreachable):
+                text = "Nothing was changed: most members' hosts must be reachable."
+                if self.description.to_clean:
+                    text += " To undo a retirement, run `petcd init --rebuild HOST`."
+                lines = [*self.unreachable.values(), text]
+                if self.description.has_run:
+                    lines.append(self.advice_for_lost_hosts())
+                raise ToolError("\n".join(lines))
+            yield
+
+    def advice_for_lost_hosts(self) -> str:
+        """Say how to recover the cluster without the unreachable members."""
+        lost = [member.name for member in self.members if member not in self.reachable()]
+        return (
+            f"If these hosts are permanently lost, run `petcd init --retire {','.join(lost)} "
+            "--lost`, with --member NAME=HOST for each new host, and then `petcd apply --recover`."
+        )
+
+    def check_locks(self) -> None:
+        """Fail if a lock has ended, because another rollout may have run since."""
+        for host, is_held in self._locks.items():
+            if not is_held():
+                raise ToolError(f"lost the connection to {host}; run the command again")
+
+    def read(self) -> None:
+        """Read the status of every host."""
+        self.statuses = for_each(self._status, [*self.members, *self.retired])
+
+    def _status(self, target: Target) -> Status:
+        if target.host in self.unreachable:
+            return Status(Program.UNREACHABLE)
+        if target in self.members:
+            return remote.status(self.login(target), self.files(target))
+        if [target.name, target.peer_url] not in self.description.to_clean:
+            return Status(Program.MISSING)
+        try:
+            found = self._connect(target, partial(remote.status, timeout_s=_RETIRED_TIMEOUT_S))
+            is_unmanaged = not found.name and target.host not in self._locks
+            if is_unmanaged and remote.has_keys(self.login(target)):
+                raise ToolError(
+                    f"{target.host} no longer has petcd or its configuration; delete the member's "
+                    "files and etcdctl.env in /etc/etcd there"
+                )
+        except ToolError as error:
+            self.unreachable[target.host] = str(error)
+            return Status(Program.UNREACHABLE)
+        return found if self.is_installed(target, found) else Status(Program.MISSING)
+
+    def is_installed(self, target: Target, status: Status) -> bool:
+        """Return whether a host with this `status` has the files of `target`."""
+        return (status.name, status.token) == (target.name, self.description.cluster)
+
+    def serving(self) -> list[Target]:
+        """Return the members that served clients at the last `read`."""
+        return [
+            member
+            for member in self.members
+            if self.is_installed(member, self.statuses[member]) and self.statuses[member].is_serving
+        ]
+
+
+def _target(name: str, peer_url: str) -> Target:
+    return Target(name, urlsplit(peer_url).hostname or "", peer_url)
+
+
+def for_each(function: Callable[[Target], T], targets: Iterable[Target]) -> dict[Target, T]:
+    """Call `function` for all targets concurrently, and return the results in their order."""
+    wanted = list(targets)
+    with ThreadPoolExecutor(_CONNECTIONS_MAX) as pool:
+        return dict(zip(wanted, pool.map(function, wanted), strict=True))

@@ -1,0 +1,219 @@
+"""`petcd apply --recover` on a model of the hosts' data. The lifecycle test uses real hosts."""
+
+import itertools
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+
+from petcd.tools import ToolError
+from petcd.tools.apply import recovery_commands, remote, steps
+from petcd.tools.apply.remote import Files, Status
+from petcd.tools.apply.ssh import Login
+from petcd.tools.recover.copies import Backup, Copies, Log
+from tests.integration.tools.apply.conftest import Hosts
+
+RECOVER = "apply --recover --yes"
+COMMANDS = ("stop", "set_aside", "check_recovery", "recover", "verify", "restore", "start")
+
+
+def log(number: int, index: int, voters: int = 5) -> Log:
+    return Log(
+        timeline="old",
+        cluster_id=1,
+        member_id=number,
+        voters=tuple(range(1, voters + 1)),
+        term=2,
+        index=index,
+        revision=index,
+        is_running=True,
+    )
+
+
+def backup(index: int) -> Backup:
+    return Backup(timeline="old", index=index, revision=index, time_ms=0)
+
+
+class Disks:
+    """The data on five hosts. `origin` is the index from which the new cluster was made.
+
+    The `failing`-th change fails, before or after it has taken effect.
+    """
+
+    def __init__(self, hosts: Hosts) -> None:
+        self.hosts = hosts
+        self.logs: dict[str, Log] = {}
+        self.backups: dict[str, Backup] = {}
+        self.aside: list[Log] = []
+        self.stopped: set[str] = set()
+        self.origin = 0
+        self.changes = 0
+        self.failing = -1
+        self.fails_after = False
+
+    def status(self, login: Login, files: Files | None = None, timeout_s: float = 0) -> Status:
+        found = self.hosts.status(login)
+        has_data = found.is_serving or login.host in self.logs
+        return replace(found, has_data=has_data, has_traces=has_data or login.host in self.backups)
+
+    def preview(self, login: Login, files: Files, discards_edits: bool) -> remote.Preview:
+        found = self.hosts.preview(login, files, discards_edits)
+        return found._replace(changes=["start"]) if login.host in self.stopped else found
+
+    def install(self, login: Login, files: Files, report: object, *flags: str) -> None:
+        assert not (self.hosts.voters and login.host in self.logs), "old data meets the new cluster"
+        self.hosts.install(login, files, report, *flags)
+        self.start(login)
+
+    def copies(self, login: Login, files: Files, backup_dir: str) -> Copies:
+        own = self.logs.get(login.host)
+        backups = (self.backups[login.host],) if login.host in self.backups else ()
+        is_running = login.host not in self.stopped
+        return Copies(log=own and replace(own, is_running=is_running), backups=backups)
+
+    def stop(self, login: Login) -> None:
+        self.stopped.add(login.host)
+
+    def set_aside(self, login: Login) -> None:
+        assert login.host in self.stopped
+        if login.host in self.logs:
+            self.aside.append(self.logs.pop(login.host))
+
+    def check_recovery(self, login: Login) -> None:
+        assert login.host in self.stopped
+
+    def verify(self, chosen: Backup, key_file: str, login: Login) -> None:
+        assert self.backups[login.host] == chosen
+
+    def recover(self, login: Login) -> None:
+        self.aside.append(self.logs.pop(login.host))
+        self._create(login, self.aside[-1].index)
+
+    def restore(self, chosen: Backup, login: Login) -> None:
+        self._create(login, chosen.index)
+
+    def _create(self, login: Login, index: int) -> None:
+        assert login.host in self.stopped and not self.logs and not self.origin
+        self.origin = index
+        self.logs[login.host] = replace(log(1, 1, voters=1), cluster_id=2, revision=10**9)
+
+    def start(self, login: Login) -> None:
+        self.stopped.discard(login.host)
+        if login.host in self.logs and self.logs[login.host].cluster_id == 2:
+            del self.logs[login.host]
+            self.hosts.voters.add(login.host)
+
+    def changing(self, act: Callable[..., None], *, drops_report: bool) -> Callable[..., None]:
+        def change(*arguments: object) -> None:
+            self.changes += 1
+            if self.changes != self.failing or self.fails_after:
+                act(*(arguments[:-1] if drops_report else arguments))
+            if self.changes == self.failing:
+                raise ToolError("lost the connection")
+
+        return change
+
+
+@pytest.fixture
+def disks(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> Disks:
+    hosts.change("--member m4=h4,m5=h5")
+    found = Disks(hosts)
+    monkeypatch.setattr(steps, "SETTLE_S", 0)
+    monkeypatch.setattr(remote, "status", found.status)
+    monkeypatch.setattr(remote, "preview", found.preview)
+    monkeypatch.setattr(remote, "install", found.changing(found.install, drops_report=False))
+    monkeypatch.setattr(recovery_commands, "copies", found.copies)
+    for name in COMMANDS:
+        change = found.changing(getattr(found, name), drops_report=True)
+        monkeypatch.setattr(recovery_commands, name, change)
+    return found
+
+
+def lose_quorum(disks: Disks, backup_index: int) -> None:
+    disks.hosts.voters.clear()
+    disks.logs = {"h1": log(1, 10), "h2": log(2, 20)}
+    disks.backups = {"h1": backup(9), "h3": backup(backup_index)}
+    disks.aside, disks.origin, disks.changes = [], 0, 0
+
+
+@pytest.mark.parametrize("backup_index", [15, 25])
+def test_a_recovery_that_is_interrupted_anywhere_continues_from_the_most_recent_copy(
+    disks: Disks, backup_index: int
+) -> None:
+    for failing in itertools.count(1):
+        for disks.fails_after in False, True:
+            lose_quorum(disks, backup_index)
+            disks.failing = failing
+            if "lost the connection" not in disks.hosts.run(RECOVER, None):
+                assert failing > 10
+                return
+            disks.hosts.run(RECOVER)
+            assert disks.origin == max(20, backup_index) and len(disks.hosts.voters) == 5
+            assert sorted(old.index for old in disks.aside) == [10, 20]
+
+
+def test_the_copies_and_the_loss_are_shown_before_any_change(disks: Disks) -> None:
+    lose_quorum(disks, 15)
+    output = disks.hosts.run("apply --recover --dry-run")
+    assert "* the data of m2: revision 20" in output and "the backup on m3: revision 15" in output
+    assert "Lost: any writes that m2 had not received" in output
+    assert "no terminal" in disks.hosts.run("apply --recover", 1)
+    assert "petcd apply --recover" in disks.hosts.run("apply --yes", 1)
+    assert not disks.changes
+
+
+def test_a_cluster_with_a_running_or_a_stopped_quorum_is_not_recovered(disks: Disks) -> None:
+    assert "needs no recovery" in disks.hosts.run(RECOVER, 1)
+    lose_quorum(disks, 25)
+    disks.logs["h5"] = log(5, 5)
+    assert "m1, m2, m5 have their data" in disks.hosts.run(RECOVER, 1)
+    assert not disks.changes
+
+
+def test_a_host_counts_as_lost_only_on_request_and_only_if_its_member_is_silent(
+    disks: Disks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hosts = disks.hosts
+    lose_quorum(disks, 15)
+    hosts.down.add("h4")
+    assert "petcd init --retire m4 --lost" in hosts.run(RECOVER, 1)
+    hosts.run("init --retire m4")
+    assert "petcd init --retire m4 --lost" in hosts.run(RECOVER, 1)
+    hosts.run("init --retire m4 --lost")
+    with monkeypatch.context() as patch:
+        patch.setattr("petcd.tools.apply.preflight.failed_connections", lambda *_: {})
+        assert "still accepts connections at https://h4:2380" in hosts.run(RECOVER, 1)
+    hosts.run("init --retire m2 --lost")
+    assert "the retired m2 still has data" in hosts.run(RECOVER, 1)
+    assert not disks.changes
+    hosts.run("init --member m2=h2")
+    hosts.run(RECOVER)
+    assert disks.origin == 20
+
+
+def test_a_copy_that_appears_after_the_confirmation_stops_the_recovery(
+    disks: Disks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def stop(login: Login, report: object) -> None:
+        disks.stop(login)
+        disks.backups["h4"] = backup(30)
+
+    lose_quorum(disks, 15)
+    monkeypatch.setattr(recovery_commands, "stop", stop)
+    assert "the copies have changed" in disks.hosts.run(RECOVER, 1)
+    assert not disks.aside
+    disks.hosts.run(RECOVER)
+    assert disks.origin == 30
+
+
+def test_all_hosts_are_replaced_at_new_addresses_with_two_commands(disks: Disks) -> None:
+    hosts = disks.hosts
+    hosts.down = set(hosts.files)
+    hosts.lose()
+    assert "petcd apply --recover" in hosts.run("apply --yes", 1)
+    hosts.run("init --retire m1,m2,m3,m4,m5 --lost --member m6=h6,m7=h7,m8=h8")
+    assert "no host has data or a backup" in hosts.run(RECOVER, 1) and not hosts.files
+    disks.backups["h7"] = backup(7)
+    assert "the hosts match" in hosts.run(RECOVER)
+    assert disks.origin == 7 and hosts.voters == {"h6", "h7", "h8"}
+    assert "needs no recovery" in hosts.run(RECOVER, 1)

@@ -1,0 +1,64 @@
+"""The scripts of the preflight checks, with an `ssh` that runs them here, on loopback."""
+
+import os
+import socket
+import sys
+from pathlib import Path
+
+import pytest
+from external_tools import require_tool
+
+from petcd.tools.apply import preflight
+from petcd.tools.apply.ssh import Login
+from testkit.ports import free_ports
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+LOGIN = Login("h")
+
+
+def program(path: Path, script: str) -> None:
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+@pytest.fixture(autouse=True)
+def local_ssh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    require_tool("bash")
+    program(tmp_path / "ssh", 'while [ "$1" != -- ]; do shift || exit; done; exec sh -c "exec $3"')
+    program(tmp_path / "sudo", 'shift; exec "$@"')
+    monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
+
+
+@pytest.fixture(params=["python3", "systemd-socket-activate"])
+def listener(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    require_tool(request.param)
+    if request.param != "python3":
+        original = preflight.script
+        hidden = "command() { false; }\n"
+        monkeypatch.setattr(preflight, "script", lambda *a, **k: hidden + original(*a, **k))
+
+
+@pytest.mark.usefixtures("listener")
+def test_a_listener_accepts_connections_only_during_its_block() -> None:
+    urls = [f"https://127.0.0.1:{port}" for port in free_ports(2)]
+    with preflight.listening(LOGIN, urls) as answer:
+        assert answer == "listening"
+        assert preflight.failed_connections(LOGIN, urls) == {}
+    assert preflight.failed_connections(LOGIN, urls) == dict.fromkeys(urls, "Connection refused")
+
+
+@pytest.mark.usefixtures("listener")
+def test_a_listener_names_the_process_that_holds_a_port() -> None:
+    require_tool("ss")
+    free, held = free_ports(2)
+    urls = [f"https://127.0.0.1:{free}", f"https://127.0.0.1:{held}"]
+    with socket.create_server(("127.0.0.1", held)), preflight.listening(LOGIN, urls) as answer:
+        assert "Address already in use" in answer
+        assert f"(process {os.getpid()}) listens on port {held}" in answer
+
+
+def test_a_host_reports_its_clock(tmp_path: Path) -> None:
+    program(tmp_path / "date", f"exec {require_tool('date')} -d '3 hours ago' \"$@\"")
+    program(tmp_path / "systemctl", "echo MainPID=0; echo SubState=dead")
+    facts = preflight.inspect(LOGIN, str(tmp_path / "data"), "", "")
+    assert facts.offset_s_min <= -3 * 3600 <= facts.offset_s_max < -2 * 3600
