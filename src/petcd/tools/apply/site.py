@@ -54,6 +54,11 @@ class Site:
             member: checked_config(SettingsFile(CONFIGURATION, files[CONFIGURATION]), {})
             for member, files in self._files.items()
         }
+        # A retired member's host may be a current member's, whose address then counts.
+        self._addresses = {
+            target.host: folder.ssh_address(target.name)
+            for target in (*self.retired, *self.members)
+        }
         self.statuses: dict[Target, Status] = {}
         self.unreachable: dict[str, str] = {}
         self._locks: dict[str, Callable[[], bool]] = {}
@@ -70,8 +75,7 @@ class Site:
     def login(self, target: Target) -> Login:
         """Return the login on a member's host."""
         user = "root" if target.host in self._root_hosts else self._login.user
-        owner = next((member for member in self.members if member.host == target.host), target)
-        address = self.folder.ssh_address(owner.name)
+        address = self._addresses[target.host]
         return replace(self._login, host=target.host, user=user, address=address)
 
     def _connect(self, target: Target, use: Callable[[Login], T]) -> T:

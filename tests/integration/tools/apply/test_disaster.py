@@ -136,6 +136,7 @@ def lose_quorum(disks: Disks, backup_index: int) -> None:
     disks.aside, disks.origin, disks.changes = [], 0, 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("backup_index", [15, 25])
 def test_a_recovery_that_is_interrupted_anywhere_continues_from_the_most_recent_copy(
     disks: Disks, backup_index: int
