@@ -20,6 +20,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import DURATION, STRING, STRINGS, Flag
 from petcd.client.errors import STALE_TOKEN, ClientError
+from petcd.doctor import sudo
 from petcd.doctor.checks import CHECKS
 from petcd.doctor.client_source import ClientSource, Timeouts
 from petcd.doctor.examination import examine
@@ -57,6 +58,7 @@ def run(session: Session) -> None:
         compares_hashes=True,
         skipped=skipped,
         ssh_user=flags.string("ssh"),
+        uses_sudo=sudo.is_used(session.env),
         backup_age_max_s=flags.seconds("max-backup-age"),
         scrub_delay_max_s=flags.seconds("max-scrub-delay"),
     )

@@ -32,7 +32,8 @@ class Options:
     """Which checks run, and the limits that a user can change. `now_s` is the Unix time.
 
     `variables` are the names and values of the variables with which `etcdctl` reaches the cluster.
-    With `ssh_user`, the members' hosts are read during an incident.
+    With `ssh_user`, the members' hosts are read during an incident. With `uses_sudo`, the advice
+    is for an operator who is not root.
     """
 
     compares_hashes: bool = False
@@ -42,6 +43,7 @@ class Options:
     variables: tuple[tuple[str, str], ...] = ()
     ssh_user: str = ""
     has_default_endpoint: bool = False
+    uses_sudo: bool = False
     now_s: float = field(default_factory=time.time)
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import permutations
 
 from petcd.base.member_names import with_names
+from petcd.doctor import sudo
 from petcd.doctor.advice import commands_for
 from petcd.doctor.causes import Group, by_cause
 from petcd.doctor.checks import CHECKS
@@ -80,7 +81,16 @@ def _explained(found: list[Found], survey: Survey, options: Options) -> list[Fin
     findings: list[Finding] = []
     for group in groups:
         findings += _advised(group, situation, interruptions)
+    if options.uses_sudo:
+        _add_sudo(findings)
     return findings
+
+
+def _add_sudo(findings: list[Finding]) -> None:
+    for finding in findings:
+        finding.advice = sudo.in_text(finding.advice)
+        for step in (*finding.commands, *finding.fallback):
+            step.command = sudo.as_root(step.command)
 
 
 def own_findings(facts: MemberFacts) -> set[tuple[str, str]]:

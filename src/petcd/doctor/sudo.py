@@ -1,0 +1,31 @@
+"""Converts printed commands for an operator who is not root, but uses sudo. No I/O."""
+
+import re
+from collections.abc import Mapping
+from shlex import quote
+
+_AS_THE_OPERATOR = ("#", "sudo", "helm ", "kubectl ", "petcd apply", "petcd init")
+_NEEDS_SHELL = re.compile(r"^\w+=|^\. |&&|\|\||>>|\$\(")
+_QUOTED_COMMAND = re.compile(r"`((?:\. /|(?:etcdutl|journalctl|mount|petcd|systemctl) )[^`]*)`")
+
+
+def is_used(environment: Mapping[str, str]) -> bool:
+    """Return whether a user other than root has started this process with sudo."""
+    return environment.get("SUDO_USER", "root") not in ("", "root")
+
+
+def as_root(line: str) -> str:
+    """Return a command line that runs as root, unless it needs the operator's own files."""
+    if line.startswith(_AS_THE_OPERATOR):
+        return line
+    command, mark, comment = line.partition("  # ")
+    if not _NEEDS_SHELL.search(command):
+        return f"sudo {line}"
+    has_variables = re.search(r"\$[{A-Z]", command)
+    sudo = "sudo -E" if has_variables else "sudo"
+    return f"{sudo} sh -c {quote(command)}{mark}{comment}"
+
+
+def in_text(text: str) -> str:
+    """Return a message in which each command in backquotes runs as root."""
+    return _QUOTED_COMMAND.sub(lambda match: f"`{as_root(match[1])}`", text)
