@@ -61,6 +61,18 @@ def test_a_member_is_protected_from_its_service_and_from_a_wrong_value(tmp_path:
         host.run(f"{as_app} put /a/1 x; {as_app} get /b/1")
         assert "permission denied" in refusal(host, f"{as_app} get /c")
 
+        host.run(f"{INIT} --set audit-log=/var/log/audit.log")
+        assert "cannot write the log" in refusal(host, install(host, "--dry-run"))
+        host.run(f"{INIT} --set audit-log=/var/log/etcd/audit.log; {install(host)}")
+        host.run("test -e /var/log/etcd/audit.log")
+
+        host.run("echo 'max-txn-ops: 200' >> /etc/etcd/m1/etcd.yaml")
+        preview = json.loads(host.run(install(host, "--dry-run --json")))
+        assert preview["restarts"] and preview["edits"], preview
+        assert "restarting m1" in host.run(install(host))
+        assert host.run(install(host, "--dry-run")).startswith("nothing to change")
+        assert "restarting m1" in host.run(install(host, "--discard-edits"))
+
         host.run("petcd backup snapshot /backup/etcd")
         host.run("petcd backup prune /backup/etcd --retention 1d --key-file /mnt/tls/backup.key")
 
@@ -100,6 +112,15 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
         for host in hosts.values():
             host.run(install(host, "--new-cluster" * (host is three)))
 
+        two.run("ip route add blackhole 10.0.0.3")
+        three.run("ip route add blackhole 10.0.0.2")
+        one.wait_for("petcd install --status | grep -F 'broken_links\": [['")
+        text = refusal(one, f"{INIT} --set log-level=warn; {install(one)}")
+        assert "would cost the cluster its quorum" in text, text
+        two.run("ip route del blackhole 10.0.0.3")
+        three.run("ip route del blackhole 10.0.0.2")
+        one.wait_for("petcd install --status | grep -F 'broken_links\": []'")
+
         one.run(f"{INIT} --set quota-backend-bytes=4000000")
         assert_restarts_in_turn([one, two, three])
         assert '"revision":1,' in one.run(f"{CONNECT} get any -w json")
@@ -111,11 +132,11 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
 
         text = refusal(one, f"{INIT} --set quota-backend-bytes=2000000; {install(one)}")
         assert "set a larger quota" in text, text
-        one.run(f"{INIT} --set quota-backend-bytes= --set audit-log=/missing/audit.log")
+        one.run(f"{INIT} --set quota-backend-bytes= --set listen-metrics-urls=http://10.0.0.2:9")
         text = refusal(one, install(one))
         assert "m1 has exited" in text and "m1 accepts writes again" in text, text
 
-        one.run(f"{INIT} --set audit-log= --set peer-cert-allowed-cn=nobody")
+        one.run(f"{INIT} --set listen-metrics-urls= --set peer-cert-allowed-cn=nobody")
         text = refusal(one, f"rm /etc/etcd/m1/{{etcd.yaml,peer.pem}}; {install(one)}")
         # A member that rejects its peers' connections does not always get to serve clients.
         assert "both directions" in text or "did not serve clients" in text, text

@@ -6,12 +6,17 @@ import signal
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import asdict
 from functools import partial
+from typing import TYPE_CHECKING
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.render import installed_etcd
+from petcd.doctor import sudo
+
+if TYPE_CHECKING:
+    from petcd.tools.cluster_files.decision import Preview
 
 _SYSTEMD = "/run/systemd/system"
 _ACTIONS = ("new-cluster", "dry-run", "status", "export", "copies", "retire", "remove-member")
@@ -42,7 +47,7 @@ def run(session: Session) -> None:
                 staging.check_no_rollout()
             _act(session, action, directory)
     except (ValueError, ConfigError) as error:
-        raise CommandError(ERROR, str(error)) from None
+        raise CommandError(ERROR, _for_login(session, str(error))) from None
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
         raise CommandError(ERROR, f"{where}{(error.strerror or str(error)).lower()}") from None
@@ -58,6 +63,8 @@ def _action_of(session: Session) -> str:
         raise UsageError("--json applies only with --dry-run")
     if "backup-dir" in flags.given and action != "copies":
         raise UsageError("--backup-dir applies only with --copies")
+    if flags.boolean("discard-edits") and action not in ("", "new-cluster", "dry-run"):
+        raise UsageError(f"--discard-edits does not apply with --{action}")
     if action in ("export", "retire", "remove-member"):
         if session.args:
             raise UsageError(f"--{action} takes no directory")
@@ -76,9 +83,11 @@ def _act(session: Session, action: str, source: str) -> None:
         retirement,
         service,
     )
+    from petcd.tools.cluster_files.decision import Request, preview
     from petcd.tools.cluster_files.live_cluster import LiveCluster
 
     flags, program, report = session.flags, installed_etcd(), partial(_report, session)
+    request = Request(source, program, action == "new-cluster", flags.boolean("discard-edits"))
     match action:
         case "status":
             session.console.line(json.dumps(host_status.status(source)))
@@ -94,18 +103,33 @@ def _act(session: Session, action: str, source: str) -> None:
             LiveCluster(member.config, place).remove_member(flags.string(action))
             report(f"the cluster now has no member at {flags.string(action)}")
         case "dry-run":
-            found = service.preview(source, program)
-            lines = [*found["changes"], *["restart the member"] * found["restarts"]]
-            text = "\n".join([*(lines or ["nothing to change"]), *found["notes"]])
-            session.console.line(json.dumps(found) if flags.boolean("json") else text)
+            _show(session, preview(request))
         case _:
-            service.install(source, program, report, is_new_cluster=action == "new-cluster")
+            service.install(request, report)
+
+
+def _show(session: Session, preview: "Preview") -> None:
+    if session.flags.boolean("json"):
+        session.console.line(json.dumps(preview._asdict()))
+        return
+    lines = list(preview.changes)
+    if preview.restarts:
+        lines.append("restart the member")
+    edits = [f"kept this host's edit: {edit}" for edit in preview.edits]
+    for line in [*(lines or ["nothing to change"]), *preview.notes, *edits]:
+        _report(session, line)
+    if preview.blockers:
+        raise ValueError("\n".join(preview.blockers))
 
 
 def _report(session: Session, line: str) -> None:
     with suppress(OSError):  # The ssh connection may be gone.
-        session.console.line(line)
+        session.console.line(_for_login(session, line))
         session.console.flush()
+
+
+def _for_login(session: Session, text: str) -> str:
+    return sudo.in_text(text) if sudo.is_used(session.env) else text
 
 
 INSTALL = Command(
@@ -118,10 +142,12 @@ etcd.service, and waits until the member runs. It must run as root. With `-` as 
 reads a tar archive of the files from stdin. `petcd apply` runs this command on each host.
 
 Run the command again to apply renewed certificates or changed settings. It restarts the member only
-for a changed setting, and only if the other members keep their quorum. It keeps your edits of the
-host's files, and refuses a host that has the data of another member or cluster, and files from an
-outdated copy of the directory. If the member then fails or rejects writes, the command restores the
-previous files. Hosts that run the command at the same time restart their members in turn.
+for a changed setting, or if the process does not run the installed settings or version, and only if
+the other members keep their quorum. It keeps your edits of the host's files; --discard-edits resets
+the settings to those of the directory. It refuses a host that has the data of another member or
+cluster, and files from an outdated copy of the directory. If the member then fails or rejects
+writes, the command restores the previous files. Hosts that run the command at the same time restart
+their members in turn.
 
 An installed member never creates a cluster by itself: without data, it waits for a cluster to join.
 --new-cluster creates the cluster, if all other members are waiting, and this host has no backup and
@@ -133,6 +159,7 @@ has never had data.""",
     (
         Flag("new-cluster", BOOL, False, "create a new, empty cluster", guard=None),
         Flag("dry-run", BOOL, False, "only show what would change", guard=None),
+        Flag("discard-edits", BOOL, False, "undo edits of the settings on this host", guard=None),
         Flag("json", BOOL, False, "print the result of --dry-run as JSON", guard=None),
         Flag("status", BOOL, False, "print the state of this host as JSON", guard=None),
         Flag("export", BOOL, False, "print the installed files and keys as JSON", guard=None),

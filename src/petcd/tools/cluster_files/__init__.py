@@ -10,11 +10,16 @@ production     adds backup, authentication and self-replacement; changes setting
 settings_file  edits and merges `etcd.yaml` without losing the operator's changes
 installed      finds the member that is installed on this host
 installation   `petcd install`: checks a member's directory against the host, and writes its files
+decision       `petcd install`: all checks, and what the installation will do
 service        `petcd install`: the bootstrap, the restart, the write check and the rollback
 stamp          the version of the description from which a member's files come
 staging        the host's lock, and the temporary copy of a member's directory
 host_files     reads and writes files as root, and keeps the service from changing them
-host_system    the host's user, directories and units
+host_system    the host's user and units
+host_directories  the directories for the data, the backup and the logs
+host_edits     the settings that were changed on the host
+running_member whether the member's process runs what the host's files say
+member_start   waits for a started member, and reports what it waits for
 host_status    describes the host to `petcd apply`
 host_copies    describes the host's data and backups to `petcd apply --recover`
 live_cluster   the quorum and write checks, and the lock for restarts

@@ -1,4 +1,4 @@
-"""Prepares a host for its member: the user, the directories and the systemd units.
+"""Prepares a host for its member: the user and the systemd units.
 
 The functions raise InstallError and OSError.
 """
@@ -27,7 +27,7 @@ from petcd.storage.volumes import (
 from petcd.tools.cluster_files.folder import read
 from petcd.tools.cluster_files.host_files import read_or_none
 from petcd.tools.cluster_files.installation import InstallError, Plan
-from petcd.tools.cluster_files.installed import Owner, make_owned, service_user
+from petcd.tools.cluster_files.installed import Owner, service_user
 from petcd.tools.cluster_files.systemd_files import (
     STATE_DIR,
     VOLUME_UNIT_PATHS,
@@ -39,6 +39,7 @@ from petcd.tools.cluster_files.systemd_files import (
 UNIT_PATH = "/etc/systemd/system/etcd.service"
 PACKAGE_DIR = "/usr/lib/petcd/"
 _STOP_TIMEOUT_S = 300.0
+_NOBODY = Owner(65534, 65534)
 _RENDERED_UNITS = ("d81ebd00dcdc2386",)
 """The `_digest` of the unit that `petcd render` of 0.4.0 wrote."""
 
@@ -76,7 +77,7 @@ def _groups(owner: Owner) -> Sequence[int]:
 def state() -> dict[str, str]:
     """Return the properties of etcd.service."""
     names = ["MainPID", "SubState", "StatusText", "Job", "InvocationID", "UnitFileState"]
-    names += ["LoadState", "User", "Group"]
+    names += ["LoadState", "User", "Group", "ExecStart"]
     lines = run("systemctl", "show", "etcd", f"--property={','.join(names)}").splitlines()
     return dict.fromkeys(names, "") | dict(line.split("=", 1) for line in lines if "=" in line)
 
@@ -113,6 +114,13 @@ def service_owner() -> Owner:
         raise InstallError(f"the user {name} of etcd.service, or its group, is missing") from None
 
 
+def existing_owner() -> Owner | None:
+    """Return `service_owner`, or None if `add_user` has yet to create it. Raises ValueError."""
+    found = state()
+    uses_default = found["LoadState"] != "loaded" or found["User"] == USER
+    return None if uses_default and not has_user() else service_owner()
+
+
 def has_backup(directory: str) -> bool:
     """Whether a backup directory has files. A network file system may deny root, or hang."""
     words = ("env", "LC_ALL=C", "timeout", "--signal=KILL", "10", "ls", directory)
@@ -144,57 +152,30 @@ def check_volumes(plan: Plan, *, creates: bool) -> str:
     return backup.directory if backup and not backup_volume else ""
 
 
+def has_user() -> bool:
+    """Whether the user that `add_user` creates exists."""
+    with contextlib.suppress(KeyError):
+        return bool(pwd.getpwnam(USER))
+    return False
+
+
 def add_user() -> None:
     """Create the service's user, unless it exists."""
-    try:
-        pwd.getpwnam(USER)
-    except KeyError:
+    if not has_user():
         run("groupadd", "--force", "--system", USER)
         options = ("--home-dir", STATE_DIR.rstrip("/"), "--shell", "/usr/sbin/nologin")
         run("useradd", "--system", "--gid", USER, "--no-create-home", *options, USER)
 
 
-def check_program(program: str, owner: Owner) -> None:
-    """Refuse a program that the service could not run."""
+def check_program(program: str, owner: Owner | None) -> None:
+    """Refuse a program that the service, or a user that is yet to be created, could not run."""
     try:
-        run(program, "--version", owner=owner)
+        run(program, "--version", owner=owner or _NOBODY)
     except (InstallError, OSError):
         raise InstallError(
             f"the user {USER} cannot run {program}; install petcd in a directory that all users "
             "can read, such as /opt/petcd"
         ) from None
-
-
-def is_unprepared(path: str, owner: Owner) -> bool:
-    """Whether the service cannot write to a directory, such as one on a new volume."""
-    try:
-        run("test", "-w", path, owner=owner)
-    except InstallError:
-        return True
-    return False
-
-
-def make_directories(plan: Plan, backup_dir: str, owner: Owner) -> None:
-    """Create the directories to which the member writes."""
-    member = plan.member
-    if backup_dir and not os.path.isdir(os.path.dirname(backup_dir)):
-        raise InstallError(
-            f"cannot create the backup directory {backup_dir}, because "
-            f"{os.path.dirname(backup_dir)} does not exist; mount or create it first"
-        )
-    # With an own parent, the member can create its data directory again after a disk loss.
-    make_owned(os.path.dirname(member.data_dir), owner)
-    for path in filter(None, (member.data_dir, member.wal_dir, backup_dir)):
-        # A network file system may deny root what it allows the member's user.
-        with contextlib.suppress(PermissionError):
-            make_owned(path, owner)
-        try:
-            run("sh", "-c", 'mkdir -p -m 700 "$0" && test -w "$0" -a -r "$0"', path, owner=owner)
-        except InstallError:
-            raise InstallError(
-                f"the user {USER} (ID {owner.uid}) cannot write to {path}; change its owner; a "
-                "shared backup directory needs the same user ID on all hosts"
-            ) from None
 
 
 def plan_units(plan: Plan, program: str) -> None:
@@ -209,7 +190,7 @@ def plan_units(plan: Plan, program: str) -> None:
     forms = {
         PurePath(form(path)) for path in paths for form in (os.path.normpath, os.path.realpath)
     }
-    points = sorted({str(each) for path in forms for each in (path, *path.parents)} - {"/"})
+    points = sorted({str(point) for path in forms for point in (path, *path.parents)} - {"/"})
     mounts = []
     for point in points:
         with contextlib.suppress(InstallError):  # The path is too long for a unit's name.

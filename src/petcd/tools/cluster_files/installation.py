@@ -8,8 +8,8 @@
 
 `plan` only reads, so a refused installation changes nothing. A difference between the host's file
 and `.installed` is the operator's change: it is kept, or refused if the new files change the same
-setting. `.installed` is written last, so repeating an interrupted installation completes it.
-`service` handles everything that involves systemd or the cluster.
+setting, unless the installation discards such edits. `.installed` is written last, so repeating an
+interrupted installation completes it. `decision` and `service` handle systemd and the cluster.
 """
 
 import os
@@ -23,7 +23,7 @@ from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.storage.datadir import INSTALLED
 from petcd.storage.service_links import check_tree, opened_directory, resolve
-from petcd.tools.cluster_files import host_files
+from petcd.tools.cluster_files import host_edits, host_files
 from petcd.tools.cluster_files.authority import certificates_in, has_foreign_identity, is_foreign
 from petcd.tools.cluster_files.folder import BACKUP_KEY, CONFIGURATION, ROOT_CERTIFICATE, read
 from petcd.tools.cluster_files.host_files import read_or_none
@@ -86,7 +86,11 @@ class Plan:
         records: The same for the files in `.installed`.
         differences: One line for each setting that changes.
         settings: The changed settings that take effect only with a restart.
-        notes: One line for each change of the operator that is kept.
+        adopted: The changed settings that the host's file already has, after an edit or an
+            interrupted installation. The member may or may not run with them.
+        edits: One line for each setting that will still differ from the directory.
+        notes: One line for each other change of the operator that is kept.
+        lost_settings: The last installed settings, if they replace a lost or invalid file.
     """
 
     source: str
@@ -100,7 +104,10 @@ class Plan:
     records: dict[str, bytes] = field(default_factory=dict)
     differences: list[str] = field(default_factory=list)
     settings: list[str] = field(default_factory=list)
+    adopted: list[str] = field(default_factory=list)
+    edits: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    lost_settings: bytes = b""
 
     @property
     def shell_path(self) -> str:
@@ -128,49 +135,89 @@ class Plan:
             self.files[path] = content
 
 
-def plan(source: str, environment_path: str = CONFIG_FILE) -> Plan:
-    """Check the member's directory `source` against this host. Raises ValueError and OSError."""
+def plan(source: str, environment_path: str = CONFIG_FILE, *, discards_edits: bool = False) -> Plan:
+    """Check the member's directory `source` against this host. Raises ValueError and OSError.
+
+    With `discards_edits`, the host's settings become those of `source`.
+    """
     new = read_source(source)
-    place, text = directory_of(new.values), read_environment_file(environment_path)
-    variables = parse_variables(text)
+    place = directory_of(new.values)
     check_tree(place)
-    is_update = _is_same_member(variables.get(_VARIABLE, ""), new, source)
-    path = variables[_VARIABLE] if is_update else os.path.join(place, CONFIGURATION)
-    if not is_update:
-        _check_unused(variables, new, environment_path)
+    old_text = read_environment_file(environment_path)
+    text = host_edits.without_overrides(old_text, new.values) if discards_edits else old_text
+    path = parse_variables(text).get(_VARIABLE, "")
+    file = _own_settings(path, new, source, discards_edits=discards_edits)
+    before = member_from(checked_config(file, parse_variables(text))) if file else None
+    if not file:
+        path = os.path.join(place, CONFIGURATION)
+        _check_unused(parse_variables(old_text), new, environment_path)
         text = _naming(path, text, environment_path)
-    is_known = is_update or _is_same_member(path, new, source)
-    file = SettingsFile(path, _host_settings(path) if is_known else new.text.encode())
+        file = _own_settings(path, new, source, discards_edits=discards_edits)
+    _check_version(source, new, place, is_known=file is not None)
+    merged = _merged(file, new, place, discards_edits=discards_edits) if file else new.text
+    planned = SettingsFile(path, merged.encode())
     variables = parse_variables(text)
-    before = member_from(checked_config(file, variables)) if is_update else None
-    stamp = stamp_in(os.path.join(place, INSTALLED))
-    if is_known or (stamp and stamp.cluster == new.values.get("initial-cluster-token")):
-        _check_version(source, new, place)
-    old_values = file.values
-    settings, notes = _merged(file, new, place) if is_known else ([], [])
-    member = member_from(checked_config(file, variables))
+    member = member_from(checked_config(planned, variables))
     _check_data(member, before, new.values)
     result = Plan(source, place, path, environment_path, variables, member, before)
-    result.differences = differences(old_values, file.values)
-    result.settings, result.notes = settings, notes
-    for name in FILES[:-1]:
-        _plan_file(result, name, is_known)
-    result.put(path, file.text.encode())
-    if not is_update:
+    _plan_keys(result, is_known=file is not None)
+    result.put(path, planned.text.encode())
+    if file:
+        _plan_restart(result, file, planned)
+        _plan_lost_settings(result, file)
+    if text != old_text:
         result.put(environment_path, text.encode())
-    result.notes += [
-        f"kept {flag.variable} in {environment_path}, which overrides {name} in {CONFIGURATION}"
-        for name, flag in FLAGS.items()
-        if flag.variable in variables and flag.is_petcd_only and name in file.values
-    ]
-    urls = dict.fromkeys([*member.config.advertise_client_urls, *member.config.join.urls])
-    pair = os.path.join(place, ROOT_CERTIFICATE)
-    result.put(result.shell_path, shell_file(list(urls), os.path.join(place, "ca.pem"), pair))
-    _check_certificates(result)
-    for name, content in _records(source).items():
-        if read_or_none(record_path := os.path.join(place, INSTALLED, name)) != content:
-            result.records[record_path] = content
+        result.settings.append(environment_path)
+    result.edits = host_edits.in_file(planned, new.values)
+    result.edits += host_edits.in_environment(environment_path, text, new.values)
+    _plan_shell_file(result)
+    _plan_records(result)
     return result
+
+
+def _plan_keys(plan: Plan, *, is_known: bool) -> None:
+    for name in FILES[:-1]:
+        _plan_file(plan, name, is_known)
+    _check_certificates(plan)
+
+
+def _plan_restart(plan: Plan, old: SettingsFile, planned: SettingsFile) -> None:
+    """Record which settings change, and which of them take effect only with a restart."""
+    base = _installed_settings(plan.place)
+    idle = set(host_edits.UNUSED_KEYS)
+    if base and "join" in base:
+        idle.add("join")  # Only a start reads it.
+    plan.differences = differences(old.values, planned.values)
+    described = read_source(plan.source).values
+    for key in {**planned.values, **old.values, **(base or {})}:
+        value = planned.values.get(key)
+        if key in idle:
+            continue
+        if value != old.values.get(key):
+            plan.settings.append(key)
+        elif base and value != base.get(key) and value == described.get(key):
+            plan.adopted.append(key)
+
+
+def _plan_lost_settings(plan: Plan, old: SettingsFile) -> None:
+    content = read_or_none(plan.config_path)
+    if not content or (content != old.text.encode() and not _is_valid(old.path, content)):
+        plan.lost_settings = old.text.encode()
+        if content:  # A member that cannot read its file does not report its pending changes.
+            plan.settings.append(plan.config_path)
+
+
+def _plan_shell_file(plan: Plan) -> None:
+    config = plan.member.config
+    urls = list(dict.fromkeys([*config.advertise_client_urls, *config.join.urls]))
+    pair = os.path.join(plan.place, ROOT_CERTIFICATE)
+    plan.put(plan.shell_path, shell_file(urls, os.path.join(plan.place, "ca.pem"), pair))
+
+
+def _plan_records(plan: Plan) -> None:
+    for name, content in _records(plan.source).items():
+        if read_or_none(path := os.path.join(plan.place, INSTALLED, name)) != content:
+            plan.records[path] = content
 
 
 def current(environment_path: str = CONFIG_FILE) -> tuple[InstalledMember, str] | None:
@@ -181,9 +228,9 @@ def current(environment_path: str = CONFIG_FILE) -> tuple[InstalledMember, str] 
     variables = parse_variables(read_environment_file(environment_path))
     if not (path := variables.get(_VARIABLE)):
         return None
-    for each in path, os.path.join(os.path.dirname(path), INSTALLED, CONFIGURATION):
+    for candidate in path, os.path.join(os.path.dirname(path), INSTALLED, CONFIGURATION):
         with suppress(ValueError, KeyError, TypeError):
-            file = SettingsFile(path, read_or_none(each) or b"")
+            file = SettingsFile(path, read_or_none(candidate) or b"")
             return member_from(checked_config(file, variables)), directory_of(file.values)
     return None
 
@@ -220,9 +267,9 @@ def protect(plan: Plan, owner: Owner) -> bool:
 
 def replace_lost_settings(plan: Plan, owner: Owner) -> None:
     """Put a lost configuration file back, so that a rollback has settings to return to."""
-    if plan.before and not read_or_none(path := plan.config_path):
+    if plan.before and plan.lost_settings:
         reader = Owner(os.geteuid(), owner.gid)
-        host_files.write(path, _host_settings(path), host_files.FOR_GROUP, reader)
+        host_files.write(plan.config_path, plan.lost_settings, host_files.FOR_GROUP, reader)
 
 
 def write_files(plan: Plan, owner: Owner) -> None:
@@ -259,11 +306,13 @@ def _records(source: str) -> dict[str, bytes]:
     return found | {name: read(os.path.join(source, name)) for name in (*_BUNDLES, CONFIGURATION)}
 
 
-def _check_version(source: str, new: SettingsFile, place: str) -> None:
+def _check_version(source: str, new: SettingsFile, place: str, *, is_known: bool) -> None:
     """Refuse files that would undo a change of another copy of the `petcd init` directory."""
     directory = os.path.join(place, INSTALLED)
     stamp, installed = stamp_in(source), stamp_in(directory)
     if not installed:
+        return
+    if not is_known and installed.cluster != new.values.get("initial-cluster-token"):
         return
     relation = stamp.relation_to(installed) if stamp else "stale"
     if relation in ("same", "newer"):
@@ -347,17 +396,34 @@ def read_source(source: str) -> SettingsFile:
     return new
 
 
-def _host_settings(path: str) -> bytes:
-    """Return the host's configuration file, or the last installed one if it is lost or empty."""
-    installed = os.path.join(os.path.dirname(path), INSTALLED, CONFIGURATION)
-    return read_or_none(path) or read_or_none(installed) or b""
+def _own_settings(
+    path: str, new: SettingsFile, source: str, *, discards_edits: bool
+) -> SettingsFile | None:
+    """Return the host's file at `path`, if it configures the member of `source`.
+
+    The last installed file replaces one that is lost or empty, or invalid and to be discarded.
+    """
+    if not path:
+        return None
+    installed = read_or_none(os.path.join(os.path.dirname(path), INSTALLED, CONFIGURATION))
+    content = read_or_none(path) or installed
+    if not content:
+        return None
+    if discards_edits and installed and not _is_valid(path, content):
+        content = installed
+    file = SettingsFile(path, content)
+    return file if _is_same_member(file.values, new, source) else None
 
 
-def _is_same_member(path: str, new: SettingsFile, source: str) -> bool:
-    """Whether the file at `path` configures the member of `source`, in the same cluster."""
-    if not (path and (content := _host_settings(path))):
-        return False
-    old = SettingsFile(path, content).values
+def _is_valid(path: str, content: bytes) -> bool:
+    with suppress(ValueError):
+        checked_config(SettingsFile(path, content), {})
+        return True
+    return False
+
+
+def _is_same_member(old: Mapping[str, Any], new: SettingsFile, source: str) -> bool:
+    """Whether the settings `old` configure the member of `source`, in the same cluster."""
     if old.get("name") != new.values["name"]:
         return False
     if old.get("initial-cluster-token", "") == new.values.get("initial-cluster-token"):
@@ -406,24 +472,23 @@ def _naming(path: str, text: str, environment_path: str) -> str:
     return f'{text.rstrip()}\n\n{_VARIABLE}="{path}"\n'.lstrip()
 
 
-def _merged(file: SettingsFile, new: SettingsFile, place: str) -> tuple[list[str], list[str]]:
-    """Update `file`. Return the settings that need a restart, and the notes for the operator."""
+def _installed_settings(place: str) -> dict[str, Any] | None:
     path = os.path.join(place, INSTALLED, CONFIGURATION)
-    base = SettingsFile(path, read(path)).values if os.path.exists(path) else None
-    changed, kept, conflicts = merge(file, new.values, base)
-    if conflicts:
+    return SettingsFile(path, read(path)).values if os.path.exists(path) else None
+
+
+def _merged(own: SettingsFile, new: SettingsFile, place: str, *, discards_edits: bool) -> str:
+    """Return the text of the host's file `own` with the changes of the directory."""
+    file = SettingsFile(own.path, own.text.encode())
+    if discards_edits:
+        host_edits.discard(file, new.values)
+    elif conflicts := merge(file, new.values, _installed_settings(place)).conflicts:
         raise InstallError(
             f"both this host and the petcd init directory have changed {', '.join(conflicts)}; "
-            f"give both the same value, or delete the setting from {file.path}"
+            f"give both the same value, delete the setting from {file.path}, or pass "
+            "--discard-edits to use the directory's settings"
         )
-    # An interrupted installation may have written the file without restarting the member.
-    earlier = {} if base is None else {**base, **new.values}
-    changed += [key for key in earlier if (base or {}).get(key) != new.values.get(key)]
-    # Only a start reads `join`. With `join`, the member ignores the static member list.
-    is_joining = base is not None and "join" in base
-    idle = ("initial-cluster", "initial-cluster-state", *["join"] * is_joining)
-    notes = [f"kept this host's own {key} in {file.path}" for key in kept if key not in idle[:2]]
-    return [key for key in dict.fromkeys(changed) if key not in idle], notes
+    return file.text
 
 
 def _check_data(
@@ -467,7 +532,7 @@ def _plan_file(plan: Plan, name: str, is_known: bool) -> None:
     new, own = read(source), read_or_none(path) or b""
     base = certificates_in(read_or_none(os.path.join(plan.place, INSTALLED, name)) or b"")
     known = {*base, *certificates_in(new)}
-    added = [each for each in certificates_in(own) if is_foreign(each) and each not in known]
+    added = [pem for pem in certificates_in(own) if is_foreign(pem) and pem not in known]
     if name == BACKUP_KEY:
         check_keeps_keys(source, path)
         if own and own != new:

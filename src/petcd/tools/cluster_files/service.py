@@ -1,8 +1,8 @@
-"""Runs the member of an `installation` as the systemd service, without endangering its cluster.
+"""Carries out a `decision`: writes the member's files, and runs it without endangering its cluster.
 
-Every check precedes the first change of a file's content, and a member is restarted only if the
-other members keep their quorum. A member that then fails, or rejects writes that its cluster
-accepted before, gets its previous files back. The functions raise ValueError and OSError.
+Every check precedes the first change, and a member is restarted only if the other members keep
+their quorum. A member that then fails, or rejects writes that its cluster accepted before, gets its
+previous files back. The functions raise ValueError and OSError.
 """
 
 import contextlib
@@ -10,149 +10,99 @@ import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any
 
 from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
 from petcd.server.config.password_sources import read_root_password
-from petcd.storage.datadir import INSTALLED, OLD_PREFIX
-from petcd.storage.old_data import has_old_data
+from petcd.storage.datadir import INSTALLED
 from petcd.tools.cluster_files import (
+    host_directories,
     host_files,
     host_system,
     installation,
-    retirement,
     rollback,
     staging,
 )
+from petcd.tools.cluster_files.decision import Decision, Request, decide, has_held_cluster
 from petcd.tools.cluster_files.folder import BACKUP_KEY
 from petcd.tools.cluster_files.host_system import run
-from petcd.tools.cluster_files.installation import HAS_RUN, InstallError, Plan
+from petcd.tools.cluster_files.installation import HAS_RUN, RECEIVED_DIR, InstallError, Plan
 from petcd.tools.cluster_files.installed import Owner
-from petcd.tools.cluster_files.live_cluster import LiveCluster, accepts_connections
+from petcd.tools.cluster_files.live_cluster import LiveCluster
+from petcd.tools.cluster_files.member_start import await_member
 from petcd.tools.cluster_files.production import ROOT_PASSWORD
 
-START_TIMEOUT_S = 300.0
-"""Covers the wait for a late volume, and the copy of a database of some gigabytes."""
-_RETURN_TIMEOUT_S = 60.0
-"""How long a member that has opened its data may take to serve again after a change."""
 _SETTLE_S = 6.0
 """For five seconds after a start, the cluster rejects membership changes, and some clients avoid
 the member. The operator's next command must not run before that."""
-_POLL_S = 0.25
-_WITHOUT_DATA = (
-    " (a lost cluster needs `petcd backup restore`, and the last member of a new one --new-cluster)"
-)
+_EDITS_ADVICE = "\nif an edit on this host is the cause, correct it, or pass --discard-edits"
 
 Report = Callable[[str], None]
 
 
-def preview(source: str, program: str) -> dict[str, Any]:
-    """Return what `install` would do, and change nothing."""
-    if record := rollback.pending():
-        changes = ["undo an interrupted installation, and install the files again"]
-        return {"changes": changes, "restarts": record.restarts, "notes": []}
-    plan, is_running = _checked_plan(source, program), host_system.is_running()
-    backup_dir = host_system.check_volumes(plan, creates=False)
-    changes = list(plan.changes)
-    if plan.before:
-        if "quota-backend-bytes" in plan.settings:
-            cluster = LiveCluster(plan.member.config, plan.place)
-            cluster.check_quota(list(cluster.serving()), plan.before.config.quota_backend_bytes)
-        owner = host_system.service_owner()
-        if any(installation.exposed(plan, owner)):
-            changes.append(f"correct the owners and modes in {plan.place}")
-        directories = filter(None, (*plan.member[1:], backup_dir))
-        changes += [
-            f"create {path}" for path in directories if host_system.is_unprepared(path, owner)
-        ]
-        changes += ["enable etcd.service"] * (host_system.state()["UnitFileState"] == "disabled")
-    changes += [f"start {plan.member.config.name}"] * (not is_running)
-    changes += [f"delete {path}" for path in staging.copies() if path != source]
-    if plan.records and not changes:
-        changes.append("record the version")
-    return {"changes": changes, "restarts": is_running and bool(plan.settings), "notes": plan.notes}
-
-
-def install(source: str, program: str, report: Report, *, is_new_cluster: bool) -> None:
-    """Install the member's directory `source`. `program` is the path of `etcd`."""
+def install(request: Request, report: Report) -> None:
+    """Install a member's directory, and wait until the member runs."""
     _undo_interrupted(report)
-    plan = _checked_plan(source, program)
+    decision = _unblocked(request)
     host_system.add_user()
     owner = host_system.service_owner()
-    host_system.check_program(program, owner)
-    if installation.protect(plan, owner):  # Until now, the service could change these files.
-        plan = _checked_plan(source, program)
-    installation.replace_lost_settings(plan, owner)
-    cluster, urls = _checked_cluster(plan)
-    creates = is_new_cluster and not (plan.member.has_data or urls)
-    if is_new_cluster and urls and not plan.member.has_data:
+    has_protected = installation.protect(decision.plan, owner)
+    if has_protected or not decision.owner:  # Until now, the service could change these files.
+        decision = _unblocked(request)
+    if request.is_new_cluster and decision.urls and not decision.plan.member.has_data:
         report("the cluster exists already, so the member joins it")
-    is_running = host_system.is_running()
-    backup_dir = host_system.check_volumes(plan, creates=creates)
-    host_system.make_directories(plan, backup_dir, owner)
-    starts = not is_running or bool(plan.settings or creates)
-    with _turn(cluster, report, restarts=starts):
-        urls = list(cluster.serving() or urls) if starts and is_running else urls
-        took_writes = any(not cluster.write_error(url) for url in urls)
-        links = cluster.links(urls) if starts and is_running else {}
-        with _reversible(plan, report, starts=starts, took_writes=took_writes):
-            _write(plan, owner, report)
-            if creates:
-                _create_cluster(plan, program, owner)
-                report("created the cluster")
-            if starts:
-                report(f"{'restarting' if is_running else 'starting'} {plan.member.config.name}")
-                host_system.restart()
-            installation.record(plan)
-            result = _verify(plan, report, urls, creates=creates, must_write=took_writes or creates)
-            if links:
-                LiveCluster(plan.member.config, plan.place).check_links(urls, links)
-        if plan.member.has_data:
-            host_files.write(os.path.join(plan.place, INSTALLED, HAS_RUN), b"")
-            host_files.delete(os.path.join(plan.place, ROOT_PASSWORD))
-        time.sleep(_SETTLE_S if starts and plan.member.has_data else 0)
+    with _turn(decision.cluster, report, restarts=decision.starts):
+        result = _carry_out(decision, request.program, owner, report)
+        if decision.plan.member.has_data:
+            _note_data(decision.plan)
+            time.sleep(_SETTLE_S if decision.starts else 0)
     staging.delete_copies()
     report(result)
 
 
-def _checked_plan(source: str, program: str) -> Plan:
-    plan = installation.plan(source)
-    if not plan.before:
-        plan.settings.append(plan.config_path)  # The member may run, but has lost its files.
-        if host_system.is_running() and not plan.member.has_data:
-            raise InstallError(
-                "etcd.service runs another member; if that member is no longer needed, run "
-                "`systemctl stop etcd` first"
-            )
-        token = plan.member.config.initial_cluster_token
-        retirement.check_not_retired(installation.stamp_in(source), token)
-    host_system.plan_units(plan, program)
-    return plan
+def _unblocked(request: Request) -> Decision:
+    decision = decide(request)
+    if decision.blockers:
+        raise InstallError("\n".join(decision.blockers))
+    return decision
 
 
-def _checked_cluster(plan: Plan) -> tuple[LiveCluster, list[str]]:
-    """Refuse files that would harm the cluster. Return it, and the URLs that serve clients."""
-    config, old = plan.member.config, (plan.before or plan.member).config
-    # A wrong URL or certificate among the new files must not hide the running cluster.
-    known = [*old.advertise_client_urls[:1], *old.join.urls, *config.join.urls]
-    cluster = LiveCluster(replace(old, join=replace(old.join, urls=tuple(known))), plan.source)
-    urls = list(cluster.serving())
-    if plan.before and any(path.endswith(".pem") for path in plan.files):
-        installed = replace(cluster, directory=plan.place)
-        silent = installed.serving(url for url in known if url not in urls)
-        # A member that was restarting a moment ago does not count.
-        if rejecting := sorted(set(silent) - {cluster.own_url, *cluster.serving(silent)}):
-            raise InstallError(
-                f"{', '.join(rejecting)} would reject the new certificates; if that member has "
-                "missed a step of a CA rotation, install it first, and repeat this command; "
-                "otherwise use the current petcd init directory, or stop all members first"
-            )
-        if silent and not urls:
-            cluster, urls = installed, list(silent)
-    if not plan.before or old.quota_backend_bytes != config.quota_backend_bytes:
-        old_bytes = old.quota_backend_bytes if plan.before else None
-        replace(cluster, config=config).check_quota(urls, old_bytes)
-    return cluster, urls
+def _carry_out(decision: Decision, program: str, owner: Owner, report: Report) -> str:
+    """Write the files, start the member if necessary, and return its state."""
+    plan = decision.plan
+    cluster = decision.cluster
+    urls = decision.urls
+    links = {}
+    if decision.restarts:  # The wait for this host's turn may have been long.
+        urls = list(cluster.serving() or urls)
+        links = cluster.links(urls)
+    took_writes = any(not cluster.write_error(url) for url in urls)
+    installation.replace_lost_settings(plan, owner)
+    host_directories.create(plan, decision.backup_dir, owner)
+    with _reversible(plan, report, starts=decision.starts, took_writes=took_writes):
+        _write(plan, owner, report)
+        if decision.creates:
+            _create_cluster(plan, program, owner)
+            report("created the cluster")
+        if decision.starts:
+            _start(decision, report)
+        installation.record(plan)
+        result = _verify(decision, report, urls, must_write=took_writes or decision.creates)
+        if links:
+            LiveCluster(plan.member.config, plan.place).check_links(urls, links)
+    return result
+
+
+def _start(decision: Decision, report: Report) -> None:
+    name = decision.plan.member.config.name
+    for reason in decision.outdated:
+        report(f"{name} needs a restart: {reason}")
+    report(f"{'restarting' if decision.is_running else 'starting'} {name}")
+    host_system.restart()
+
+
+def _note_data(plan: Plan) -> None:
+    host_files.write(os.path.join(plan.place, INSTALLED, HAS_RUN), b"")
+    host_files.delete(os.path.join(plan.place, ROOT_PASSWORD))
 
 
 def _turn(
@@ -169,32 +119,16 @@ def _write(plan: Plan, owner: Owner, report: Report) -> None:
     installation.mark_data(plan, owner)
     for line in [*plan.differences, *(f"wrote {path}" for path in plan.files), *plan.notes]:
         report(line)
+    for edit in plan.edits:
+        report(f"kept this host's edit: {edit}")
     for shortfall in DiskSizes(plan.member.config).shortfalls():
         report(f"warning: {TOO_SMALL}: {shortfall}; {ADVICE}")
     host_system.enable()
 
 
 def _create_cluster(plan: Plan, program: str, owner: Owner) -> None:
-    """Create the first member's data, if nothing shows that the cluster has existed before.
-
-    With --bootstrap-expect, every other member must respond, and report that it is empty.
-    """
+    """Create the first member's data. Every other member must report that it is empty."""
     config = plan.member.config
-    directory = config.backup.directory if config.backup else ""
-    if directory and host_system.has_backup(directory):
-        raise InstallError(
-            f"not creating an empty cluster, because {directory} already has a backup; repeat this "
-            "command without --new-cluster to join the cluster, or restore the backup if all "
-            "members are lost; for a new cluster, move the backup away"
-        )
-    record = os.path.join(plan.place, INSTALLED, HAS_RUN)
-    if os.path.exists(record) or has_old_data(plan.member.data_dir):
-        raise InstallError(
-            "not creating an empty cluster, because this host has had a cluster's data; repeat "
-            "this command without --new-cluster to join the cluster, or run `petcd backup restore` "
-            f"if all members are lost; for a new cluster, move {OLD_PREFIX}* out of "
-            f"{plan.member.data_dir}, and delete {record}"
-        )
     password = read_root_password(os.path.join(plan.source, ROOT_PASSWORD))
     expected = len({*config.join.urls, *config.advertise_client_urls[:1]})
     run("systemctl", "stop", "etcd")
@@ -218,54 +152,32 @@ def _create_cluster(plan: Plan, program: str, owner: Owner) -> None:
 # -- checking the result ---------------------------------------------------------------------------
 
 
-def _verify(
-    plan: Plan, report: Report, served: Sequence[str], *, creates: bool, must_write: bool
-) -> str:
+def _verify(decision: Decision, report: Report, served: Sequence[str], *, must_write: bool) -> str:
     """Check the member, and return its state. `served` has the URLs that served clients before."""
-    config, cluster = plan.member.config, LiveCluster(plan.member.config, plan.place)
-    wanted = {cluster.own_url, *(config.join.urls if creates else ())}
+    plan = decision.plan
+    config = plan.member.config
+    cluster = LiveCluster(config, plan.place)
+    wanted = {cluster.own_url, *(config.join.urls if decision.creates else ())}
     returns = bool(plan.before and plan.before.config.advertise_client_urls[0] in served)
-    if not _await_member(
-        cluster, wanted, report, has_cluster=bool(served) or creates, returns=returns
-    ):
-        hint = "" if plan.member.has_data else _WITHOUT_DATA
-        return f"{config.name} is running, and waits for its cluster{hint}"
+    has_cluster = bool(served) or decision.creates
+    if not await_member(cluster, wanted, report, has_cluster=has_cluster, returns=returns):
+        return f"{config.name} is running, and waits for its cluster{_next_step(plan)}"
     if not (error := cluster.write_error(cluster.own_url)):
-        return f"{config.name} is healthy; to connect this shell, run: . {plan.shell_path}"
-    if must_write or not (plan.files or plan.records):
+        example = f". {plan.shell_path} && etcdctl member list"
+        return f"{config.name} is healthy; to use etcdctl here, run `{example}`"
+    if must_write or not (plan.files or plan.records or decision.outdated):
         raise InstallError(f"{config.name} rejects writes: {error}")
     # A repair, such as a larger quota, may take effect only when all members have it.
     return f"{config.name} is running, but the cluster still rejects writes: {error}"
 
 
-def _await_member(
-    cluster: LiveCluster, urls: set[str], report: Report, *, has_cluster: bool, returns: bool
-) -> bool:
-    """Wait until `urls` serve clients. Return False if the member runs, but no cluster does."""
-    name, own, status = cluster.config.name, cluster.own_url, ""
-    started_s = time.monotonic()
-    until_s = started_s + START_TIMEOUT_S
-    while time.monotonic() < until_s:
-        state = host_system.state()
-        if state["SubState"] in ("failed", "auto-restart", "dead") and not state["Job"]:
-            log = run("journalctl", "-u", "etcd", "-o", "cat", "-n", "8", "--no-pager")
-            raise InstallError(f"{name} has exited; the end of its log is:\n{log}")
-        is_ready = state["SubState"] == "running"
-        if state["StatusText"] not in ("", status) and not is_ready:
-            report(f"  {(status := state['StatusText'])}")
-        if returns and (is_ready or "no leader" in status):
-            until_s = min(until_s, time.monotonic() + _RETURN_TIMEOUT_S)
-        if not has_cluster and accepts_connections(own):
-            if not cluster.serving([own]):
-                return False
-            has_cluster = True
-        if is_ready and set(cluster.serving(urls)) == urls:
-            return True
-        time.sleep(_POLL_S)
-    raise InstallError(
-        f"{', '.join(sorted(urls))} did not serve clients within {until_s - started_s:.0f}s; "
-        "`journalctl -u etcd` shows what the member has waited for"
-    )
+def _next_step(plan: Plan) -> str:
+    if plan.member.has_data:
+        return ""
+    if has_held_cluster(plan):
+        return " (a lost cluster needs `petcd backup restore`)"
+    is_by_hand = plan.source != RECEIVED_DIR
+    return " (the last member of a new cluster needs --new-cluster)" if is_by_hand else ""
 
 
 # -- restoring the previous files ------------------------------------------------------------------
@@ -283,12 +195,15 @@ def _reversible(plan: Plan, report: Report, *, starts: bool, took_writes: bool) 
     try:
         yield
     except (ValueError, OSError) as error:
+        advice = _EDITS_ADVICE if starts and plan.edits else ""
         if not (record := rollback.pending()):
+            if advice:
+                raise InstallError(f"{error}{advice}") from None
             raise
         record.restore_files()
         is_untouched = host_system.state()["InvocationID"] == process and host_system.is_running()
         result = _resume(replace(record, restarts=starts and not is_untouched), report)
-        raise InstallError(f"{error}\nrestored the previous files; {result}") from None
+        raise InstallError(f"{error}\nrestored the previous files; {result}{advice}") from None
     rollback.end()
 
 
@@ -314,7 +229,7 @@ def _resume(record: rollback.Rollback, report: Report) -> str:
         host_system.restart()
     try:
         has_cluster = bool(cluster.serving())
-        _await_member(cluster, {cluster.own_url}, report, has_cluster=has_cluster, returns=True)
+        await_member(cluster, {cluster.own_url}, report, has_cluster=has_cluster, returns=True)
         if record.took_writes:
             cluster.clear_own_alarm()
         problem = cluster.write_error(cluster.own_url)

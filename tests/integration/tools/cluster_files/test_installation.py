@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from petcd_commands import run_init
 
-from petcd.tools.cluster_files import installation
+from petcd.tools.cluster_files import host_directories, installation
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.authority import Authority
 from petcd.tools.cluster_files.installation import Plan
@@ -35,11 +35,12 @@ class Site:
     def init(self, *words: str, folder: str = "tls") -> None:
         assert run_init([str(self.root / folder), *words]) == 0
 
-    def plan(self, name: str = "m1", folder: str = "tls") -> Plan:
-        return installation.plan(f"{self.root}/{folder}/members/{name}", str(self.environment))
+    def plan(self, name: str = "m1", folder: str = "tls", *, discards: bool = False) -> Plan:
+        source = f"{self.root}/{folder}/members/{name}"
+        return installation.plan(source, str(self.environment), discards_edits=discards)
 
-    def install(self) -> Plan:
-        plan, owner = self.plan(), Owner(os.getuid(), os.getgid())
+    def install(self, *, discards: bool = False) -> Plan:
+        plan, owner = self.plan(discards=discards), Owner(os.getuid(), os.getgid())
         os.makedirs(plan.member.data_dir, exist_ok=True)
         installation.write_files(plan, owner)
         installation.mark_data(plan, owner)
@@ -71,7 +72,7 @@ def test_only_a_changed_setting_needs_a_restart(site: Site) -> None:
         assert plan.files and not plan.settings, words
     site.init("--set=snapshot-count=7")
     installation.write_files(site.plan(), Owner(os.getuid(), os.getgid()))  # then interrupted
-    assert site.install().settings == ["snapshot-count"] and not site.install().settings
+    assert site.install().adopted == ["snapshot-count"] and not site.install().adopted
 
 
 def test_the_host_s_edits_are_kept_or_reported_as_a_conflict(site: Site) -> None:
@@ -79,12 +80,58 @@ def test_the_host_s_edits_are_kept_or_reported_as_a_conflict(site: Site) -> None
     site.init("--set=max-txn-ops=200")
     plan = site.install()
     assert "# tuned\nsnapshot-count: 5  # small disk\nmax-txn-ops: 200\n" in site.yaml.read_text()
-    assert plan.notes == [f"kept this host's own snapshot-count in {site.yaml}"]
+    assert plan.edits == [f"snapshot-count is 5 in {site.yaml}, and not set in the directory"]
+    assert not plan.notes
     site.init("--set=snapshot-count=7")
     with pytest.raises(ValueError, match="directory have changed snapshot-count"):
         site.plan()
     site.yaml.write_text(site.yaml.read_text().replace("snapshot-count: 5", ""))
     assert site.install().member.config.snapshot_count == 7
+
+
+def test_an_edit_that_the_directory_adopts_is_no_conflict_and_no_change(site: Site) -> None:
+    site.edit("snapshot-count: 5\n")
+    site.init("--set=snapshot-count=5")
+    plan = site.plan()
+    assert not (plan.settings or plan.edits or plan.files) and plan.adopted == ["snapshot-count"]
+
+
+def test_edits_are_listed_without_secrets_and_can_be_discarded(site: Site) -> None:
+    site.init("--set=max-txn-ops=200")
+    site.install()
+    site.yaml.write_text(site.yaml.read_text().replace("max-txn-ops: 200\n", "# tuned\n"))
+    site.edit("snapshot-count: 5\nbackup-hook: send hunter2\npasword: hunter2\n")
+    site.environment.write_text(site.environment.read_text() + "ETCD_LEADER_PRIORITY=5\n")
+    edits = site.plan().edits
+    names = {"max-txn-ops", "snapshot-count", "backup-hook", "pasword", "leader-priority"}
+    assert {line.split()[0] for line in edits} == names and "hunter2" not in "".join(edits)
+    site.init("--set=snapshot-count=7")
+    plan = site.install(discards=True)
+    assert {"snapshot-count", "max-txn-ops", str(site.environment)} <= set(plan.settings)
+    assert not plan.edits and "# tuned" in site.yaml.read_text()
+    plan = site.plan()
+    assert not (plan.edits or plan.files or plan.settings)
+    assert plan.member.config.snapshot_count == 7 and "ETCD_LEADER_PRIORITY" not in plan.variables
+
+
+@pytest.mark.parametrize("line", [b"snapshot-count: many\n", b"a: [\n", b"\xff\n"])
+def test_an_edit_that_prevents_the_start_can_be_discarded(site: Site, line: bytes) -> None:
+    valid = site.yaml.read_bytes()
+    site.yaml.write_bytes(valid + line)
+    with pytest.raises(ValueError):
+        site.plan()
+    assert site.install(discards=True).settings and site.yaml.read_bytes() == valid
+
+
+def test_unusable_directories_are_refused_before_any_is_created(site: Site) -> None:
+    plan = site.plan()
+    with pytest.raises(ValueError, match="missing does not exist"):
+        host_directories.check(plan, f"{site.root}/missing/etcd", None)
+    with pytest.raises(ValueError, match="is a file"):
+        host_directories.check(plan, str(site.yaml), None)
+    site.init(f"--set=audit-log={site.yaml}/logs/audit.log")
+    with pytest.raises(ValueError, match="is a file"):
+        host_directories.check_logs(site.plan(), None)
 
 
 def test_the_host_s_own_ca_and_backup_key_are_not_lost(site: Site) -> None:
