@@ -255,7 +255,10 @@ def _enable_backup(situation: Situation, found: Found) -> list[Step]:
 def _align_settings(situation: Situation, found: Found) -> list[Step]:
     flags = found.params["settings"].split(", ")
     if situation.survey.is_installed and all(flag.endswith("trusted-ca-file") for flag in flags):
-        return [Step(command=APPLY)]  # It completes a CA rotation, and restarts no member.
+        # It completes a CA rotation, and restarts no member.
+        files = " and ".join(setting(found.member, flag.removeprefix("--")) for flag in flags)
+        note = f"it keeps a CA that was added by hand, so compare {files} with the other hosts' too"
+        return [Step(command=f"{APPLY}; {note}")]
     return on([found.member], edit_settings(found.member), RESTART)  # One restart at a time.
 
 

@@ -1,16 +1,20 @@
 """Converts the advice for hosts that `petcd install` has set up. No I/O.
 
 The settings of such hosts are changed on the admin machine, and `petcd apply` restarts the members
-in a safe order. It keeps an edit that was made on a host, so that case becomes the fallback.
+in a safe order. The wrong value may be an edit on a host, which a plain `petcd apply` would keep. A
+correction on the host becomes the fallback.
 """
 
 from collections.abc import Sequence
 
-from petcd.doctor.steps import APPLY, EDIT, KEEP_RUNNING, RESTART, Fallback
+from petcd.doctor.steps import EDIT, KEEP_RUNNING, RESTART, Fallback
 from petcd.wire.doctor import Step
 
 _CORRECTED_ON_HOST = "you have corrected the settings on the host itself"
-_APPLY_SETTINGS = f"{APPLY}; correct a wrong value first, with petcd init --set"
+_APPLY_SETTINGS = (
+    "petcd apply --discard-edits  # on the admin machine; first correct a wrong value, or keep a "
+    "host's own value, with petcd init --set"
+)
 
 
 def for_installed_hosts(commands: list[Step], fallback: Fallback) -> tuple[list[Step], Fallback]:

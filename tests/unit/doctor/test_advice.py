@@ -184,6 +184,14 @@ def test_differing_settings_wait_for_a_member_that_is_down(is_installed: bool) -
         assert not {"petcd apply", "systemctl restart"} & set(waiting)
 
 
+def test_the_advice_for_differing_settings_also_undoes_an_edit_on_a_host() -> None:
+    members = installed(up(1), up(2), up(3))
+    for member, value in zip(members, "aab", strict=True):
+        member.facts.shared = [d.Setting(name="max-txn-ops", value=value)]
+    (found,) = incidents(*members)
+    assert found.commands[0].command.startswith("petcd apply --discard-edits  #")
+
+
 def test_an_unfinished_ca_rotation_is_completed_without_a_restart() -> None:
     members = installed(up(1), up(2), up(3))
     for each, digest in zip(members, "aab", strict=True):
