@@ -100,6 +100,7 @@ class LiveCluster:
         files = TlsSettings(cert_file=self._pair, key_file=self._pair, trusted_ca_file=self._ca)
         with suppress(OSError, HTTPException, TlsError):
             tls = client_context(files)
+            tls.set_alpn_protocols(["http/1.1"])
             host = urlsplit(url).netloc
             with closing(HTTPSConnection(host, timeout=_REQUEST_TIMEOUT_S, context=tls)) as http:
                 http.request("GET", state_target([host]))
@@ -112,13 +113,15 @@ class LiveCluster:
         return facts.state if facts else None
 
     def links(self, urls: Iterable[str]) -> dict[tuple[int, int], bool]:
-        """Return, for each pair of responding members, whether the first connects to the second."""
-        states = {state.member_id: state for state in map(self.state_at, urls) if state}
+        """Return whether the first member connects to the second, for each pair with this one."""
+        found = {url: state for url in urls if (state := self.state_at(url))}
+        member_ids = {state.member_id for state in found.values()}
+        own_ids = {state.member_id for url, state in found.items() if url == self.own_url}
         return {
-            (member_id, peer.ID): peer.is_dialed
-            for member_id, state in states.items()
+            (state.member_id, peer.ID): peer.is_dialed
+            for state in found.values()
             for peer in state.peers
-            if peer.ID in states
+            if peer.ID in member_ids and (state.member_id in own_ids) != (peer.ID in own_ids)
         }
 
     def broken_links(self) -> list[tuple[str, str]]:
