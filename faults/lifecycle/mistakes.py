@@ -20,7 +20,7 @@ _WRONG_VALUES = (
     "max-request-bytes=2",
     "listen-metrics-urls=http://127.0.0.1:22",  # sshd has this port.
     "listen-metrics-urls=http://10.0.0.1:2381",  # Only one host has this address.
-    "log-outputs=/var/log/missing/etcd.log",
+    "log-outputs=/run/missing/etcd.log",  # No installation creates a directory in /run.
     "peer-cert-allowed-cn=nobody",
 )
 _NEEDED_FILES = ("server.pem", "peer.pem", "ca.pem", "peer-ca.pem", "etcd.yaml")

@@ -46,6 +46,7 @@ def test_a_member_is_protected_from_its_service_and_from_a_wrong_value(tmp_path:
         host.add_volume("/backup")
         host.run(f"{INIT} --member m1=10.0.0.1 --data-dir /data --backup-dir /backup/etcd")
         host.run("mkdir /run/petcd; cp -r /mnt/tls/members/m1 /run/petcd; chmod -R a+rX /run/petcd")
+        assert "create the cluster" in host.run(install(host, "--new-cluster --dry-run"))
         host.run("petcd install /run/petcd/m1 --new-cluster; test ! -e /run/petcd/m1")
 
         # petcd 0.5.0 gave the configuration to the service.
@@ -64,7 +65,7 @@ def test_a_member_is_protected_from_its_service_and_from_a_wrong_value(tmp_path:
         host.run(f"{INIT} --set audit-log=/var/log/audit.log")
         assert "cannot write the log" in refusal(host, install(host, "--dry-run"))
         host.run(f"{INIT} --set audit-log=/var/log/etcd/audit.log; {install(host)}")
-        host.run("test -e /var/log/etcd/audit.log")
+        assert host.run("stat -c %U /var/log/etcd /var/log/etcd/audit.log") == "etcd\netcd\n"
 
         host.run("echo 'max-txn-ops: 200' >> /etc/etcd/m1/etcd.yaml")
         preview = json.loads(host.run(install(host, "--dry-run --json")))
@@ -110,7 +111,8 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
         one.run(f"{INIT} --member {members} --backup-dir /var/backups/etcd")
         assert not json.loads(one.run(install(one, "--status")))["has_backup"]
         for host in hosts.values():
-            host.run(install(host, "--new-cluster" * (host is three)))
+            text = host.run(install(host, "--new-cluster" if host is three else ""))
+            assert "backup restore" not in text, text
 
         two.run("ip route add blackhole 10.0.0.3")
         three.run("ip route add blackhole 10.0.0.2")
@@ -183,7 +185,8 @@ def test_a_cluster_rolls_back_a_failing_package_and_is_not_created_twice(tmp_pat
             assert "+1 again" in text and "==> m2" not in text, text
 
         one.run("systemctl stop etcd; etcdutl set-aside; rm -r /var/backups/etcd")
-        assert "has had a cluster's data" in refusal(one, install(one, "--new-cluster"))
+        for flags in "--new-cluster --dry-run", "--new-cluster":
+            assert "has had a cluster's data" in refusal(one, install(one, flags))
 
 
 def assert_restarts_in_turn(hosts: list[Host]) -> None:

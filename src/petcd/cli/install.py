@@ -56,6 +56,8 @@ def run(session: Session) -> None:
 def _action_of(session: Session) -> str:
     flags = session.flags
     actions = [name for name in _ACTIONS if name in flags.given and flags.values[name] is not False]
+    if actions == ["new-cluster", "dry-run"]:
+        actions.remove("new-cluster")
     if len(actions) > 1:
         raise UsageError(f"pass either --{actions[0]} or --{actions[1]}, not both")
     action = "".join(actions)
@@ -87,7 +89,7 @@ def _act(session: Session, action: str, source: str) -> None:
     from petcd.tools.cluster_files.live_cluster import LiveCluster
 
     flags, program, report = session.flags, installed_etcd(), partial(_report, session)
-    request = Request(source, program, action == "new-cluster", flags.boolean("discard-edits"))
+    request = Request(source, program, flags.boolean("new-cluster"), flags.boolean("discard-edits"))
     match action:
         case "status":
             session.console.line(json.dumps(host_status.status(source)))
@@ -158,7 +160,7 @@ has never had data.""",
     ),
     (
         Flag("new-cluster", BOOL, False, "create a new, empty cluster", guard=None),
-        Flag("dry-run", BOOL, False, "only show what would change", guard=None),
+        Flag("dry-run", BOOL, False, "only run the checks, and show the changes", guard=None),
         Flag("discard-edits", BOOL, False, "undo edits of the settings on this host", guard=None),
         Flag("json", BOOL, False, "print the result of --dry-run as JSON", guard=None),
         Flag("status", BOOL, False, "print the state of this host as JSON", guard=None),

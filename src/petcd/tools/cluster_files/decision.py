@@ -24,6 +24,8 @@ from petcd.tools.cluster_files.installation import HAS_RUN, InstallError, Plan
 from petcd.tools.cluster_files.installed import Owner
 from petcd.tools.cluster_files.live_cluster import LiveCluster
 from petcd.tools.cluster_files.production import ROOT_PASSWORD
+from petcd.transport.tls.cipher_suites import cipher_list
+from petcd.transport.tls.contexts import TlsError
 
 
 class Request(NamedTuple):
@@ -99,12 +101,14 @@ def decide(request: Request) -> Decision:
     _check_quota(decision)
     if decision.starts:
         host_directories.check_logs(plan, owner)
+        check_tls_settings(plan)
     return decision
 
 
 def preview(request: Request) -> Preview:
     """Return what the installation would do."""
     if record := rollback.pending():
+        installation.read_source(request.source)  # The other checks need the restored files.
         changes = ["undo an interrupted installation, and install the files again"]
         return Preview(changes, record.restarts, notes=[], edits=[], blockers=[])
     decision = decide(request)
@@ -116,6 +120,21 @@ def preview(request: Request) -> Preview:
         except InstallError as error:
             blockers.append(str(error))
     return Preview(_changes(decision), decision.restarts, plan.notes, plan.edits, blockers)
+
+
+def check_tls_settings(plan: Plan) -> None:
+    """Refuse the TLS versions and cipher suites that a member checks only when it starts."""
+    config = plan.member.config
+    try:
+        for settings in config.client_tls, config.peer_tls:
+            settings.versions()
+            cipher_list(settings)
+    except TlsError as error:
+        if plan.edits:
+            advice = f"correct {plan.config_path} if it has that edit, or pass --discard-edits"
+        else:
+            advice = "correct the setting with `petcd init --set`"
+        raise InstallError(f"the member would not start: {error}; {advice}") from None
 
 
 def has_held_cluster(plan: Plan) -> bool:
@@ -130,6 +149,8 @@ def _changes(decision: Decision) -> list[str]:
     if plan.before and decision.owner:
         changes += _repairs(plan, decision.backup_dir, decision.owner)
     changes += [f"{name} needs a restart: {reason}" for reason in decision.outdated]
+    if decision.creates:
+        changes.append("create the cluster")
     if not decision.is_running:
         changes.append(f"start {name}")
     changes += [f"delete {path}" for path in staging.copies() if path != plan.source]

@@ -6,7 +6,7 @@
 import contextlib
 import os
 
-from petcd.storage.service_links import USER
+from petcd.storage.service_links import USER, resolve
 from petcd.storage.volumes import missing_volume, mount_advice
 from petcd.tools.cluster_files.host_system import run
 from petcd.tools.cluster_files.installation import InstallError, Plan
@@ -14,6 +14,8 @@ from petcd.tools.cluster_files.installed import Owner, make_owned
 
 _VOLATILE = "/run/"
 """A directory in /run would be gone at the next boot, so the unit must create it."""
+_RESERVED = ("/boot/", "/etc/", "/root/", "/usr/")
+"""Root trusts the files below these directories, so the service gets no new directory there."""
 
 
 def check(plan: Plan, backup_dir: str, owner: Owner | None) -> None:
@@ -41,6 +43,11 @@ def check_logs(plan: Plan, owner: Owner | None) -> None:
             raise InstallError(f"cannot write a log to {path}, which is a directory; name a file")
         if volume := missing_volume(directory, has_files=os.path.exists(path)):
             raise InstallError(f"the volume at {volume} is not mounted; {mount_advice(volume)}")
+        if not os.path.exists(directory) and _is_reserved(directory):
+            raise InstallError(
+                f"not creating {directory} for the user {USER}, because it would be in a system "
+                "directory; write the log below /var/log"
+            )
         target = path if os.path.exists(path) else directory
         if owner and os.path.exists(target) and not _is_writable(target, owner):
             raise InstallError(
@@ -52,7 +59,7 @@ def check_logs(plan: Plan, owner: Owner | None) -> None:
 def unprepared(plan: Plan, backup_dir: str, owner: Owner) -> list[str]:
     """Return the directories that `create` would create, or give to the service."""
     paths = [path for path in _data_directories(plan, backup_dir) if not _is_writable(path, owner)]
-    return paths + _missing_log_directories(plan)
+    return paths + missing_log_directories(plan)
 
 
 def create(plan: Plan, backup_dir: str, owner: Owner) -> None:
@@ -67,7 +74,7 @@ def create(plan: Plan, backup_dir: str, owner: Owner) -> None:
             run("sh", "-c", 'mkdir -p -m 700 "$0" && test -w "$0" -a -r "$0"', path, owner=owner)
         except InstallError:
             raise _unwritable(path, owner) from None
-    for path in _missing_log_directories(plan):
+    for path in missing_log_directories(plan):
         make_owned(path, owner)
 
 
@@ -79,14 +86,20 @@ def _log_files(plan: Plan) -> list[str]:
     return [path for path in plan.outputs if not os.path.realpath(path).startswith(_VOLATILE)]
 
 
-def _missing_log_directories(plan: Plan) -> list[str]:
+def missing_log_directories(plan: Plan) -> list[str]:
+    """Return the directories of log files that `create` creates."""
     directories = dict.fromkeys(map(os.path.dirname, _log_files(plan)))
     missing = [path for path in directories if not os.path.exists(path)]
-    return [path for path in missing if not missing_volume(path, has_files=False)]
+    allowed = [path for path in missing if not _is_reserved(path)]
+    return [path for path in allowed if not missing_volume(path, has_files=False)]
+
+
+def _is_reserved(directory: str) -> bool:
+    return os.path.realpath(directory).startswith(_RESERVED)
 
 
 def _check_no_file_in_the_way(directory: str) -> None:
-    path = directory
+    path = resolve(directory)  # Like `make_owned`, it refuses a link of the service's user.
     while not os.path.exists(path):
         path = os.path.dirname(path) or "/"
     if not os.path.isdir(path):

@@ -13,10 +13,15 @@ from contextlib import suppress
 from petcd.server.config.flag_table import FLAGS
 from petcd.tools.cluster_files import host_system
 from petcd.tools.cluster_files.installation import InstallError, Plan
-from petcd.tools.cluster_files.installed import Owner, parse_variables, read_environment_file
+from petcd.tools.cluster_files.installed import (
+    Owner,
+    has_data,
+    parse_variables,
+    read_environment_file,
+)
 from petcd.tools.cluster_files.live_cluster import LiveCluster
 from petcd.version import PETCD_VERSION
-from petcd.wire.doctor import MemberFacts
+from petcd.wire.doctor import MemberFacts, StateFacts
 
 _NOTICE_S = 3.0
 """A member reads its changed configuration file within this time."""
@@ -27,7 +32,10 @@ _START_TICKS_FIELD = 19
 
 
 def reasons_to_restart(plan: Plan, program: str, owner: Owner | None) -> list[str]:
-    """Return why the running member needs a restart, apart from `plan.settings`."""
+    """Return why the running member needs a restart, apart from `plan.settings`.
+
+    Raises InstallError if that restart would endanger the member's data.
+    """
     if not plan.before:
         return []
     state = host_system.state()
@@ -35,6 +43,7 @@ def reasons_to_restart(plan: Plan, program: str, owner: Owner | None) -> list[st
     time.sleep(_time_to_notice_s(plan.config_path))
     cluster = LiveCluster(plan.before.config, plan.place)
     facts = cluster.facts_at(cluster.own_url) or MemberFacts()
+    check_pending_edits(plan, facts)
     reasons += outdated_settings(facts, plan.config_path, plan.adopted)
     if facts.petcd_version not in ("", PETCD_VERSION):
         installed = _version_of_unit(state["ExecStart"], program, owner)
@@ -52,9 +61,37 @@ def outdated_settings(facts: MemberFacts, path: str, adopted: list[str]) -> list
     """Return the reason if a member lacks settings of its file, or may lack the `adopted` ones."""
     if not facts.shared:  # The member does not respond, or withholds its settings.
         return [f"it may not run with the new {', '.join(adopted)}"] if adopted else []
-    details = [fact.detail for fact in facts.conditions if fact.code == "restart_differs"]
-    names = [detail.partition(_NOT_IN_EFFECT)[2] for detail in details if _NOT_IN_EFFECT in detail]
-    return [f"it was started before the change of {text} in {path}" for text in names]
+    if not (names := _pending_settings(facts)):
+        return []
+    return [f"it was started before the change of {', '.join(names)} in {path}"]
+
+
+def check_pending_edits(plan: Plan, facts: MemberFacts) -> None:
+    """Refuse to put an edit into effect that no rollback could undo."""
+    name = plan.member.config.name
+    undo = f"undo that edit of {plan.config_path}, or pass --discard-edits"
+    if plan.member.config.force_new_cluster and "force-new-cluster" in _pending_settings(facts):
+        raise InstallError(f"a restart would make {name} act on force-new-cluster; {undo}")
+    state = facts.state or StateFacts()
+    settings = {setting.name: setting.value for setting in state.settings}
+    running = [settings.get("data-dir", ""), settings.get("wal-dir", "")]
+    planned = [plan.member.data_dir, plan.member.wal_dir]
+    if running[0] and has_data(*running) and _real_paths(running) != _real_paths(planned):
+        raise InstallError(
+            f"{name} runs with its data in {running[0]}, but would restart with another data-dir "
+            f"or wal-dir; stop the member and move the data, {undo}"
+        )
+
+
+def _real_paths(paths: list[str]) -> list[str]:
+    return [os.path.realpath(path) for path in paths if path]
+
+
+def _pending_settings(facts: MemberFacts) -> list[str]:
+    for condition in facts.conditions:
+        if condition.code == "restart_differs" and _NOT_IN_EFFECT in condition.detail:
+            return condition.detail.partition(_NOT_IN_EFFECT)[2].split(", ")
+    return []
 
 
 def outdated_variables(pid: int, path: str) -> list[str]:

@@ -81,6 +81,7 @@ def _carry_out(decision: Decision, program: str, owner: Owner, report: Report) -
     with _reversible(plan, report, starts=decision.starts, took_writes=took_writes):
         _write(plan, owner, report)
         if decision.creates:
+            report("checking that the other members are waiting and empty")
             _create_cluster(plan, program, owner)
             report("created the cluster")
         if decision.starts:

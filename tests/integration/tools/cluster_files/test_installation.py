@@ -8,13 +8,14 @@ from pathlib import Path
 import pytest
 from petcd_commands import run_init
 
-from petcd.tools.cluster_files import host_directories, installation
+from petcd.tools.cluster_files import decision, host_directories, installation, running_member
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.authority import Authority
 from petcd.tools.cluster_files.installation import Plan
 from petcd.tools.cluster_files.installed import Owner
 from petcd.tools.cluster_files.stamp import STAMP
 from petcd.tools.cluster_files.systemd_files import environment_file
+from petcd.wire.doctor import ConditionFacts, MemberFacts, Setting, StateFacts
 
 BACKUP = "--backup-dir=/b/etcd"
 
@@ -132,6 +133,39 @@ def test_unusable_directories_are_refused_before_any_is_created(site: Site) -> N
     site.init(f"--set=audit-log={site.yaml}/logs/audit.log")
     with pytest.raises(ValueError, match="is a file"):
         host_directories.check_logs(site.plan(), None)
+
+
+def test_only_a_log_directory_outside_the_system_s_directories_is_created(site: Site) -> None:
+    site.init("--set=log-outputs=stderr,/etc/petcd-missing/etcd.log")
+    with pytest.raises(ValueError, match="system directory"):
+        host_directories.check_logs(site.plan(), None)
+    site.init(f"--set=log-outputs=stderr,/run/petcd-missing/a.log,{site.root}/logs/etcd/a.log")
+    host_directories.check_logs(site.plan(), None)
+    assert host_directories.missing_log_directories(site.plan()) == [f"{site.root}/logs/etcd"]
+
+
+@pytest.mark.parametrize("line", ["tls-min-version: TLS9\n", "cipher-suites: [NONE]\n"])
+def test_a_tls_setting_that_prevents_the_start_is_refused(site: Site, line: str) -> None:
+    site.edit(line)
+    with pytest.raises(ValueError, match=r"would not start.*--discard-edits"):
+        decision.check_tls_settings(site.plan())
+    decision.check_tls_settings(site.plan(discards=True))
+
+
+@pytest.mark.parametrize("line", ["force-new-cluster: true", "wal-dir: /var/lib/etcd/elsewhere"])
+def test_no_restart_puts_an_edit_into_effect_that_endangers_data(site: Site, line: str) -> None:
+    data_dir = Path(site.plan().member.data_dir)
+    (data_dir / "member/snap").mkdir(parents=True, exist_ok=True)
+    (data_dir / "member/snap/db").touch()
+    site.edit(line + "\n")
+    detail = f"{site.yaml} has changes that are not in effect: {line.partition(':')[0]}"
+    facts = MemberFacts(
+        state=StateFacts(settings=[Setting(name="data-dir", value=str(data_dir))]),
+        conditions=[ConditionFacts(code="restart_differs", detail=detail)],
+    )
+    with pytest.raises(ValueError, match="undo that edit"):
+        running_member.check_pending_edits(site.plan(), facts)
+    running_member.check_pending_edits(site.plan(discards=True), facts)
 
 
 def test_the_host_s_own_ca_and_backup_key_are_not_lost(site: Site) -> None:
