@@ -34,7 +34,7 @@ from petcd.doctor.findings import (
     WARNING,
     Options,
 )
-from petcd.doctor.steps import CONFIG_FILE
+from petcd.doctor.steps import ENVIRONMENT_FILE
 from petcd.doctor.survey import HEALTHY
 from petcd.wire.doctor import DoctorResponse, Finding, MemberHealth, Step
 
@@ -242,11 +242,22 @@ def _finding_lines(report: DoctorResponse) -> Iterator[str]:
             yield _wrapped("  Fallback", cause.fallback_if + ":")
             yield from _step_lines(cause.fallback)
         yield ""
-    steps = (step for each in report.findings for step in (*each.commands, *each.fallback))
-    if any(step.host and "${ETCD_" in step.command for step in steps):
-        yield _wrapped(
-            "Variables", f"Set each to the member's flag, or run: set -a; . {CONFIG_FILE}"
+    if variables := _explained_variables(report):
+        yield _wrapped("Variables", " ".join(variables))
+
+
+def _explained_variables(report: DoctorResponse) -> list[str]:
+    steps = [step for found in report.findings for step in (*found.commands, *found.fallback)]
+    commands = " ".join(step.command for step in steps if step.host)
+    sentences = []
+    if "${ETCD_" in commands:
+        sentences.append("Set each ETCD_ variable to the value of the member's flag.")
+    if ENVIRONMENT_FILE in commands:
+        sentences.append(
+            "Set ENVIRONMENT_FILE to the file with the member's variables, which `systemctl cat "
+            "etcd` names. If you start the member with flags, change those instead."
         )
+    return sentences
 
 
 def _host_of(step: Step) -> str:
@@ -315,7 +326,7 @@ def _wrapped(label: str, text: str) -> str:
 
 
 def _counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def _summary(report: DoctorResponse) -> str:

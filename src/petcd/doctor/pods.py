@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from shlex import quote
 
-from petcd.doctor.steps import CONFIG_FILE, EDIT, KEEP_RUNNING, LOG, RESTART, STOP, Fallback
+from petcd.doctor.steps import EDIT, ENVIRONMENT_FILE, KEEP_RUNNING, LOG, RESTART, STOP, Fallback
 from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import Step
 
@@ -60,7 +60,7 @@ def _for_whole_pod(steps: Sequence[Step], host: str, namespace: str, pod: str) -
     commands = [step.command for step in steps if step.host == host]
     if KEEP_RUNNING in commands:
         return f"{KEEP_RUNNING} ({pod})"
-    if any(CONFIG_FILE in command or EDIT in command for command in commands):
+    if any(ENVIRONMENT_FILE in command or EDIT in command for command in commands):
         # The upgrade also restarts the pods.
         return f"helm -n {namespace} list  # then change the values with helm upgrade"
     return ""

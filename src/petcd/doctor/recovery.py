@@ -15,8 +15,8 @@ from petcd.doctor.findings import names
 from petcd.doctor.rebuilding import Rebuild, choose_rebuild
 from petcd.doctor.situation import Situation
 from petcd.doctor.steps import (
-    CONFIG_FILE,
     EDIT,
+    ENVIRONMENT_FILE,
     START,
     STOP,
     Fallback,
@@ -69,7 +69,7 @@ class Recovery:
         """Return the edits that a member needs before it can join without data."""
         flags = self._flags_of(member)
         yaml = setting(member, "config-file") if "config-file" in flags else ""
-        edit = EDIT + (yaml or CONFIG_FILE)
+        edit = EDIT + (yaml or ENVIRONMENT_FILE)
         edits = []
         if "join" not in flags:
             edits.append(set_join(self._survey, yaml))

@@ -20,7 +20,8 @@ LISTENERS = "ss -ltnp"
 SLOW_ETCDCTL = "ETCDCTL_COMMAND_TIMEOUT=5m etcdctl"
 APPLY = "petcd apply  # on the admin machine"
 KEEP_RUNNING = "# the quorum needs this member: keep it running until the cluster can spare it"
-CONFIG_FILE = "/etc/etcd/etcd.conf"
+ENVIRONMENT_FILE = '"${ENVIRONMENT_FILE:?}"'
+"""No member knows where its flags and variables come from, so the operator must name the file."""
 EDIT = "sudoedit "
 
 
@@ -52,9 +53,8 @@ def setting(member: Surveyed, flag: str) -> str:
 
 def edit_settings(member: Surveyed) -> str:
     """Return the command that opens a member's configuration file in an editor."""
-    return EDIT + (
-        setting(member, "config-file") if "config-file" in member.settings else CONFIG_FILE
-    )
+    has_file = "config-file" in member.settings
+    return EDIT + (setting(member, "config-file") if has_file else ENVIRONMENT_FILE)
 
 
 def flags_of(member: Surveyed, *flags: str) -> str:
@@ -75,4 +75,4 @@ def set_join(survey: Survey, yaml: str) -> str:
     urls = ",".join(each.client_url for each in survey.members if each.client_url)
     if yaml:  # The file may be JSON or have the key, so appending a line could break it.
         return f"echo {quote('set join to ' + urls)} && {EDIT}{yaml}"
-    return f"printf '\\nETCD_JOIN=%s\\n' {quote(urls)} >> {CONFIG_FILE}"
+    return f"printf '\\nETCD_JOIN=%s\\n' {quote(urls)} >> {ENVIRONMENT_FILE}"

@@ -6,6 +6,7 @@ from shlex import quote
 
 _AS_THE_OPERATOR = ("#", "sudo", "helm ", "kubectl ", "petcd apply", "petcd init")
 _NEEDS_SHELL = re.compile(r"^\w+=|^\. |&&|\|\||>>|\$\(")
+_VARIABLE = re.compile(r"\$\{?([A-Z_]+)")
 _QUOTED_COMMAND = re.compile(r"`((?:\. /|(?:etcdutl|journalctl|mount|petcd|systemctl) )[^`]*)`")
 
 
@@ -21,9 +22,11 @@ def as_root(line: str) -> str:
     command, mark, comment = line.partition("  # ")
     if not _NEEDS_SHELL.search(command):
         return f"sudo {line}"
-    has_variables = re.search(r"\$[{A-Z]", command)
-    sudo = "sudo -E" if has_variables else "sudo"
-    return f"{sudo} sh -c {quote(command)}{mark}{comment}"
+    # sudo clears the environment, and the operator may not have exported a variable.
+    names = dict.fromkeys(_VARIABLE.findall(command))
+    assignments = [f'{name}="${name}"' for name in names]
+    words = ["sudo", "env", *assignments] if assignments else ["sudo"]
+    return f"{' '.join(words)} sh -c {quote(command)}{mark}{comment}"
 
 
 def in_text(text: str) -> str:

@@ -272,8 +272,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "no_failure_tolerance": (
         "The cluster cannot tolerate the failure of a member (healthy voters: {healthy} of "
         "{voters}).",
-        "Repair the unhealthy members first. If the cluster has fewer than three voters, add "
-        "members.",
+        "A cluster needs at least three voters that are healthy and connected to each other.",
     ),
     "membership_waiting": (
         "The leader is waiting before it changes the membership ({reason}).",

@@ -18,7 +18,7 @@ from doctor_surveys import (
 
 from petcd.doctor.findings import Options
 from petcd.doctor.report import report_of
-from petcd.doctor.survey import Survey
+from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire import doctor as d
 
 
@@ -51,6 +51,21 @@ def test_advice_edits_the_configuration_file_that_the_member_uses() -> None:
     steps = [step for each in incidents(*members) for step in each.commands + each.fallback]
     assert hosts(steps, "sudoedit '/my etcd.yaml'") == ["m1"] and not hosts(steps, "etcd.conf")
     assert hosts(steps, "join .* sudoedit .*ETCD_CONFIG_FILE") == ["m3"]
+
+
+@pytest.mark.parametrize("members", [[up(1)], [up(1), up(2), down(3)]])
+def test_advice_guesses_no_file_for_a_member_that_was_started_by_hand(
+    members: list[Surveyed],
+) -> None:
+    findings = report_of(Survey(members), Options()).findings
+    steps = [step for found in findings for step in found.commands + found.fallback]
+    assert hosts(steps, "ETCD_JOIN.*ENVIRONMENT_FILE") and not hosts(steps, "/etc/etcd")
+
+
+def test_a_healthy_single_member_needs_no_repair() -> None:
+    findings = report_of(Survey([up(1)]), Options()).findings
+    (found,) = [found for found in findings if found.code == "no_failure_tolerance"]
+    assert "three voters" in found.advice and "Repair" not in found.advice
 
 
 def test_advice_names_the_certificate_for_joining_unless_the_members_have_one() -> None:
@@ -177,7 +192,7 @@ def test_differing_settings_wait_for_a_member_that_is_down(is_installed: bool) -
         found = incidents(*(installed(*members) if is_installed else members))[-1]
         return [" ".join(step.command.split()[:2]) for step in found.commands + found.fallback]
 
-    change = "petcd apply" if is_installed else "sudoedit /etc/etcd/etcd.conf"
+    change = "petcd apply" if is_installed else 'sudoedit "${ENVIRONMENT_FILE:?}"'
     assert advice(up(1), up(2), up(3)) == [change, "systemctl restart"]
     for leader in (1, 0):
         waiting = advice(up(1, leader=leader), up(2, leader=leader), down(3))

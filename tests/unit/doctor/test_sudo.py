@@ -15,7 +15,7 @@ from petcd.doctor.survey import Survey
         ("systemctl stop etcd  # it's a && b", "sudo systemctl stop etcd  # it's a && b"),
         (". /a.env && etcdctl get a  # why", "sudo sh -c '. /a.env && etcdctl get a'  # why"),
         ("ETCDCTL_KEY=/k etcdctl get a", "sudo sh -c 'ETCDCTL_KEY=/k etcdctl get a'"),
-        ('ls "${DIR:?}" || false', """sudo -E sh -c 'ls "${DIR:?}" || false'"""),
+        ('ls "${DIR:?}" || false', """sudo env DIR="$DIR" sh -c 'ls "${DIR:?}" || false'"""),
         ("petcd apply  # on the admin machine", "petcd apply  # on the admin machine"),
         ("sudoedit /a", "sudoedit /a"),
     ],
