@@ -81,12 +81,14 @@ FINDINGS: dict[str, tuple[str, str]] = {
     "member_tls_failed": (
         "The TLS handshake with member {member} fails ({reason}).",
         "Check which process has the member's client port, the member's certificate, and this "
-        "client's certificate and CA. The member reloads its certificate without a restart.",
+        "client's certificate and CA. The member reloads its certificate without a restart. If a "
+        "certificate is not yet valid, check the hosts' clocks.",
     ),
     "peer_tls_failed": (
         "The TLS handshake between member {member} and {peer} fails.",
         "Correct --listen-peer-urls, --peer-cert-file, --peer-key-file or --peer-trusted-ca-file. "
-        "The members' logs name any rejected certificate.",
+        "The members' logs name any rejected certificate. If it is not yet valid, check the hosts' "
+        "clocks.",
     ),
     "peer_url_unreachable": (
         "Member {member} reaches the other members, but none of them reaches its peer URL.",
