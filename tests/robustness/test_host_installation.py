@@ -72,7 +72,9 @@ def test_a_member_is_protected_from_its_service_and_from_a_wrong_value(tmp_path:
         assert preview["restarts"] and preview["edits"], preview
         assert "restarting m1" in host.run(install(host))
         assert host.run(install(host, "--dry-run")).startswith("nothing to change")
-        assert "restarting m1" in host.run(install(host, "--discard-edits"))
+        text = host.run(f"export SUDO_USER=admin; {install(host, '--discard-edits')}")
+        assert "restarting m1" in text, text
+        assert "m1" in host.run(text.split("`")[1]) and "`sudo sh -c" in text, text
 
         host.run("petcd backup snapshot /backup/etcd")
         host.run("petcd backup prune /backup/etcd --retention 1d --key-file /mnt/tls/backup.key")

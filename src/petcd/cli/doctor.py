@@ -58,7 +58,7 @@ def run(session: Session) -> None:
         compares_hashes=True,
         skipped=skipped,
         ssh_user=flags.string("ssh"),
-        uses_sudo=sudo.is_used(session.env),
+        uses_sudo=sudo.is_used(os.environ),
         backup_age_max_s=flags.seconds("max-backup-age"),
         scrub_delay_max_s=flags.seconds("max-scrub-delay"),
     )

@@ -47,7 +47,7 @@ def run(session: Session) -> None:
                 staging.check_no_rollout()
             _act(session, action, directory)
     except (ValueError, ConfigError) as error:
-        raise CommandError(ERROR, _for_login(session, str(error))) from None
+        raise CommandError(ERROR, _for_login(str(error))) from None
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
         raise CommandError(ERROR, f"{where}{(error.strerror or str(error)).lower()}") from None
@@ -126,12 +126,12 @@ def _show(session: Session, preview: "Preview") -> None:
 
 def _report(session: Session, line: str) -> None:
     with suppress(OSError):  # The ssh connection may be gone.
-        session.console.line(_for_login(session, line))
+        session.console.line(_for_login(line))
         session.console.flush()
 
 
-def _for_login(session: Session, text: str) -> str:
-    return sudo.in_text(text) if sudo.is_used(session.env) else text
+def _for_login(text: str) -> str:
+    return sudo.in_text(text) if sudo.is_used(os.environ) else text
 
 
 INSTALL = Command(

@@ -42,6 +42,13 @@ def test_without_settings_a_command_uses_the_installed_member(host: Path) -> Non
     assert json.loads(run(petcd_runner, "doctor", "-wjson").out)["has_quorum"]
 
 
+def test_doctor_under_sudo_prints_commands_with_sudo(
+    host: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SUDO_USER", "admin")
+    assert " sudo systemctl start" in run(petcd_runner, "doctor").out
+
+
 def test_a_chosen_endpoint_never_gets_the_hosts_certificate(host, member: SecuredMember) -> None:
     for words, env in (
         (["tree", "--endpoints", member.url], {}),
