@@ -18,6 +18,7 @@ def test_the_entry_point_leads_to_the_lazy_modules_and_the_console():
     assert {"petcd.embedded.server", "petcd.errors"} <= {*hook["hiddenimports"]}
     assert "petcd.pytest_plugin" not in hook["hiddenimports"]
     assert Path(hook["datas"][0][0], "usage.js").exists()
+    assert {"petcd/doctor", "petcd/tools/apply/scripts"} <= {target for _, target in hook["datas"]}
 
 
 def test_a_compiled_module_brings_its_imports_and_only_its_own_library(tmp_path):

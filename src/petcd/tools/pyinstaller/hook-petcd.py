@@ -4,4 +4,7 @@ from petcd.tools.pyinstaller import PACKAGE, hidden_imports
 
 hiddenimports = hidden_imports(PACKAGE)
 datas = [(str(PACKAGE / "api/console/web"), "petcd/api/console/web")]
-datas += [(str(script), "petcd/doctor") for script in PACKAGE.glob("doctor/*.sh")]
+datas += [
+    (str(script), str(script.parent.relative_to(PACKAGE.parent)))
+    for script in PACKAGE.rglob("*.sh")
+]
