@@ -31,9 +31,10 @@ def run(session: Session) -> None:
         if console.stdin.readline().strip().lower() not in (b"y", b"yes"):
             raise CommandError(ERROR, "these changes were not applied")
 
+    may_prompt = ssh.can_prompt(has_terminal=console.stdin.isatty())
     with init.reported_errors("a host finishes its current step; run the same command again"):
         options = rollout.Options(
-            login=ssh.Login("", flags.string("ssh"), may_prompt=console.stdin.isatty()),
+            login=ssh.Login("", flags.string("ssh"), may_prompt),
             report=report,
             confirm=None if flags.boolean("yes") else confirm,
             package=packages.Package(flags.string("package")) if "package" in flags.given else None,

@@ -20,12 +20,14 @@ from subprocess import PIPE, Popen, TimeoutExpired
 
 from petcd.base.go_text.redaction import redact_urls
 from petcd.base.process_trees import kill_tree
+from petcd.base.ssh_config import connect_timeout_s, read_ssh_config
 from petcd.doctor.survey import Survey
 
-TIMEOUT_S = 40  # An overloaded host is slow, and its output shows the cause.
+CONNECT_TIMEOUT_S = 20  # unless the user's configuration has one
+RUN_TIMEOUT_S = 20  # An overloaded host is slow, and its output shows the cause.
 LINES_MAX = 4
 LINE_CHARACTERS_MAX = 300
-_OPTIONS = "BatchMode=yes StrictHostKeyChecking=yes ClearAllForwardings=yes ConnectTimeout=20"
+_OPTIONS = "BatchMode=yes StrictHostKeyChecking=yes ClearAllForwardings=yes RemoteCommand=none"
 _HOST = re.compile(r"[\w:][\w.:-]*", re.ASCII)
 _PRINT_JOURNAL = "echo; journalctl -qb -u etcd -n 500 -o cat"
 _ROUTINE = re.compile(
@@ -66,18 +68,21 @@ def _run(user: str, host: str) -> str:
     """Return the output of the scripts, or why they have failed."""
     if not _HOST.fullmatch(host):
         return "the address is unknown"
-    command = ["ssh", "-ax", *(f"-o{each}" for each in _OPTIONS.split()), "-l", user, host, "sh"]
+    connect_s = connect_timeout_s(read_ssh_config(host, user), CONNECT_TIMEOUT_S)
+    timeout_s = max(connect_s, CONNECT_TIMEOUT_S) + RUN_TIMEOUT_S
+    options = [*_OPTIONS.split(), f"ConnectTimeout={connect_s}"]
+    command = ["ssh", "-axT", *(f"-o{option}" for option in options), "-l", user, host, "sh"]
     facts = read_script("host_unit.sh") + read_script("host_setup.sh")
     script = f"echo {_START}{facts}{_PRINT_JOURNAL}".encode()
     try:
         with Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE) as ssh:
             try:
-                streams = ssh.communicate(script, TIMEOUT_S)
+                streams = ssh.communicate(script, timeout_s)
             finally:
                 if ssh.returncode is None:
                     kill_tree(ssh.pid)  # including the user's ProxyCommand
     except TimeoutExpired:
-        return f"SSH did not finish within {TIMEOUT_S}s"
+        return f"SSH did not finish within {timeout_s}s"
     except OSError as error:
         return f"cannot run ssh: {error.strerror}"
     output, errors = (each.decode(errors="replace") for each in streams)
@@ -85,7 +90,9 @@ def _run(user: str, host: str) -> str:
         return output.partition(_START)[2]
     if "IDENTIFICATION HAS CHANGED" in errors:
         return "the SSH host key has changed, as when another host has this address"
-    why = " ".join(errors.splitlines()[-2:])[:LINE_CHARACTERS_MAX]
+    # A forced command explains itself on stdout, and ssh adds two lines to a jump host's error.
+    lines = errors.splitlines() if _START in output else (output + errors).splitlines()
+    why = " ".join([line for line in lines if line][-3:])[-LINE_CHARACTERS_MAX:]
     is_silent = re.search(r"connect to host .* timed out", why)
     return f"the host is unreachable over SSH ({why})" if is_silent else why
 

@@ -7,7 +7,9 @@ import sys
 from contextlib import ExitStack
 
 import pytest
+from local_ssh import Programs
 
+from petcd.doctor import hosts
 from petcd.doctor.hosts import describe_unit, differences, read_script
 from testkit.polling import wait_until
 
@@ -61,6 +63,18 @@ def test_old_warnings_and_the_status_of_a_healthy_member_are_left_out(style: str
     text = describe("running\nStatusText=serving clients\nSince=86400", START, *lines)
     assert "warned: new;" in text and "serving" not in text
     assert "s3cret" not in describe("failed", START, *lines)
+
+
+@pytest.mark.parametrize(
+    "ssh",
+    [
+        "echo the cause; exit 142",
+        "printf '%s\\n' 'the cause' 'kex_exchange_identification' 'closed' >&2; exit 255",
+    ],
+)
+def test_the_error_of_a_forced_command_or_a_jump_host_is_shown(tmp_path, monkeypatch, ssh) -> None:
+    Programs(tmp_path, monkeypatch).write("ssh", ssh)
+    assert hosts._run("root", "h").startswith("the cause")
 
 
 def test_an_unreadable_journal_and_a_masked_unit_are_named() -> None:

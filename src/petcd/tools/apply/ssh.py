@@ -7,7 +7,7 @@ import contextlib
 import getpass
 import os
 import re
-import shlex
+import select
 import socket
 import subprocess
 import threading
@@ -15,28 +15,29 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from typing import IO
+from typing import IO, TypeAlias
 
+from petcd.base.ssh_config import connect_timeout_s, keepalive_options, read_ssh_config
 from petcd.tools import ToolError
 from petcd.tools.apply import scripts
+from petcd.tools.apply.ssh_command import Output, command_line
+
+_Process: TypeAlias = "subprocess.Popen[bytes]"
 
 _SSH_FAILED = 255
-_OPTIONS = (
-    "ConnectTimeout=10",
-    "ServerAliveInterval=5",
-    "ServerAliveCountMax=6",
+_CONNECT_TIMEOUT_S = 10
+# Only these options override the user's configuration.
+_REQUIRED_OPTIONS = (
+    "RequestTTY=no",  # A terminal would echo the private keys, and alter binary input.
+    "RemoteCommand=none",  # ssh rejects a second command.
     "ClearAllForwardings=yes",  # A second connection could not bind the same ports.
-    "ForwardAgent=no",  # A stolen host could log in to the others with the admin's agent.
+    "ForwardAgent=no",  # A stolen host could log in to the others with the admin's agent,
+    "ForwardX11=no",  # or read the admin's screen.
 )
-_BEGIN = "petcd-output-begins"
-"""Separates a script's output from what the login shell prints. The login's user ID follows."""
-_AS_ROOT = (
-    'set -- bash -c "$0" bash "$(id -u)"; if [ "$5" = 0 ]; then exec "$@"; fi; exec sudo -n "$@"'
-)
-_PREAMBLE = f"set -e; cd /; PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin; echo {_BEGIN} $1; shift\n"
 _CHAINED_COMMAND = re.compile(r"""(?=[^\s&])(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|(?!&&).)+""")
 _SESSION_END_S = 5.0
 _HEARTBEAT_S = 1.0
+_LOCK_SILENCE_S_MAX = 25.0  # The host releases a lock after 30 seconds without a heartbeat.
 LOCK_PATH = "/run/petcd-apply.lock"
 
 
@@ -45,7 +46,11 @@ class Unreachable(ToolError):
 
 
 class LoginDenied(Unreachable):
-    """The host responds, but rejects the user."""
+    """The host responds, but rejects the user, or does not run the user's commands."""
+
+
+class CommandDenied(LoginDenied):
+    """The user can log in, but a forced command or a restricted shell runs instead of petcd's."""
 
 
 class SudoDenied(ToolError):
@@ -98,14 +103,16 @@ class Login:
             assert process.stdin and process.stdout and process.stderr
             pool.submit(_send, process.stdin, data)
             errors = pool.submit(process.stderr.read)
+            output = Output(process.stdout)
             timer = threading.Timer(timeout_s, process.kill)
             timer.start()
             try:
-                for line in self._output(process.stdout):
+                for line in output.lines():
                     lines.append(line)
                     report(line)
-                if process.wait():
-                    raise self._failure(process.returncode, errors.result())
+                self._remember_user(output)
+                if process.wait() or not output.has_begun:
+                    raise self._failure(process.returncode, output, errors.result())
             finally:
                 timer.cancel()
         return "\n".join(lines)
@@ -122,32 +129,27 @@ class Login:
     @contextlib.contextmanager
     def locked(self) -> Iterator[Callable[[], bool]]:
         """Hold the host's rollout lock. Yields a function that says whether it is still held."""
-        ended = threading.Event()
         script = scripts.script("lock", lock=LOCK_PATH, owner=_lock_owner())
         with self._session(script) as (line, process):
-            assert process.stdin
             if line != "locked":
                 owner = line.removeprefix("busy").strip()
                 whose = f" ({owner})" if owner else ""
                 raise ToolError(
                     f"another petcd apply is working on {self.host}{whose}; retry when it has ended"
                 )
-            heartbeat = threading.Thread(target=_beat, args=(process.stdin.fileno(), ended))
-            heartbeat.start()
-            try:
-                yield lambda: process.poll() is None
-            finally:
-                ended.set()
-                heartbeat.join()
+            with contextlib.closing(_Heartbeat(process)) as heartbeat:
+                yield heartbeat.is_acknowledged
 
     @contextlib.contextmanager
-    def _session(self, script: str) -> Iterator[tuple[str, "subprocess.Popen[bytes]"]]:
+    def _session(self, script: str) -> Iterator[tuple[str, _Process]]:
         with ThreadPoolExecutor(1) as pool, self._started(script) as process:
             assert process.stdin and process.stdout and process.stderr
             errors = pool.submit(process.stderr.read)
-            line = next(self._output(process.stdout), None)
-            if line is None and process.wait():
-                raise self._failure(process.returncode, errors.result())
+            output = Output(process.stdout)
+            line = next(output.lines(), None)
+            self._remember_user(output)
+            if line is None and (process.wait() or not output.has_begun):
+                raise self._failure(process.returncode, output, errors.result())
             try:
                 yield line or "", process
             finally:
@@ -155,20 +157,13 @@ class Login:
                 with contextlib.suppress(subprocess.TimeoutExpired):
                     process.wait(_SESSION_END_S)
 
-    def _output(self, stream: IO[bytes]) -> Iterator[str]:
-        lines = (line.decode(errors="replace").rstrip("\r\n") for line in stream)
-        for line in lines:
-            if found := re.search(rf"{_BEGIN} (\d+)$", line):
-                self._is_root[self.destination, self.chosen_user] = found[1] == "0"
-                yield from lines
+    def _remember_user(self, output: Output) -> None:
+        if output.user_id is not None:
+            self._is_root[self.destination, self.chosen_user] = output.user_id == 0
 
     @contextlib.contextmanager
-    def _started(self, script: str) -> Iterator["subprocess.Popen[bytes]"]:
-        options = [*_OPTIONS, "RemoteCommand=none"]
-        options += [] if self.may_prompt else ["BatchMode=yes"]
-        words = ["ssh", "-T", *(f"-o{option}" for option in options)]
-        words += ["-l", self.user] if self.user and "@" not in self.address else []
-        words += ["--", self.destination, shlex.join(["sh", "-c", _AS_ROOT, _PREAMBLE + script])]
+    def _started(self, script: str) -> Iterator[_Process]:
+        words = ["ssh", *self._arguments(), "--", self.destination, command_line(script)]
         pipe = subprocess.PIPE
         try:
             process = subprocess.Popen(words, stdin=pipe, stdout=pipe, stderr=pipe)
@@ -180,20 +175,95 @@ class Login:
             finally:
                 process.kill()
 
-    def _failure(self, code: int, errors: bytes) -> ToolError:
-        text = errors.decode(errors="replace").strip() or f"exit code {code}"
-        last = text.splitlines()[-1].rstrip(".")
-        if code == _SSH_FAILED or code < 0:
-            if "Permission denied" in last or "Too many authentication failures" in text:
-                advice = "choose the user with --ssh USER"
-                return LoginDenied(f"cannot reach {self.host}: {last}; {advice}")
-            if "Host key verification failed" in last:
-                last += f"; check the key with `ssh {self.destination}`"
-            return Unreachable(f"cannot reach {self.host}: {'no response' if code < 0 else last}")
-        if any(sign in last for sign in ("sudo: ", "sudo-rs: ", "sudoers")):
-            advice = "pass --ssh root, or a user who may run sudo without a password"
-            return SudoDenied(f"{self.host}: {last}; {advice}")
-        return ToolError(f"{self.host}: {text.partition('Error: ')[2] or text}")
+    def _arguments(self) -> list[str]:
+        user = "" if "@" in self.address else self.user  # ssh would prefer -l to the address.
+        config = read_ssh_config(self.destination, user)
+        timeout_s = connect_timeout_s(config, _CONNECT_TIMEOUT_S)
+        options = [*_REQUIRED_OPTIONS, f"ConnectTimeout={timeout_s}"]
+        options += keepalive_options(config, interval_s=5, count=6)
+        if not self.may_prompt:
+            options.append("BatchMode=yes")
+        arguments = [f"-o{option}" for option in options]
+        return [*arguments, "-l", user] if user else arguments
+
+    def _failure(self, code: int, output: Output, stderr: bytes) -> ToolError:
+        text = output.explanation(stderr) or f"exit code {code}"
+        if code < 0:
+            return Unreachable(f"cannot reach {self._label}: no response")
+        if code == _SSH_FAILED:
+            return self._ssh_failure(text)
+        if output.user_id is None:
+            problem = f"cannot run commands on {self._label}: {text}"
+            return CommandDenied(_advised(problem, f"choose another user {self._user_choice}"))
+        if output.user_id and not output.has_begun:
+            return self._sudo_failure(text)
+        return ToolError(f"{self.host}: {re.sub('(?m)^Error: ', '', text)}")
+
+    def _ssh_failure(self, text: str) -> Unreachable:
+        problem = f"cannot reach {self._label}: {text}"
+        # A jump host's denial is not the last line, and another user of this host would not help.
+        last = text.splitlines()[-1]
+        if "Permission denied" in last or "Too many authentication failures" in text:
+            return LoginDenied(_advised(problem, f"choose the user {self._user_choice}"))
+        if "Host key verification failed" in last:
+            return Unreachable(_advised(problem, f"check the key with `ssh {self.destination}`"))
+        return Unreachable(problem)
+
+    def _sudo_failure(self, text: str) -> SudoDenied:
+        if re.search(r"(?i)\btty\b", text):
+            advice = (
+                "petcd sends files through sudo, so it cannot use a terminal; add "
+                f"`Defaults:{self.chosen_user or 'USER'} !requiretty` with visudo, or choose root"
+            )
+        else:
+            advice = "choose root, or a user who may run sudo without a password,"
+        return SudoDenied(_advised(f"{self.host}: {text}", f"{advice} {self._user_choice}"))
+
+    @property
+    def _label(self) -> str:
+        return f"{self.host} (ssh {self.address})" if self.address else self.host
+
+    @property
+    def _user_choice(self) -> str:
+        return "in the member's SSH address" if "@" in self.address else "with --ssh USER"
+
+
+class _Heartbeat:
+    """Keeps a lock, and notices its loss even if ssh has not yet given up the connection."""
+
+    def __init__(self, process: _Process) -> None:
+        self._process = process
+        self._acknowledged_s = time.monotonic()
+        self._ended = threading.Event()
+        self._thread = threading.Thread(target=self._beat)
+        self._thread.start()
+
+    def is_acknowledged(self) -> bool:
+        silence_s = time.monotonic() - self._acknowledged_s
+        return self._process.poll() is None and silence_s < _LOCK_SILENCE_S_MAX
+
+    def close(self) -> None:
+        self._ended.set()
+        self._thread.join()
+
+    def _beat(self) -> None:
+        assert self._process.stdin and self._process.stdout
+        output = self._process.stdout.fileno()
+        with contextlib.suppress(BrokenPipeError):
+            while not self._ended.wait(_HEARTBEAT_S):
+                os.write(self._process.stdin.fileno(), b"\n")
+                if select.select([output], [], [], _HEARTBEAT_S)[0] and os.read(output, 4096):
+                    self._acknowledged_s = time.monotonic()
+
+
+def can_prompt(*, has_terminal: bool) -> bool:
+    """Return whether ssh can ask the user, on the terminal or through an SSH_ASKPASS program."""
+    return has_terminal or os.environ.get("SSH_ASKPASS_REQUIRE") in ("prefer", "force")
+
+
+def _advised(problem: str, advice: str) -> str:
+    separator = "\n" if "\n" in problem else " "
+    return f"{problem.rstrip('.')};{separator}{advice}"
 
 
 def _lock_owner() -> str:
@@ -208,9 +278,3 @@ def _lock_owner() -> str:
 def _send(stream: IO[bytes], data: bytes) -> None:
     with contextlib.suppress(BrokenPipeError), stream:
         stream.write(data)
-
-
-def _beat(fd: int, ended: threading.Event) -> None:
-    with contextlib.suppress(BrokenPipeError):
-        while not ended.wait(_HEARTBEAT_S):
-            os.write(fd, b"\n")

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from external_tools import require_tool
+from local_ssh import Programs
 
 from petcd.tools.apply import preflight
 from petcd.tools.apply.ssh import Login
@@ -16,17 +17,9 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 LOGIN = Login("h")
 
 
-def program(path: Path, script: str) -> None:
-    path.write_text(f"#!/bin/sh\n{script}\n")
-    path.chmod(0o755)
-
-
 @pytest.fixture(autouse=True)
-def local_ssh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    require_tool("bash")
-    program(tmp_path / "ssh", 'while [ "$1" != -- ]; do shift || exit; done; exec sh -c "exec $3"')
-    program(tmp_path / "sudo", 'shift; exec "$@"')
-    monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
+def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Programs:
+    return Programs(tmp_path, monkeypatch)
 
 
 @pytest.fixture(params=["python3", "systemd-socket-activate"])
@@ -57,8 +50,8 @@ def test_a_listener_names_the_process_that_holds_a_port() -> None:
         assert f"(process {os.getpid()}) listens on port {held}" in answer
 
 
-def test_a_host_reports_its_clock(tmp_path: Path) -> None:
-    program(tmp_path / "date", f"exec {require_tool('date')} -d '3 hours ago' \"$@\"")
-    program(tmp_path / "systemctl", "echo MainPID=0; echo SubState=dead")
+def test_a_host_reports_its_clock(programs: Programs, tmp_path: Path) -> None:
+    programs.write("date", f"exec {require_tool('date')} -d '3 hours ago' \"$@\"")
+    programs.write("systemctl", "echo MainPID=0; echo SubState=dead")
     facts = preflight.inspect(LOGIN, str(tmp_path / "data"), "", "")
     assert facts.offset_s_min <= -3 * 3600 <= facts.offset_s_max < -2 * 3600

@@ -1,6 +1,7 @@
 # Takes the rollout lock, and prints "locked", or "busy" and the lock's owner.
 # The lock ends with its connection, or after 30 seconds without a heartbeat. Each heartbeat changes
 # the file. A second rollout therefore fails at once beside a live one, and outwaits a dead one.
+# Each heartbeat is acknowledged with an empty line.
 # The file has a process ID, a counter and the owner. Release 0.6.0 writes no owner.
 : "${lock:?}" "${owner:?}"
 umask 077
@@ -19,4 +20,5 @@ done
 echo locked
 while read -r -t 30 _; do
     echo "$$ $SECONDS $owner" >"$lock"
+    echo
 done
