@@ -16,7 +16,7 @@ from petcd.tools import ToolError
 from petcd.tools.apply import remote
 from petcd.tools.apply.ordering import Program, Target
 from petcd.tools.apply.remote import Status
-from petcd.tools.apply.ssh import Login, LoginDenied, SudoDenied, Unreachable
+from petcd.tools.apply.ssh import CommandDenied, Login, LoginDenied, SudoDenied, Unreachable
 from petcd.tools.cluster_files.description import Description, member_files
 from petcd.tools.cluster_files.folder import CONFIGURATION, Folder
 from petcd.tools.cluster_files.members import member_of
@@ -79,17 +79,24 @@ class Site:
         return replace(self._login, host=target.host, user=user, address=address)
 
     def _connect(self, target: Target, use: Callable[[Login], T]) -> T:
-        """Without --ssh, fall back to root, the only login that scripts for 0.5.0 have set up."""
+        """Without --ssh, fall back to root, the only login that scripts for 0.5.0 have set up.
+
+        The user has not asked for root, so that attempt never prompts.
+        """
         login = self.login(target)
         try:
             return use(login)
-        except (LoginDenied, SudoDenied):
-            if not login.user:
-                with contextlib.suppress(Unreachable):
-                    result = use(replace(login, user="root"))
-                    self._root_hosts.add(target.host)
-                    return result
-            raise
+        except (LoginDenied, SudoDenied) as denial:
+            if login.chosen_user:
+                raise
+            try:
+                result = use(replace(login, user="root", may_prompt=False))
+            except CommandDenied as error:  # A cloud image names the right user.
+                raise type(denial)(f"{denial}\nAs root: {error}") from None
+            except Unreachable:
+                raise denial from None
+        self._root_hosts.add(target.host)
+        return result
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
