@@ -12,8 +12,7 @@ from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
 def run(session: Session) -> None:
     """Show the steps, ask, and run them."""
     console, flags = session.console, session.flags
-    if len(flags.args) > 1 or any(each.endswith((".deb", ".rpm")) for each in flags.args):
-        raise UsageError(f"expected one directory and one --package, got {' '.join(flags.args)}")
+    _check_arguments(flags)
     init.reject_empty(flags, "package", "ssh", "backup-dir", "timeline")
     _check_recovery_flags(flags)
     from petcd.tools.apply import disaster, packages, rollout, ssh  # slow to import
@@ -53,6 +52,17 @@ def run(session: Session) -> None:
             disaster.recover(folder, options, selection)
         else:
             rollout.apply(folder, options)
+
+
+def _check_arguments(flags: FlagSet) -> None:
+    files = [word for word in flags.args if word.endswith((".deb", ".rpm"))]
+    if files and "package" in flags.given:
+        matches = ", ".join([flags.string("package"), *files])
+        raise UsageError(f"--package takes one file, but got {matches}; name the one to install")
+    if files:
+        raise UsageError(f"{files[0]} is not a directory; pass a package with --package")
+    if len(flags.args) > 1:
+        raise UsageError(f"expected one directory, got {' '.join(flags.args)}")
 
 
 def _check_recovery_flags(flags: FlagSet) -> None:
