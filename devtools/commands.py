@@ -210,7 +210,7 @@ COMMANDS = {
     "oldest": Command(
         oldest.test, "oldest [PATH ...]", "test the system's Python and the lowest dependencies"
     ),
-    "lint": Command(lint, "lint", "run ruff and mypy (strict)"),
+    "lint": Command(lint, "lint", "run ruff, mypy (strict) and ShellCheck"),
     "lock": Command(lock.generate, "lock [--upgrade]", "regenerate constraints.txt"),
     "docs": Command(docs, "docs [--serve]", "build or preview the documentation", "mkdocs.yml"),
     "bench": Command(bench, "bench [OPTIONS]", "benchmark petcd and etcd", "bench/__main__.py"),

@@ -1,6 +1,6 @@
 """`./dev test` and `./dev lint`: runs the phases of the tests and reports their durations.
 
-    lint         ruff and mypy
+    lint         ruff, mypy and ShellCheck
     fast         unit, integration, tooling and smoke tests, from the source
     build        the compiled wheel and the current etcd releases
     slow         tests marked slow and fuzz tests, from the source
@@ -136,14 +136,16 @@ def pytest_environment(venv: Path) -> dict[str, str]:
 
 
 def lint() -> int:
-    """Runs ruff and mypy, and returns the highest exit code."""
+    """Runs ruff, mypy and ShellCheck, and returns the highest exit code."""
     ensure("runtime", "dev")
     paths = [path for path in LINTED if (ROOT / path).exists()]
+    scripts = [str(path.relative_to(ROOT)) for path in sorted(ROOT.glob("src/**/*.sh"))]
     checks = [
         ["ruff", "check", "--quiet", *paths],
         ["ruff", "format", "--check", "--quiet", *paths],
         ["mypy"],
         ["mypy", "dev"],  # the other paths are listed in pyproject.toml
+        ["shellcheck", *scripts],
     ]
     return max(run(check, activated()) for check in checks)
 

@@ -14,6 +14,7 @@ for f in /etc/etcd/*/.installed; do diff "$f/etcd.yaml" "$f/../etcd.yaml"; done 
   sed -En 's/^[<>] +(name|[a-z]+(-[a-z0-9]+)+): .*/\1/p' | label 'edited settings'
 
 # The state of the process and its scheduler times, sampled for one second.
+# shellcheck disable=SC2046,SC2086,SC2154 # Splitting joins the lines; host_unit.sh sets $pid.
 for _ in 1 2 3 4 5 6; do
   echo $(sed -n 's/^State:\s*\(.\).*/\1/p' /proc/$pid/status) $(cat /proc/$pid/schedstat); sleep 0.2
 done | awk 'NR == 1 {run = $2; wait = $3} {n[toupper($1)]++; ran = $2 - run; waited = $3 - wait}

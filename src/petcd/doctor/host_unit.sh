@@ -4,4 +4,5 @@ systemctl show etcd -p LoadState,ActiveState,SubState,UnitFileState,Result,NRest
   -p StatusText,ExecStart,DropInPaths,Job || exit
 pid=$(systemctl show etcd -p MainPID --value)
 date -d -5min +Since=%s  # Older warnings are not shown.
+# shellcheck disable=SC2046 # Splitting joins the lines.
 echo Listen=$(ss -Hltnp | grep "pid=$pid," | awk '{print $4}')
