@@ -1,7 +1,7 @@
 """A closed-loop load generator: each response triggers the next request.
 
 It produces the workloads that h2load cannot send: requests that differ from each other (the mixed
-and million-key workloads), and header blocks that modify the HPACK table, as Go clients send.
+and million-key workloads).
 """
 
 import asyncio
@@ -10,8 +10,6 @@ import random
 import time
 from collections.abc import Iterator
 from typing import NamedTuple
-
-from hpack import Encoder
 
 from bench.h2load import Figures, LoadFailed, percentile
 from petcd.wire.kv import PutRequest, RangeRequest
@@ -116,37 +114,6 @@ def same_put() -> Iterator[Request]:
     return itertools.repeat((static_block(PUT), one_put()))
 
 
-def go_blocks(count: int, port: int) -> list[bytes]:
-    """Header blocks as grpc-go sends them for calls with a deadline.
-
-    Each call has another `grpc-timeout` and inserts it into the HPACK table, which shifts the index
-    of every other field; when the table is full the oldest fields fall out and are sent again.
-    """
-    encoder = Encoder()
-    authority = f"127.0.0.1:{port}"
-    return [
-        encoder.encode(
-            [
-                (":method", "POST"),
-                (":scheme", "http"),
-                (":path", PUT),
-                (":authority", authority),
-                ("content-type", "application/grpc"),
-                ("user-agent", "grpc-go/1.41.0"),
-                ("te", "trailers"),
-                ("grpc-timeout", f"{4_999_999 - number}u"),
-            ]
-        )
-        for number in range(count)
-    ]
-
-
-def go_puts(blocks: list[bytes]) -> Iterator[Request]:
-    """The same put by a client in Go; the blocks must be sent in their order."""
-    body = one_put()
-    return ((block, body) for block in blocks)
-
-
 def mixed() -> Iterator[Request]:
     """60 % reads of a key, 25 % puts, 10 % guarded writes, 5 % first 20 keys of a prefix."""
     rng = random.Random(MIXED_SEED)
@@ -167,14 +134,3 @@ def mixed() -> Iterator[Request]:
             page = RangeRequest(key=key[:-2], range_end=prefix_end(key[:-2]), limit=20)
             requests.append((range_block, page.encode()))
     return itertools.cycle(requests)
-
-
-async def fill_mixed_keys(server: Server) -> None:
-    """Every key of the mixed load once, so that reads find something."""
-    value = b"m" * PUT_VALUE_BYTES
-    block = static_block(PUT)
-    bodies = (
-        PutRequest(key=b"/mixed/%017d" % number, value=value).encode()
-        for number in range(MIXED_KEYS)
-    )
-    await drive(server, [((block, body) for body in bodies)], Drive(MIXED_KEYS, 1, 50))

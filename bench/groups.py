@@ -4,8 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from bench.closed_loop import Drive, drive, fill_mixed_keys, go_blocks, go_puts, mixed, same_put
-from bench.cluster_load import cluster_figures
 from bench.ctl_start import ctl_get
 from bench.embedded_server import embedded_server
 from bench.gateway_load import gateway_put, gateway_range
@@ -26,7 +24,6 @@ from bench.perf_check import LOADS, check_perf
 from bench.python_clients import python_clients
 from bench.v2_load import fill, v2_get, v2_list, v2_put
 from bench.watch_load import fan_out
-from testkit.ports import free_ports
 from testkit.servers import has_v2, running
 
 SHAPES = ((1, 1), (10, 20), (100, 10))
@@ -83,22 +80,6 @@ async def put_and_range(kind: str, sizes: Sizes, say: Say) -> Values:
     return values
 
 
-async def clients(kind: str, sizes: Sizes, say: Say) -> Values:
-    """The same puts by a plain client and by one in Go, and a mixed load."""
-    load = Drive(sizes.requests, 10, 20)
-    async with running(kind) as server:
-        say("put by a plain client")
-        plain = await drive(server, [same_put() for _ in range(load.connections)], load)
-        say("put with Go client headers")
-        blocks = go_blocks(load.requests // load.connections, server.port)
-        go = await drive(server, [go_puts(blocks) for _ in range(load.connections)], load)
-        say("mixed load")
-        await fill_mixed_keys(server)
-        both = await drive(server, [mixed() for _ in range(load.connections)], load)
-    values = named("go-put", go) | named("mixed", both)
-    return values | {"go-cost": go.cpu_us / plain.cpu_us}
-
-
 async def client(kind: str, sizes: Sizes, say: Say) -> Values:
     return await python_clients(kind, sizes.client_calls, say)
 
@@ -130,23 +111,6 @@ async def kubernetes(kind: str, sizes: Sizes, say: Say) -> Values:
         "kubernetes-event-p50": figures.event_p50,
         "kubernetes-event-p99": figures.event_p99,
     }
-
-
-async def tls(kind: str, sizes: Sizes, say: Say) -> Values:
-    """The puts and ranges of `kv` over TLS: 1.3, and 1.2 with etcd 3.5.1, which has no newer one.
-    Certificates are the servers' own."""
-    if not available():
-        raise LoadFailed("h2load is not installed (Debian: nghttp2-client)")
-    plain, secure = free_ports(2)
-    url = f"https://127.0.0.1:{secure}"
-    listening = ("--listen-client-urls", f"http://127.0.0.1:{plain},{url}", "--auto-tls")
-    shape = Shape(sizes.requests, 10, 20)
-    async with running(kind, *listening, port=plain) as server:
-        await put_load(server, WARM_UP, url)
-        say("put over TLS")
-        values = named("tls-put", await put_load(server, shape, url))
-        say("range over TLS")
-        return values | named("tls-range", await range_load(server, shape, url))
 
 
 async def million_keys(kind: str, sizes: Sizes, say: Say) -> Values:
@@ -213,14 +177,6 @@ async def gateway(kind: str, sizes: Sizes, say: Say) -> Values:
         return values | named("gateway-range", await gateway_range(server, sizes.v2_requests))
 
 
-async def cluster(kind: str, sizes: Sizes, say: Say) -> Values:
-    loads = await cluster_figures(kind, sizes.requests, sizes.requests_one_by_one, say)
-    values: Values = {}
-    for name, figures in loads.items():
-        values |= named(name, figures)
-    return values
-
-
 async def login(kind: str, sizes: Sizes, say: Say) -> Values:
     async with running(kind) as server:
         say("1,000 clients log in each second")
@@ -247,12 +203,10 @@ def named(prefix: str, figures: Figures) -> Values:
 
 GROUPS = (
     Group("kv", "put and range of one key by h2load: 1 x 1, 10 x 20, 100 x 10", put_and_range),
-    Group("clients", "puts with the headers of a Go client, and a mixed workload", clients),
     Group("client", "petcd's Python clients compared with etcd3 and aetcd: put and get", client),
     Group(
         "embedded", "embedded petcd.Server: time to first put, and to clear between tests", embedded
     ),
-    Group("tls", "put and range of one key over TLS, 10 x 20", tls),
     Group("watch", "one event to 1,000 watchers on 100 streams", watch),
     Group(
         "kubernetes",
@@ -267,7 +221,6 @@ GROUPS = (
     Group("ctl", "etcdctl get, from start to exit", ctl),
     Group("start", "the CPU time that an empty member needs to start", empty_start),
     Group("gateway", "the JSON gateway, 50 connections: put and range of one key", gateway),
-    Group("cluster", "three members: put and range at the leader and at a follower", cluster),
     Group("login", "one client's put latency while 1,000 clients log in each second", login),
     Group("perf", "etcd's `etcdctl check perf`: loads s, m, l and xl, one minute each", perf, True),
 )

@@ -49,27 +49,25 @@ def available() -> bool:
     return shutil.which("h2load") is not None
 
 
-async def put_load(server: Server, shape: Shape, url: str = "") -> Figures:
-    """Run the put load. `url` overrides the server's plaintext URL."""
+async def put_load(server: Server, shape: Shape) -> Figures:
+    """Run the put load, and check that each put has made a revision."""
     before = await current_revision(server)
-    figures, _ = await run(server, PUT, one_put(), shape, url)
+    figures, _ = await run(server, PUT, one_put(), shape)
     written = await current_revision(server) - before
     if written != shape.requests:
         raise LoadFailed(f"{server.kind}: {shape.requests} puts made {written} revisions")
     return figures
 
 
-async def range_load(
-    server: Server, shape: Shape, url: str = "", message: bytes = one_range()
-) -> Figures:
+async def range_load(server: Server, shape: Shape) -> Figures:
     """Reads the one key that the put loads write.
 
     h2load's log costs it a system call for each request, and at this rate all of its core. So many
     ranges in flight are asked twice: with the log for the latencies, without it for the rate.
     """
-    runs = [await run(server, RANGE, message, shape, url)]
+    runs = [await run(server, RANGE, one_range(), shape)]
     if shape.streams > 1:
-        runs.append(await run(server, RANGE, message, shape, url, logged=False))
+        runs.append(await run(server, RANGE, one_range(), shape, logged=False))
     for _, data_bytes in runs:
         if data_bytes < shape.requests * PUT_VALUE_BYTES:
             raise LoadFailed(f"{server.kind}: {shape.requests} ranges gave {data_bytes} bytes")
@@ -91,13 +89,13 @@ async def current_revision(server: Server) -> int:
 
 
 async def run(
-    server: Server, path: str, message: bytes, shape: Shape, url: str = "", logged: bool = True
+    server: Server, path: str, message: bytes, shape: Shape, logged: bool = True
 ) -> tuple[Figures, int]:
     """Sends the same message over and over; returns figures and the bytes of data that came."""
     with tempfile.TemporaryDirectory() as folder:
         body, log = Path(folder) / "body", Path(folder) / "log" if logged else None
         body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
-        where = (url or f"http://127.0.0.1:{server.port}") + path
+        where = f"http://127.0.0.1:{server.port}{path}"
         return await measured(server, shape, h2load_command(where, shape, body, log))
 
 
@@ -106,8 +104,6 @@ async def measured(server: Server, shape: Shape, command: list[str]) -> tuple[Fi
     no latencies: NaN."""
     before = server.usage().cpu_s
     output = await finished(command)
-    if command[-1].startswith("https:"):
-        expect(r"TLS Protocol: (TLSv1\.[23])", output)
     cpu_s = server.usage().cpu_s - before
     latencies_us = [math.nan]
     if "--log-file" in command:

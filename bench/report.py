@@ -17,14 +17,12 @@ from testkit.results import write_between_marks
 SECTIONS = {
     "put-1x1": "Single key, single member",
     "client-put": "Python library",
-    "tls-put": "TLS",
     "watch-events": "Watches",
     "kubernetes-writes": "Kubernetes",
     "load-keys": "One million keys",
     "long-1k-put": "Large values",
     "v2-get": "v2 API and JSON gateway",
     "ctl-get": "Command line",
-    "leader-put": "Three members",
     "login-idle-p99": "Authentication",
     "perf-s-writes": "etcdctl check perf",
 }

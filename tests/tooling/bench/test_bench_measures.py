@@ -39,7 +39,7 @@ pytestmark = pytest.mark.slow
         ("restart", 2.6, 5.4, Verdict.AIM),
         ("stall-range", 0.049, 0.001, Verdict.MUST),
         ("stall-range", 0.051, 10.0, Verdict.MISSED),
-        ("go-cost", 1.6, 1.0, Verdict.MISSED),
+        ("login-busy-times", 2.1, 1.0, Verdict.MISSED),
         ("put-1x1", 1.0, 1000.0, Verdict.NONE),
         ("put-10x20", None, 36_000, Verdict.UNKNOWN),
         ("put-10x20", 36_000, None, Verdict.UNKNOWN),
@@ -244,7 +244,7 @@ def test_the_readme_gets_three_loads_of_the_cluster_setups(pages: Path) -> None:
         ("restart", 8, 4, "0.5x"),
         ("page-500", 0.002, 0.5, "250x"),
         ("page-500", 0.5, 0.002, "1/250"),
-        ("go-cost", 1.2, 0.9, "-"),
+        ("login-busy-times", 1.2, 0.9, "-"),
         ("console-search", 0.03, None, "-"),
     ],
 )
@@ -256,6 +256,6 @@ def test_an_advantage_above_one_always_means_that_petcd_is_better(
 
 def test_the_page_has_sections_and_omits_the_targets() -> None:
     page = markdown(REPORT)
-    assert "### Single key, single member\n\n| Measurement |" in page and "### TLS" not in page
+    assert "### Single key, single member\n\n| Measurement |" in page and "### Watches" not in page
     assert page.endswith("| put, 10 x 20 | 100,000/s | 40,000/s | 2.5x |")
     assert set(SECTIONS) <= set(BY_NAME)
