@@ -53,7 +53,7 @@ class FakeNetwork:
 
 
 class NoSnapshots:
-    """Sender and receiver of a member that has nothing to do with any."""
+    """A snapshot sender and receiver without any transfer."""
 
     has_offer = False
 
@@ -94,7 +94,7 @@ def rig():
     return Rig()
 
 
-def test_it_is_told_of_each_heartbeat_that_leaves(rig):
+def test_each_sent_heartbeat_is_reported(rig):
     beats = [Message(MessageType.HEARTBEAT, to, US, 7) for to in (PEER, GONE)]
     rig.send(*beats, Message(APP, PEER, US, 7))
     assert rig.heartbeats == [(PEER, 7)]
@@ -105,7 +105,7 @@ def test_nothing_is_sent_to_a_removed_member(rig):
     assert [message.to for message in rig.network.sent] == [PEER]
 
 
-def test_whom_the_turn_removes_is_told_what_was_held_back_for_him(rig):
+def test_a_message_held_before_a_member_s_removal_is_still_sent(rig):
     rig.mailbox.hold([Message(APP, GONE, US), Message(APP, PEER, US)])
     assert rig.network.sent == []
     rig.member.membership.removed.add(PEER)
@@ -113,14 +113,14 @@ def test_whom_the_turn_removes_is_told_what_was_held_back_for_him(rig):
     assert [message.to for message in rig.network.sent] == [PEER]
 
 
-def test_a_removed_member_is_not_listened_to(rig):
+def test_a_message_from_a_removed_member_is_dropped(rig):
     rig.mailbox.received(Message(APP, US, GONE))
     assert rig.cycles == []
     rig.mailbox.step_received(True)
     assert rig.member.stepped == []
 
 
-def test_messages_wait_for_the_turn_and_keep_their_order(rig):
+def test_received_messages_are_stepped_once_and_in_order_in_the_next_cycle(rig):
     messages = [Message(APP, US, PEER, index=i) for i in range(3)]
     for message in messages:
         rig.mailbox.received(message)
@@ -131,20 +131,20 @@ def test_messages_wait_for_the_turn_and_keep_their_order(rig):
     assert len(rig.member.stepped) == 3
 
 
-def test_a_message_to_somebody_else_is_dropped(rig):
+def test_a_message_for_another_member_is_dropped(rig):
     rig.mailbox.received(Message(APP, 77, PEER))
     rig.mailbox.step_received(True)
     assert rig.member.stepped == []
 
 
-def test_more_messages_than_can_wait_are_dropped(rig):
+def test_messages_beyond_the_inbox_limit_are_dropped(rig):
     for index in range(INBOX_MAX + 10):
         rig.mailbox.received(Message(APP, US, PEER, index=index))
     rig.mailbox.step_received(True)
     assert len(rig.member.stepped) == INBOX_MAX
 
 
-def test_news_of_the_network_reach_raft_in_the_turn(rig):
+def test_unreachable_peers_and_snapshot_results_reach_raft_in_the_next_cycle(rig):
     rig.mailbox.unreachable(PEER)
     rig.mailbox.snapshot_sent(PEER, False)
     assert rig.member.reports == []
@@ -157,14 +157,14 @@ def forwarded(sender, request_id):
     return Message(MessageType.PROP, US, sender, entries=[entry])
 
 
-def test_a_copy_of_forwarded_proposals_is_dropped(rig):
+def test_a_duplicate_forwarded_proposal_is_dropped(rig):
     for message in (forwarded(PEER, 7), forwarded(PEER, 7), forwarded(PEER, 8), forwarded(4, 7)):
         rig.mailbox.received(message)
     rig.mailbox.step_received(True)
     assert [m.from_ for m in rig.member.stepped] == [PEER, PEER, 4]
 
 
-def test_proposals_that_nobody_can_name_are_all_taken(rig):
+def test_proposals_without_a_request_id_are_not_deduplicated(rig):
     for _ in range(2):
         strange = Message(MessageType.PROP, US, PEER, entries=[Entry(0, 0, 0, b"\xff")])
         rig.mailbox.received(strange)
