@@ -120,8 +120,12 @@ def run(session: Session) -> None:
     action = selected_action(session.flags)
     from petcd.cli.init_actions import act  # slow to import
 
+    def warn(text: str) -> None:
+        session.console.error_line(f"Warning: {text}")
+
     with reported_errors("no file is partially written, so you can run the command again"):
-        session.console.line(act(action, session.flags, now()).removesuffix("\n"))
+        text = act(action, session.flags, now(), warn)
+        session.console.line(text.removesuffix("\n"))
 
 
 @contextlib.contextmanager

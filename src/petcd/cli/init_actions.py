@@ -6,7 +6,7 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from petcd.cli import init_retire
@@ -25,7 +25,7 @@ from petcd.cli.init_output import (
 )
 from petcd.tools.apply import rebuild
 from petcd.tools.apply.ssh import Login
-from petcd.tools.cluster_files import application_users, production
+from petcd.tools.cluster_files import application_users, production, review
 from petcd.tools.cluster_files import description as descriptions
 from petcd.tools.cluster_files.description import REBUILD, Description
 from petcd.tools.cluster_files.folder import BACKUP_KEY, FOLDER, Folder, FolderError, Hosts
@@ -42,7 +42,7 @@ CLIENT = "root"
 _AUTH_ADVICE = "A running cluster keeps its users, and gets authentication only if you enable it.\n"
 
 
-def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
+def act(action: str, flags: FlagSet, now: datetime.datetime, warn: Callable[[str], None]) -> str:
     """Run an action of `petcd init`, and return the text to print. Raises ValueError or OSError.
 
     `action` is the name of an action flag, such as "renew". If `action` is "", the directory is
@@ -64,6 +64,7 @@ def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
         if action == "history":
             return "".join(f"{n} {each}\n" for n, each in enumerate(description.history, 1))
         if folder.is_production:
+            review.check_settings(folder, description, _changes(flags))
             production.complete(folder)
         if "days" in flags.given and action in ("renew", "new-ca"):
             description.days = folder.days = flags.integer("days")
@@ -71,6 +72,9 @@ def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
         text = _edit(action, folder, description, flags)
         descriptions.revise(folder, description)
         descriptions.save(folder, description)
+        if folder.is_production:
+            for warning in review.warnings(folder):
+                warn(warning)
         return text
 
 
@@ -204,6 +208,7 @@ def _create_for_production(
 
     def add_production(part: Folder) -> None:
         production.enable(part, backup_dir)
+        review.check_settings(part, description, changes)
         production.change_settings(part, changes)
         production.complete(part)
         part.set_ssh_addresses(addresses)
@@ -253,6 +258,8 @@ def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
     if "backup-dir" in flags.given:
         text = "" if folder.is_production else _key_advice(folder) + _AUTH_ADVICE
         production.enable(folder, _backup_dir(flags, [*known, *members]))
+        if changes:
+            review.check_settings(folder, description, changes)
         descriptions.adopt_members(folder, description)
     production.change_settings(folder, changes)
     folder.add(members, clients, _hosts(flags), replaced=list(leaving.values()))

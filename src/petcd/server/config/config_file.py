@@ -32,6 +32,7 @@ _BOOLEANS = {
     **dict.fromkeys(("n", "no", "off", "false"), "false"),
 }
 _TRAILING_BLANKS = re.compile(r"[ \t]+$", re.MULTILINE)
+_ANCHORED_KEY = re.compile(r"^([\w.-]+):\s+&", re.MULTILINE)
 # An explicit tag, such as `!!int`, raises the error of Python's conversion.
 _YAML_ERRORS = (yaml.YAMLError, ValueError, LookupError, AttributeError, RecursionError)
 _ABSENT = object()
@@ -104,6 +105,21 @@ def parse_values(text: str, path: str) -> dict[str, Any]:
     return {key: typed(value, (key,)) for key, value in _parse(text, path).items()}
 
 
+def unknown_keys(text: str, path: str) -> list[tuple[KeyPath, Flag | None]]:
+    """Return the keys that a member ignores, and the flag that each nearly names, if any.
+
+    A top-level key that defines an anchor is omitted, because its content counts where it is used.
+    Raises ConfigError.
+    """
+    document = _parse(text, path)
+    anchors = {key for key in _ANCHORED_KEY.findall(text) if (key,) not in _SECTIONS}
+    return [
+        (_shown(document, keys, value), _meant(keys)[0])
+        for keys, value in _entries(document)
+        if keys not in _PATHS and keys not in _SECTIONS and keys[0] not in anchors
+    ]
+
+
 def typed(value: Any, keys: KeyPath) -> Any:
     """Return the value at `keys` with the type of its flag, if that keeps its meaning.
 
@@ -158,11 +174,7 @@ def _unknown_key(
         source = f"{'.'.join(map(redact_name, keys))} in {path}"
         return note_removed(settings, flag, source, ".".join(flag.yaml_path)) if value else []
     flag, named = _meant(keys)
-    shown = list(map(redact_name, named))
-    # In braces, a password or its part after a comma is read as a key without a value.
-    if flag is None and value is None and _has_password(document):
-        shown[-1] = MASK
-    text = f"unknown key in {path}: {'.'.join(shown)}"
+    text = f"unknown key in {path}: {'.'.join(_shown(document, keys, value))}"
     # A key under an anchor takes effect where the anchor is merged.
     if flag is None or flag.guard is None or value == _lookup(document, flag.yaml_path):
         return [text]
@@ -171,6 +183,16 @@ def _unknown_key(
     text += f"; use {'.'.join(flag.yaml_path)}"
     settings.note_mistake(flag, text, etcd_differs=is_case, is_unset=True)
     return []
+
+
+def _shown(document: Mapping[str, Any], keys: KeyPath, value: Any) -> KeyPath:
+    """Return an unknown key path as a message may quote it."""
+    flag, named = _meant(keys)
+    shown = tuple(map(redact_name, named))
+    # In braces, a password or its part after a comma is read as a key without a value.
+    if flag is None and value is None and _has_password(document):
+        return (*shown[:-1], MASK)
+    return shown
 
 
 def _has_password(document: Mapping[str, Any]) -> bool:

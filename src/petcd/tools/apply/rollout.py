@@ -17,7 +17,7 @@ from petcd.tools.apply.site import Site, for_each
 from petcd.tools.apply.ssh import Login
 from petcd.tools.apply.survey import Survey, take_survey
 from petcd.tools.cluster_files import description as descriptions
-from petcd.tools.cluster_files import production
+from petcd.tools.cluster_files import production, review
 from petcd.tools.cluster_files.description import REBUILD
 from petcd.tools.cluster_files.folder import Folder, read
 from petcd.tools.cluster_files.members import member_of
@@ -44,6 +44,8 @@ class Options:
 def apply(folder: Folder, options: Options) -> None:
     """Make the hosts match the directory. Raises ToolError, ValueError and OSError."""
     with locked_site(folder, options.login) as site:
+        for warning in review.warnings(folder):
+            options.report(f"warning: {warning}")
         for reason in site.unreachable.values():
             options.report(reason)
         Rollout(site, options).run(Preflight(site, options.report))
@@ -66,6 +68,7 @@ def locked_site(folder: Folder, login: Login) -> Iterator[Site]:
             )
         if any(member_of(values).is_local for values in folder.configurations().values()):
             raise ToolError("members on a loopback address have no host to apply files to")
+        review.check_settings(folder, description, {})
         production.check(folder)
         descriptions.revise(folder, description)
         site = Site(folder, description, login)

@@ -7,6 +7,7 @@ folder         the `petcd init` directory: create, add to it, renew certificates
 description    `cluster.json`: the members, the lifetimes and the history
 versions       one version of the description, and the differences between two
 production     adds backup, authentication and self-replacement; changes settings; retires members
+review         finds unknown and invalid settings, and other mistakes in the directory
 settings_file  edits and merges `etcd.yaml` without losing the operator's changes
 installed      finds the member that is installed on this host
 installation   `petcd install`: checks a member's directory against the host, and writes its files
