@@ -25,7 +25,7 @@ from petcd.cli.init_output import (
 )
 from petcd.tools.apply import rebuild
 from petcd.tools.apply.ssh import Login
-from petcd.tools.cluster_files import application_users, production, review
+from petcd.tools.cluster_files import application_users, checkout, production, review
 from petcd.tools.cluster_files import description as descriptions
 from petcd.tools.cluster_files.description import REBUILD, Description
 from petcd.tools.cluster_files.folder import BACKUP_KEY, FOLDER, Folder, FolderError, Hosts
@@ -66,6 +66,7 @@ def act(action: str, flags: FlagSet, now: datetime.datetime, warn: Callable[[str
         if folder.is_production:
             review.check_settings(folder, description, _changes(flags))
             production.complete(folder)
+            descriptions.revise(folder, description)  # Another copy may have applied these edits.
         if "days" in flags.given and action in ("renew", "new-ca"):
             description.days = folder.days = flags.integer("days")
             folder.own_days.clear()
@@ -73,6 +74,7 @@ def act(action: str, flags: FlagSet, now: datetime.datetime, warn: Callable[[str
         descriptions.revise(folder, description)
         descriptions.save(folder, description)
         if folder.is_production:
+            checkout.keep_line_endings(folder)
             for warning in review.warnings(folder):
                 warn(warning)
         return text
@@ -219,6 +221,7 @@ def _create_for_production(
 
     folder.create(members, clients, _hosts(flags), add_production)
     production.update_copies(folder)
+    checkout.keep_line_endings(folder)
     text = f"created {folder.path}\n{_key_advice(folder)}\ncreate the cluster"
     if members[0].is_local:
         return (

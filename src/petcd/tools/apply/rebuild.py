@@ -100,7 +100,12 @@ def _export(login: Login) -> Export:
 
 
 def _newest(exports: Sequence[Export]) -> Export:
-    return max(exports, key=lambda each: (len(each.stamp.history), each.stamp.history))
+    def rank(export: Export) -> tuple[int, int, tuple[str, ...]]:
+        history = export.stamp.history
+        older = [each for each in exports if set(each.stamp.history[-1:]) <= set(history)]
+        return len(older), len(history), history
+
+    return max(exports, key=rank)
 
 
 def rebuild(folder: Folder, exports: Sequence[Export], report: Report) -> bool:

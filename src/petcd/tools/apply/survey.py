@@ -34,6 +34,7 @@ def take_survey(site: Site, package: Package | None, *, discards_edits: bool) ->
     """Read the hosts, and refuse an outdated directory, a split cluster and a downgrade."""
     site.read()
     statuses = {member: site.statuses[member] for member in site.members}
+    freshness.join_histories(site.folder, site.description, statuses.values())
     freshness.check(
         site.folder.path,
         site.description,

@@ -5,6 +5,7 @@ addresses      a member's host, ports and URLs
 members        parses NAME=HOST lists and builds each member's YAML configuration
 folder         the `petcd init` directory: create, add to it, renew certificates, rotate the CAs
 description    `cluster.json`: the members, the lifetimes and the history
+checkout       what Git does to the directory: conflicts, file modes and line endings
 versions       one version of the description, and the differences between two
 production     adds backup, authentication and self-replacement; changes settings; retires members
 review         finds unknown and invalid settings, and other mistakes in the directory

@@ -15,6 +15,7 @@ from dataclasses import asdict, dataclass, field, fields
 
 from petcd.base.saved_text import decode
 from petcd.storage.files import replace_file
+from petcd.tools.cluster_files import checkout
 from petcd.tools.cluster_files.folder import (
     BACKUP_KEY,
     CONFIGURATION,
@@ -26,7 +27,7 @@ from petcd.tools.cluster_files.folder import (
     read,
 )
 from petcd.tools.cluster_files.members import member_of
-from petcd.tools.cluster_files.stamp import STAMP, Stamp
+from petcd.tools.cluster_files.stamp import STAMP, Stamp, digest
 from petcd.tools.cluster_files.versions import (
     KEY_FILES,
     MemberVersion,
@@ -52,7 +53,7 @@ class Description:
         own_days: The certificate files that have another lifetime.
         members: The members' names.
         retired: The name and the peer URL of each member that was ever retired.
-        history: The time, a random ID and a summary of each version, oldest first.
+        history: The time, an ID and a summary of each version, oldest first.
         latest: The last version of `history`.
         origin: The members as a directory of 0.5.0 had them, until they have been applied.
         new_link: Identifies the original of a new directory; see `is_new`.
@@ -90,6 +91,7 @@ def load(folder: Folder) -> Description:
 
     Also gives `folder` the recorded setup and lifetimes. Raises ValueError and OSError.
     """
+    checkout.check_merged(folder)
     is_recorded = os.path.exists(folder.at(DESCRIPTION))
     found = parse(folder.at(DESCRIPTION)) if is_recorded else _migrated(folder)
     folder.is_production, folder.days = found.is_production, found.days
@@ -165,7 +167,7 @@ def member_files(folder: Folder, name: str) -> dict[str, bytes]:
         path = folder.at(file if file == BACKUP_KEY else f"members/{name}/{file}")
         if not os.path.isfile(path) or not os.path.getsize(path):
             raise FolderError(f"{path} is missing or empty; {_REPAIR}")
-        files[file] = read(path)
+        files[file] = read(path).replace(b"\r\n", b"\n")  # Git may convert the line endings.
     return files
 
 
@@ -176,8 +178,14 @@ def revise(folder: Folder, description: Description, summary: str = "") -> None:
     if description.is_production and version != description.latest:
         subjects = {each.subject for each in differences(description.latest["members"], members)}
         summary = summary or f"changed {', '.join(sorted(subjects)) or 'comments or the lifetime'}"
-        description.history.append(f"{folder.now:%FT%TZ} {secrets.token_hex(4)} {summary}")
         description.latest = version
+        add_entry(description, folder.now, summary)
+
+
+def add_entry(description: Description, now: datetime.datetime, summary: str) -> None:
+    """Add the latest version to the history. The ID's random part tells equal versions apart."""
+    identifier = f"{digest(description.latest)}-{secrets.token_hex(3)}"
+    description.history.append(f"{now:%FT%TZ} {identifier} {summary}")
 
 
 def save(folder: Folder, description: Description) -> None:

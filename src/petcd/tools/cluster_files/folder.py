@@ -484,10 +484,11 @@ class Folder:
 
     def write(self, name: str, text: bytes) -> None:
         """Replace a file atomically, unless it already has this content."""
-        path = self.at(name)
-        if not os.path.exists(path) or read(path) != text:
-            replace_file(path, text)
-            self.written.append(name)
+        old = read(self.at(name)) if os.path.exists(self.at(name)) else None
+        if old != text:
+            replace_file(self.at(name), text)
+            if old is None or old.replace(b"\r\n", b"\n") != text:
+                self.written.append(name)
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from petcd.server.config.config_file import unknown_keys
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LEVELS
+from petcd.tools.cluster_files import checkout
 from petcd.tools.cluster_files.description import Description
 from petcd.tools.cluster_files.folder import CONFIGURATION, Folder, FolderError, read
 from petcd.tools.cluster_files.production import checked_config
@@ -32,7 +33,8 @@ def check_settings(folder: Folder, description: Description, changes: Mapping[st
 
 def warnings(folder: Folder) -> list[str]:
     """Return what the operator should correct, although the command can continue."""
-    return [text for file in _files(folder).values() for text in _mistakes(file)]
+    found = [text for file in _files(folder).values() for text in _mistakes(file)]
+    return found + checkout.exposed_secrets(folder)
 
 
 def _files(folder: Folder) -> dict[str, SettingsFile]:

@@ -2,9 +2,11 @@
 
 A host keeps the stamp of its last installation, and accepts only files whose history contains its
 own. An outdated copy of the `petcd init` directory therefore cannot undo a later change, even after
-that copy has been changed itself. This module does no I/O.
+that copy has been changed itself. Two copies can make the same change, so each entry of the history
+also has a digest of its version's content. This module does no I/O.
 """
 
+import hashlib
 import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
@@ -54,4 +56,20 @@ class Stamp:
             return "same"
         if installed.history[-1] in self.history:  # A rebuilt directory joins diverged histories.
             return "newer"
-        return "stale" if self.history[-1] in installed.history else "diverged"
+        if self.history[-1] in installed.history:
+            return "stale"
+        return "newer" if self.has_had(installed) else "diverged"
+
+    def has_had(self, installed: "Stamp") -> bool:
+        """Whether this history has had the content of `installed` since the two histories parted.
+
+        An earlier version with that content does not count: the host has returned to it since.
+        """
+        shared = [index for index, entry in enumerate(self.history) if entry in installed.history]
+        mark = f" {digest(installed.description)}-"
+        return any(mark in entry for entry in self.history[max(shared, default=0) :])
+
+
+def digest(description: Mapping[str, Any]) -> str:
+    """Return the digest of a version's content, which is the same in every copy."""
+    return hashlib.sha256(json.dumps(description, sort_keys=True).encode()).hexdigest()[:12]

@@ -1,10 +1,12 @@
 """The `petcd init` directory: edits by hand, copies in Git, and `--rebuild`."""
 
+import shutil
 from pathlib import Path
 
 import pytest
 
 from petcd.tools.cluster_files import review
+from petcd.tools.cluster_files.stamp import STAMP, Stamp
 from tests.integration.tools.apply.conftest import Hosts
 
 
@@ -56,3 +58,75 @@ def test_an_unknown_setting_of_an_earlier_release_is_only_a_warning(hosts: Hosts
     assert hosts.change("--renew --all").count("unknown setting colour") == 2
     edit("log-level: loud")
     assert "log-level" in hosts.run("apply --yes", 1)
+
+
+def clone(source: str = "petcd-tls", target: str = "clone") -> str:
+    shutil.rmtree(target, ignore_errors=True)
+    return shutil.copytree(source, target)
+
+
+def test_a_job_applies_each_commit_from_a_new_clone(hosts: Hosts) -> None:
+    for line in "log-level: warn", "snapshot-count: 7":
+        edit(line)
+        hosts.run(f"apply {clone()} --yes")
+        assert "nothing to change" in hosts.run(f"apply {clone()} --yes")
+    assert "log-level: warn on the hosts" in hosts.run("apply copy --yes", 1)
+    edit("max-txn-ops: 7", directory="copy")
+    assert "has diverged" in hosts.run("apply copy --yes", 1)
+    hosts.change("--renew --all")
+    assert "is outdated" in hosts.run("apply clone --yes", 1)
+
+
+def test_a_host_of_0_6_0_accepts_the_history_of_a_copy_with_the_same_change(hosts: Hosts) -> None:
+    hosts.change("--set snapshot-count=7")
+    installed = Stamp.parse(hosts.files["h1"][STAMP])
+    for count in 7, 8:
+        hosts.run(f"init copy --set snapshot-count={count}")
+    assert Stamp.parse(Path("copy/members/m1", STAMP).read_text()).relation_to(installed) == "newer"
+    hosts.run("apply copy --yes")
+    assert installed.history[-1] in Stamp.parse(hosts.files["h1"][STAMP]).history
+
+
+def test_a_copy_from_before_a_setting_was_taken_back_is_outdated(hosts: Hosts) -> None:
+    hosts.change("--set snapshot-count=7")
+    clone()
+    hosts.change("--set snapshot-count=")
+    assert "is outdated" in hosts.run("apply clone --yes", 1)
+    assert "nothing to change" in hosts.run("apply copy --yes")
+
+
+@pytest.mark.parametrize("words", ["--retire m3", "--new-ca", "--new-backup-key", "--member m4=h4"])
+def test_an_edited_copy_undoes_no_change_of_members_or_keys(hosts: Hosts, words: str) -> None:
+    for directory in "petcd-tls", "copy":
+        edit("log-level: warn", directory=directory)
+    hosts.change(words)
+    output = hosts.run("apply copy --yes", 1)
+    assert "has diverged" in output and "git checkout" not in output
+
+
+def test_a_reverted_setting_is_applied_as_the_error_advises(hosts: Hosts) -> None:
+    hosts.change("--set snapshot-count=7")
+    assert "git checkout COMMIT -- cluster.json" in hosts.run("apply copy --yes", 1)
+    shutil.copy("petcd-tls/cluster.json", "copy")
+    hosts.run("apply copy --yes")
+    assert b"snapshot-count" not in hosts.files["h1"]["etcd.yaml"]
+
+
+def test_a_checkout_with_crlf_is_the_same_version_and_its_modes_are_reported(hosts: Hosts) -> None:
+    for path, content in contents().items():
+        path.write_bytes(content.replace(b"\n", b"\r\n"))
+        path.chmod(0o644)
+    assert "chmod" not in hosts.run("apply --dry-run")
+    Path("petcd-tls").chmod(0o755)
+    output = hosts.run("apply --yes")
+    assert "nothing to change" in output and "chmod 700" in output
+    assert b"\r" not in Path("petcd-tls/etcdctl.env").read_bytes()
+    assert "no certificate expires soon" in hosts.run("init --renew")
+
+
+@pytest.mark.parametrize("name", ["cluster.json", "members/m1/etcd.yaml", "members/m2/peer.pem"])
+def test_a_merge_conflict_is_named(new: Hosts, name: str) -> None:
+    text = (path := Path("petcd-tls", name)).read_text()
+    path.write_text(f"<<<<<<< HEAD\n{text}=======\n{text}>>>>>>> other\n")
+    for command in "apply --yes", "init --renew":
+        assert f"merge conflicts in {name}" in new.run(command, 1)
