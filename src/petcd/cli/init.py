@@ -192,6 +192,8 @@ def _check_combination(action: str, flags: FlagSet) -> None:
     if action and (conflicting := sorted(flags.given & changes)):
         raise UsageError(f"--{conflicting[0]} cannot be combined with --{action}")
     others = sorted(flags.given - {"retire", "member", "lost", "ssh"})
+    if "member" in flags.given and "backup-dir" in others:
+        others.remove("backup-dir")
     if "retire" in flags.given and others:
         raise UsageError(f"--{others[0]} cannot be combined with --retire")
 
@@ -218,7 +220,8 @@ backup, and members that replace themselves after a disk loss. `petcd apply` ins
 members. Without --backup-dir, the cluster has only TLS; you can pass the flag later.
 
 A member advertises the first host in its --member value. Its certificates cover all listed hosts.
-Your own edits of a member's etcd.yaml are kept.""",
+Your own edits of a member's etcd.yaml are kept. A new member gets the settings that all members
+have, with the majority's values; --backup-dir gives it another backup directory.""",
     (
         ("% init", "one member on this machine, and a client certificate for the user root"),
         (

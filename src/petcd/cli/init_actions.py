@@ -29,6 +29,7 @@ from petcd.tools.cluster_files import application_users, checkout, production, r
 from petcd.tools.cluster_files import description as descriptions
 from petcd.tools.cluster_files.description import REBUILD, Description
 from petcd.tools.cluster_files.folder import BACKUP_KEY, FOLDER, Folder, FolderError, Hosts
+from petcd.tools.cluster_files.inheritance import majority
 from petcd.tools.cluster_files.members import (
     PlannedMember,
     checked_name,
@@ -255,17 +256,19 @@ def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
     folder.check_additions(with_new_names, clients)
     if members:
         folder.check_can_issue()
+    joins = bool(members) and folder.is_production
+    backup_dir = _backup_dir_of_new(folder, flags, members) if joins else ""
     recovers = is_lost and init_retire.loses_quorum(description, leaving)
 
     text = init_retire.retire(folder, description, leaving, is_lost=is_lost) if leaving else ""
-    if "backup-dir" in flags.given:
+    if "backup-dir" in flags.given and not joins:
         text = "" if folder.is_production else _key_advice(folder) + _AUTH_ADVICE
         production.enable(folder, _backup_dir(flags, [*known, *members]))
         if changes:
             review.check_settings(folder, description, changes)
         descriptions.adopt_members(folder, description)
     production.change_settings(folder, changes)
-    folder.add(members, clients, _hosts(flags), replaced=list(leaving.values()))
+    folder.add(members, clients, _hosts(flags), list(leaving.values()), backup_dir)
     description.members += [member.name for member in members]
     production.change_join(folder, add=members, drop=map(member_of, leaving.values()))
     production.complete(folder)
@@ -323,6 +326,25 @@ def _backup_dir(flags: FlagSet, members: Sequence[PlannedMember]) -> str:
     if not os.path.isabs(path):
         raise FolderError(f"--backup-dir must be an absolute path on the hosts, not {path}")
     return os.path.normpath(path)
+
+
+def _backup_dir_of_new(folder: Folder, flags: FlagSet, members: Sequence[PlannedMember]) -> str:
+    """Return the backup directory of members that join, or "" if they need none."""
+    if "backup-dir" in flags.given:
+        return _backup_dir(flags, members)
+    if (changed := _changes(flags).get("backup-dir")) is not None:
+        return changed
+    paths = {
+        name: str(each.get("backup-dir") or "") for name, each in folder.configurations().items()
+    }
+    staying = [path for name, path in paths.items() if name not in flags.strings("retire")]
+    for candidates in staying, list(paths.values()):
+        if (path := majority(candidates)) is not None:
+            return str(path)
+    raise FolderError(
+        f"the members have different backup directories ({', '.join(paths.values())}); pass that "
+        "of the new member with --backup-dir"
+    )
 
 
 def _check_hosts_reach_each_other(members: Sequence[PlannedMember]) -> None:

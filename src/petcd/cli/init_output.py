@@ -12,6 +12,7 @@ from petcd.cli import COMMAND_PREFIX_VARIABLE
 from petcd.tools.cluster_files.folder import CONFIGURATION, Entry, Folder
 from petcd.tools.cluster_files.members import directory_of, member_of
 from petcd.tools.cluster_files.production import ROOT_PASSWORD, SHELL_FILE
+from petcd.tools.cluster_files.settings_file import listed
 
 Settings = Mapping[str, Any]
 STAGING_DIR = "/run/petcd"
@@ -113,7 +114,7 @@ def etcdctl_line(folder: Folder, client: str, words: str, without: str = "") -> 
 
 def console_lines(folder: Folder, client: str) -> str:
     """Return the address of the web console, and the command that opens it as `client`."""
-    url = next(iter(folder.configurations().values()))["advertise-client-urls"]
+    url = listed(next(iter(folder.configurations().values()))["advertise-client-urls"])[0]
     return (
         f"the web console is at {url}/console for browsers that have a client certificate;\n"
         f"for any browser, run:\n"
@@ -123,7 +124,7 @@ def console_lines(folder: Folder, client: str) -> str:
 
 def _connection_flags(folder: Folder, client: str, without: str = "") -> str:
     endpoints = ",".join(
-        values["advertise-client-urls"]
+        ",".join(listed(values["advertise-client-urls"]))
         for name, values in folder.configurations().items()
         if name != without
     )

@@ -4,6 +4,7 @@
 addresses      a member's host, ports and URLs
 members        parses NAME=HOST lists and builds each member's YAML configuration
 folder         the `petcd init` directory: create, add to it, renew certificates, rotate the CAs
+inheritance    the settings that a new member gets from the others
 description    `cluster.json`: the members, the lifetimes and the history
 checkout       what Git does to the directory: conflicts, file modes and line endings
 versions       one version of the description, and the differences between two

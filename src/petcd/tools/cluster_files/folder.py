@@ -45,6 +45,7 @@ from petcd.tools.cluster_files.authority import (
     has_foreign_identity,
     is_foreign,
 )
+from petcd.tools.cluster_files.inheritance import inherited, majority
 from petcd.tools.cluster_files.members import (
     LOCAL,
     PlannedMember,
@@ -230,6 +231,7 @@ class Folder:
         clients: Sequence[str],
         hosts: Hosts,
         replaced: Sequence[dict[str, Any]] = (),
+        backup_dir: str = "",
     ) -> None:
         """Add clients, and members that will join the running cluster.
 
@@ -245,12 +247,13 @@ class Folder:
         models = known if len(known) > 1 else [*known, *replaced]
         if self.is_production:
             hosts = _hosts_like(models, hosts)
+        own = {"backup-dir": backup_dir} if backup_dir else {}
         for member in members:
             cluster = [*map(member_of, known), member]
             token = str(models[0]["initial-cluster-token"]) if models else ""
             values = _placed(member, cluster, hosts, self.path, token=token, state="existing")
             if self.is_production:
-                values = _like(models, values)
+                values = inherited(models, values | own)
             self.add_member(member, values)
         for name in clients:
             self.add_client(name, f"clients/{name}.pem")
@@ -512,41 +515,12 @@ def read(path: str) -> bytes:
 
 
 def _hosts_like(others: Sequence[dict[str, Any]], hosts: Hosts) -> Hosts:
-    """Fill in the directories that all of the existing members use."""
-    configs = {os.path.dirname(directory_of(each)) for each in others}
-    datas = {os.path.dirname(str(each.get("data-dir", ""))) for each in others}
+    """Fill in the directories that most of the existing members use."""
+    configs = [os.path.dirname(directory_of(each)) for each in others]
+    datas = [os.path.dirname(str(each.get("data-dir", ""))) for each in others]
     return Hosts(
-        hosts.config_dir or (configs.pop() if len(configs) == 1 else ""),
-        hosts.data_dir or (datas.pop() if len(datas) == 1 else ""),
+        hosts.config_dir or majority(configs) or "", hosts.data_dir or majority(datas) or ""
     )
-
-
-def _like(others: Sequence[dict[str, Any]], own: dict[str, Any]) -> dict[str, Any]:
-    """Return a new member's settings, with those that all of the existing members share."""
-    values = _with_shared(others, own)
-    del values["initial-cluster"], values["initial-cluster-state"]
-    values["join"] = values.get("join") or ",".join(
-        member_of(each).place.client_url for each in others
-    )
-    for each in others[:1]:
-        for key in JOIN_FILES:
-            if each.get(key) == os.path.join(directory_of(each), ROOT_CERTIFICATE):
-                values[key] = os.path.join(directory_of(own), ROOT_CERTIFICATE)
-        if each.get("backup-key-file") == os.path.join(directory_of(each), BACKUP_KEY):
-            values["backup-key-file"] = os.path.join(directory_of(own), BACKUP_KEY)
-            values.setdefault("backup-dir", each.get("backup-dir"))
-    return values
-
-
-def _with_shared(others: Sequence[Any], own: dict[str, Any]) -> dict[str, Any]:
-    values = dict(own)
-    for key, value in (others[0] if others else {}).items():
-        found = [each.get(key) for each in others]
-        if isinstance(own.get(key), dict) and all(isinstance(each, dict) for each in found):
-            values[key] = _with_shared(found, own[key])
-        elif key not in own and found.count(value) == len(found):
-            values[key] = value
-    return values
 
 
 def _placed(

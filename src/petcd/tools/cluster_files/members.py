@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from petcd.tools.cluster_files.addresses import MemberAddress
-from petcd.tools.cluster_files.settings_file import dump
+from petcd.tools.cluster_files.settings_file import dump, listed
 
 CLIENT_PORT = 2379
 PORT_MAX = 65534
@@ -200,5 +200,5 @@ def member_of(values: Mapping[str, Any]) -> PlannedMember:
     return replace(member, place=replace(member.place, peer_port=peer_port))
 
 
-def _host_port(urls: str) -> str:
-    return str(urls).partition(",")[0].partition("://")[2].rstrip("/")
+def _host_port(urls: Any) -> str:
+    return next(iter(listed(urls)), "").partition("://")[2].rstrip("/")

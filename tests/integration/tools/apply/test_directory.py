@@ -4,6 +4,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+import yaml
 
 from petcd.tools.cluster_files import review
 from petcd.tools.cluster_files.stamp import STAMP, Stamp
@@ -130,3 +131,33 @@ def test_a_merge_conflict_is_named(new: Hosts, name: str) -> None:
     path.write_text(f"<<<<<<< HEAD\n{text}=======\n{text}>>>>>>> other\n")
     for command in "apply --yes", "init --renew":
         assert f"merge conflicts in {name}" in new.run(command, 1)
+
+
+def replace_text(member: str, old: str, new: str) -> None:
+    text = (path := Path("petcd-tls/members", member, "etcd.yaml")).read_text()
+    assert old in text
+    path.write_text(text.replace(old, new))
+
+
+def test_a_new_member_gets_no_edit_of_a_single_member(new: Hosts) -> None:
+    new.run("init --set snapshot-count=7")
+    replace_text("m1", "advertise-client-urls: ", "advertise-client-urls:\n  - ")
+    replace_text("m1", "backup-dir: /b", "backup-dir: /only-m1")
+    replace_text("m1", "snapshot-count: 7", "snapshot-count: 8\nleader-priority: 5")
+    replace_text("m1", "/etc/etcd/m1/backup.key", "/own.key")
+    new.run("init --member m4=h4")
+    values = yaml.safe_load(Path("petcd-tls/members/m4/etcd.yaml").read_text())
+    assert (values["backup-dir"], values["snapshot-count"]) == ("/b", 7)
+    assert values["backup-key-file"] == "/etc/etcd/m4/backup.key"
+    assert "leader-priority" not in values
+
+
+def test_without_a_common_backup_directory_a_new_member_needs_its_own(new: Hosts) -> None:
+    for name in "m1", "m2":
+        replace_text(name, "backup-dir: /b", f"backup-dir: /{name}")
+    before = contents()
+    assert "with --backup-dir" in new.run("init --retire m3 --member m4=h4", 1)
+    assert contents() == before
+    new.run("init --retire m3 --member m4=h4 --backup-dir /m4")
+    for name in "m1", "m4":
+        assert f"backup-dir: /{name}" in Path(f"petcd-tls/members/{name}/etcd.yaml").read_text()
