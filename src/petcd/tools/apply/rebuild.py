@@ -137,6 +137,8 @@ def rebuild(folder: Folder, exports: Sequence[Export], report: Report) -> bool:
         if is_new[0]:
             make_directory(folder.at("clients"))
             folder.write("clients/root.pem", newest.files[ROOT_CERTIFICATE])
+        else:
+            folder.renew_future_clients()
         production.complete(folder)
         descriptions.adopt_members(folder, description)
         description.days = version["days"] or descriptions.issued_days(folder)
@@ -179,8 +181,11 @@ def _restore_authority(folder: Folder, role: Role, newest: Export) -> bool:
     trusted = [x509.load_pem_x509_certificate(each) for each in bundle if not is_foreign(each)]
     authority, is_new = Authority.make(role.title, folder.now), True
     with contextlib.suppress(ValueError, FileNotFoundError):
-        old = Authority(Identity.read(read(folder.at(role.key))))
-        vouching = old.former if old.cross_certificates else ()
+        old = Authority(Identity.read(pem := read(folder.at(role.key))))
+        is_usable = old.identity.is_valid_at(folder.now)
+        if not is_usable and old.identity.certificate not in trusted:  # The clock was wrong.
+            old = old.predecessor(pem) or old
+        vouching = old.former if old.cross_certificates and is_usable else ()
         if {old.identity.certificate, *vouching}.issuperset(trusted[:1]):
             authority, is_new = old, False
     former = [each for each in trusted if each != authority.identity.certificate]

@@ -3,7 +3,8 @@
 Each CA and each issued (leaf) certificate is stored with its private key in one PEM file, so that
 the file can be replaced atomically and the key always matches the certificate:
 
-    CA      key and certificate; during a rotation also the cross-signed and old CA certificates
+    CA      key and certificate; during a rotation also the cross-signed and old CA certificates,
+            and the old CA's key, with which a rotation that no host accepts can be undone
     leaf    key and certificate; during a rotation also the cross-signed CA certificate
 
 The cross-signed certificate is the new CA's certificate, signed by the old CA. It is sent as an
@@ -14,6 +15,7 @@ rotation, members and clients can therefore receive their new files in any order
 This module does no I/O and reads no clock: the caller passes `now`.
 """
 
+import contextlib
 import datetime
 import re
 from collections.abc import Sequence
@@ -74,12 +76,19 @@ class Identity(NamedTuple):
 
     def pem(self) -> bytes:
         """Serialize as PEM. The result contains the unencrypted private key."""
-        secret = self.key.private_bytes(
+        return self.key_pem() + _pem(self.certificate, *self.others)
+
+    def key_pem(self) -> bytes:
+        """Serialize only the private key, unencrypted."""
+        return self.key.private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.PKCS8,
             serialization.NoEncryption(),
         )
-        return secret + _pem(self.certificate, *self.others)
+
+    def is_valid_at(self, now: datetime.datetime) -> bool:
+        """Return whether `now` is within the certificate's validity period."""
+        return self.certificate.not_valid_before_utc <= now < self.certificate.not_valid_after_utc
 
     @property
     def name(self) -> str:
@@ -134,6 +143,13 @@ class Authority:
         builder = builder.add_extension(_key_of(own), critical=False)
         cross_certificate = builder.sign(self.identity.key, hashes.SHA256())
         return Authority(Identity(key, certificate, (cross_certificate, own)))
+
+    def predecessor(self, pem: bytes) -> "Authority | None":
+        """Return the old CA, if this CA's file `pem` has its key. Files of 0.6.0 do not."""
+        for key in _KEY.findall(pem)[1:]:
+            with contextlib.suppress(Unusable):
+                return Authority(Identity.read(key + _pem(*self.former[:1])))
+        return None
 
     def without_former(self) -> "Authority":
         """Return a copy of this CA without the two certificates that only a CA rotation needs: the

@@ -319,6 +319,14 @@ class Folder:
                 role, self._authority(role), lambda old: everything or self._is_due(old)
             )
 
+    def renew_future_clients(self) -> None:
+        """Reissue the client certificates that a wrong clock has made valid only in the future."""
+        authority = self._authority(ROLES[0])
+        for path in self._issued(["clients/*.pem"]):
+            with contextlib.suppress(FolderError):
+                if (old := self._identity(path)).certificate.not_valid_before_utc > self.now:
+                    self.write(path, authority.renew(old, self.lifetime(path), self.now).pem())
+
     def _is_due(self, old: Identity) -> bool:
         return old.expires_soon(self.now)
 
@@ -327,9 +335,12 @@ class Folder:
         found = {role: self._authority(role) for role in ROLES}
         in_change = all(authority.former for authority in found.values())
         for role, authority in found.items():
+            if not authority.identity.is_valid_at(self.now):  # The clock was wrong: start again.
+                authority = authority.predecessor(read(self.at(role.key))) or authority
             if not authority.former:
-                authority = authority.successor(role.title, self.now)
-                self.write(role.key, authority.identity.pem())
+                old, authority = authority, authority.successor(role.title, self.now)
+                old_key = old.identity.key_pem() if authority.former else b""
+                self.write(role.key, authority.identity.pem() + old_key)
             self._reconcile(role, authority)
         if in_change and not self.written:
             raise FolderError("a CA rotation is already in progress: finish it with --end-old-ca")

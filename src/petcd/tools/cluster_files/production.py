@@ -16,6 +16,7 @@ A member's `etcd.yaml` is never generated again: each operation edits only the k
 about. An interrupted operation can be repeated.
 """
 
+import glob
 import os
 import secrets
 import shlex
@@ -54,6 +55,7 @@ case ${BASH_SOURCE:-$0} in *etcdctl.env)
     unset petcd_dir
 esac
 """
+_PLACES_OF_COPIES = ("members/*", "retired/*", "previous/*", "previous/*/*/*")
 _BOOTSTRAP = ("initial-cluster", "initial-cluster-state", "bootstrap-expect")
 _NOT_SHARED = (
     *("name", "data-dir", "wal-dir", "advertise-client-urls", "initial-advertise-peer-urls"),
@@ -197,6 +199,10 @@ def update_copies(folder: Folder) -> None:
         for secret in BACKUP_KEY, ROOT_PASSWORD:
             if os.path.exists(folder.at(secret)):  # Only a new cluster needs the password.
                 folder.write(f"members/{name}/{secret}", read(folder.at(secret)))
+    if not os.path.exists(folder.at(ROOT_PASSWORD)):  # The operator keeps it elsewhere.
+        for place in _PLACES_OF_COPIES:
+            for path in glob.glob(f"{place}/{ROOT_PASSWORD}", root_dir=folder.path):
+                os.remove(folder.at(path))
     urls = [url for values in known.values() for url in listed(values["advertise-client-urls"])]
     text = shell_file(urls, folder.at("ca.pem"), folder.at("clients/root.pem"))
     replace(folder, written=[]).write(SHELL_FILE, text + _RELOCATION)

@@ -1,12 +1,15 @@
 """The `petcd init` directory: edits by hand, copies in Git, and `--rebuild`."""
 
+import datetime
 import shutil
 from pathlib import Path
 
 import pytest
 import yaml
 
+from petcd.cli import init
 from petcd.tools.cluster_files import review
+from petcd.tools.cluster_files.authority import Identity
 from petcd.tools.cluster_files.stamp import STAMP, Stamp
 from tests.integration.tools.apply.conftest import Hosts
 
@@ -161,3 +164,27 @@ def test_without_a_common_backup_directory_a_new_member_needs_its_own(new: Hosts
     new.run("init --retire m3 --member m4=h4 --backup-dir /m4")
     for name in "m1", "m4":
         assert f"backup-dir: /{name}" in Path(f"petcd-tls/members/{name}/etcd.yaml").read_text()
+
+
+def test_no_copy_of_the_root_password_stays_when_it_is_moved_away(hosts: Hosts) -> None:
+    hosts.change("--retire m3")
+    hosts.run("init --rebuild h1")
+    password = Path("petcd-tls/root-password").rename("vault").read_bytes()
+    hosts.run("apply --yes")
+    assert [path for path, content in contents().items() if password in content] == []
+
+
+@pytest.mark.parametrize("words", ["--rebuild h1", "--new-ca"])
+def test_a_rotation_with_a_wrong_clock_can_be_undone_or_repeated(hosts: Hosts, words: str) -> None:
+    now, old = init.now(), Identity.read(Path("petcd-tls/ca.key").read_bytes())
+    with pytest.MonkeyPatch.context() as wrong:
+        wrong.setattr(init, "now", lambda: now + datetime.timedelta(days=1))
+        hosts.run("init --new-ca")
+    assert "directory has new CAs" not in hosts.change(words)
+    for name in "ca.key", "peer-ca.key", "clients/root.pem", "members/m1/peer.pem":
+        assert Identity.read(Path("petcd-tls", name).read_bytes()).is_valid_at(now)
+    if words != "--new-ca":
+        hosts.change("--new-ca")
+    assert Identity.read(Path("petcd-tls/ca.key").read_bytes()).others[-1] == old.certificate
+    hosts.change("--end-old-ca")
+    assert old.key_pem() not in Path("petcd-tls/ca.key").read_bytes()
