@@ -116,6 +116,8 @@ def test_a_cluster_keeps_its_writes_through_parallel_wrong_and_killed_runs(tmp_p
             text = host.run(install(host, "--new-cluster" if host is three else ""))
             assert "backup restore" not in text, text
 
+        (first,) = [member for member in status(one)["members"] if member["name"] == "m1"]
+        one.wait_for(f"{CONNECT} move-leader {first['id']}")
         two.run("ip route add blackhole 10.0.0.3")
         three.run("ip route add blackhole 10.0.0.2")
         one.wait_for("petcd install --status | grep -F 'broken_links\": [['")
