@@ -29,7 +29,8 @@ def inherited(others: Sequence[dict[str, Any]], own: dict[str, Any]) -> dict[str
     )
     for files in moved:
         for key, path in files.items():
-            values.setdefault(key, path)
+            if key != "backup-key-file" or "backup-dir" in values:
+                values.setdefault(key, path)
     return values
 
 
