@@ -130,7 +130,10 @@ def _rebuild(folder: Folder, flags: FlagSet) -> str:
     login = Login(
         flags.string("rebuild"), users[-1] if users else "", may_prompt=sys.stderr.isatty()
     )
-    has_new_authority = rebuild.rebuild(folder, rebuild.collect(login, lines.append), lines.append)
+    given = [text for text in flags.strings("ssh") if "=" in text]
+    recorded = rebuild.recorded_addresses(folder)
+    exports, addresses = rebuild.collect(login, recorded, given, lines.append)
+    has_new_authority = rebuild.rebuild(folder, exports, addresses, lines.append)
     lines.append(f"rebuilt {folder.path} with the members {', '.join(folder.configurations())}")
     if has_new_authority:
         lines.append(

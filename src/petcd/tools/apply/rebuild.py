@@ -13,6 +13,7 @@ import os
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, NamedTuple, cast
 from urllib.parse import urlsplit
 
@@ -34,11 +35,18 @@ from petcd.tools.cluster_files.folder import (
     DESCRIPTION,
     ROLES,
     ROOT_CERTIFICATE,
+    SSH_ADDRESS,
     Folder,
     Role,
     read,
 )
-from petcd.tools.cluster_files.members import checked_name, member_of
+from petcd.tools.cluster_files.members import (
+    LOCAL,
+    checked_name,
+    checked_ssh_address,
+    member_of,
+    ssh_addresses_from,
+)
 from petcd.tools.cluster_files.settings_file import SettingsFile, listed
 from petcd.tools.cluster_files.stamp import STAMP, Stamp
 from petcd.tools.cluster_files.versions import KEY_FILES, Version, member_version, settings_of
@@ -65,26 +73,57 @@ class Export(NamedTuple):
         return Stamp.parse(self.files[STAMP]) if STAMP in self.files else Stamp(self.cluster, ())
 
     @property
-    def hosts(self) -> set[str]:
-        """The hosts of all members, as far as this host knows them."""
+    def hosts(self) -> dict[str, str]:
+        """The hosts of all members, as far as this host knows them, and each member's name."""
         if members := self.stamp.description.get("members"):
-            return {member_of(settings_of(each)).place.host for each in members.values()}
-        return {urlsplit(url).hostname or "" for url in listed(self.values.get("join"))}
+            return {member_of(settings_of(each)).place.host: name for name, each in members.items()}
+        urls = listed(self.values.get("join"))
+        own = member_of(self.values).place
+        return {urlsplit(url).hostname or "": "" for url in urls} | {own.host: own.name}
 
 
-def collect(login: Login, report: Report) -> list[Export]:
-    """Read one host, and the other hosts of its cluster. Raises ToolError and ValueError."""
-    found = [_export(login)]
-    seen = {member_of(found[0].values).place.host}
-    while remaining := _newest(found).hosts - seen:
+def recorded_addresses(folder: Folder) -> dict[str, str]:
+    """Return the SSH addresses by host, as far as the directory is intact."""
+    found = {}
+    for group in "retired", "members":
+        for path in Path(folder.at(group)).glob(f"*/{SSH_ADDRESS}"):
+            with contextlib.suppress(ValueError, KeyError, OSError):
+                values = SettingsFile("", path.with_name(CONFIGURATION).read_bytes()).values
+                address = checked_ssh_address(decode(path.read_bytes()).strip())
+                found[member_of(values).place.host] = address
+    return found
+
+
+def collect(
+    login: Login, recorded: Mapping[str, str], given: Sequence[str], report: Report
+) -> tuple[list[Export], dict[str, str]]:
+    """Read one host, and the other hosts of its cluster. Raises ToolError and ValueError.
+
+    `recorded` has SSH addresses by host, and `given` has the values NAME=DESTINATION of --ssh.
+    Returns the hosts' files, and the SSH address of each host that has one.
+    """
+    named = ssh_addresses_from(given, [word.partition("=")[0] for word in given])
+    first = named.get(login.host) or recorded.get(login.host, "")
+    found = [_export(replace(login, address=first))]
+    host = member_of(found[0].values).place.host
+    addresses, seen = dict(recorded), {host}
+    if login.host not in (host, *LOCAL):
+        addresses.setdefault(host, first or checked_ssh_address(login.host))
+    while True:
+        hosts = _newest(found).hosts
+        addresses |= {host: named[name] for host, name in hosts.items() if name in named}
+        if not (remaining := hosts.keys() - seen):
+            break
         seen.add(host := min(remaining))
         try:
-            if (other := _export(replace(login, host=host))).cluster != found[0].cluster:
+            other = _export(replace(login, host=host, address=addresses.get(host, "")))
+            if other.cluster != found[0].cluster:
                 raise ToolError(f"{host} belongs to another cluster")
             found.append(other)
         except ToolError as error:
             report(f"skipped a host: {error}")
-    return found
+    ssh_addresses_from(given, [name for name in hosts.values() if name])  # Rejects other names.
+    return found, addresses
 
 
 def _export(login: Login) -> Export:
@@ -108,7 +147,9 @@ def _newest(exports: Sequence[Export]) -> Export:
     return max(exports, key=rank)
 
 
-def rebuild(folder: Folder, exports: Sequence[Export], report: Report) -> bool:
+def rebuild(
+    folder: Folder, exports: Sequence[Export], addresses: Mapping[str, str], report: Report
+) -> bool:
     """Write the directory. Return whether it has new CAs. Raises ToolError, ValueError, OSError."""
     newest = _newest(exports)
     exports = sorted(exports, key=lambda each: each is not newest)
@@ -129,6 +170,8 @@ def rebuild(folder: Folder, exports: Sequence[Export], report: Report) -> bool:
             values, place = settings_of(member), f"members/{checked_name(name)}"
             folder.add_member(replace(member_of(values), hosts=tuple(member["hosts"])), values)
             folder.write(f"{place}/{CONFIGURATION}", member["configuration"].encode())
+            if address := addresses.get(member_of(values).place.host):
+                folder.write(f"{place}/{SSH_ADDRESS}", f"{address}\n".encode())
             for file in KEY_FILES if name in by_name else ():
                 folder.write(f"{place}/{file}", by_name[name].files[file])
         folder.write("ca.pem", newest.files["ca.pem"])

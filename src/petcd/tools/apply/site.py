@@ -56,7 +56,7 @@ class Site:
         }
         # A retired member's host may be a current member's, whose address then counts.
         self._addresses = {
-            target.host: folder.ssh_address(target.name)
+            target.host: folder.ssh_address(target.name, target.peer_url)
             for target in (*self.retired, *self.members)
         }
         self.statuses: dict[Target, Status] = {}

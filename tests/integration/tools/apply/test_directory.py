@@ -2,12 +2,15 @@
 
 import datetime
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import yaml
 
 from petcd.cli import init
+from petcd.tools.apply import remote
+from petcd.tools.apply.ssh import Login
 from petcd.tools.cluster_files import review
 from petcd.tools.cluster_files.authority import Identity
 from petcd.tools.cluster_files.stamp import STAMP, Stamp
@@ -188,3 +191,38 @@ def test_a_rotation_with_a_wrong_clock_can_be_undone_or_repeated(hosts: Hosts, w
     assert Identity.read(Path("petcd-tls/ca.key").read_bytes()).others[-1] == old.certificate
     hosts.change("--end-old-ca")
     assert old.key_pem() not in Path("petcd-tls/ca.key").read_bytes()
+
+
+@pytest.fixture
+def destinations(monkeypatch: pytest.MonkeyPatch, hosts: Hosts) -> set[str]:
+    """Records where `remote.status` logs in. The alias `first` stands for h1."""
+    found: set[str] = set()
+
+    def resolved(login: Login) -> Login:
+        found.add(login.destination)
+        return replace(login, host="h1") if login.host == "first" else login
+
+    monkeypatch.setattr(remote, "status", lambda to, *_, **__: hosts.status(resolved(to)))
+    monkeypatch.setattr(remote, "export", lambda to: hosts.export(resolved(to)))
+    return found
+
+
+def test_a_rebuild_uses_and_keeps_the_ssh_addresses(hosts: Hosts, destinations: set[str]) -> None:
+    hosts.run("init --ssh m1=one --ssh m2=two --retire m2")
+    hosts.run("init --rebuild h1")
+    assert "names no member" in hosts.run("init --rebuild h1 --ssh m9=nine", 1)
+    hosts.run("apply --yes")
+    assert destinations == {"one", "two", "h3"}
+    destinations.clear()
+    hosts.run("init lost --rebuild first --ssh m3=three")
+    hosts.run("apply lost --yes")
+    assert destinations == {"first", "h2", "three"}
+
+
+def test_a_lost_host_keeps_its_ssh_address_if_its_name_is_reused(
+    hosts: Hosts, destinations: set[str]
+) -> None:
+    hosts.run("init --ssh m3=old")
+    hosts.run("init --retire m3 --lost --member m3=h4 --ssh m3=new")
+    hosts.run("apply --dry-run", None)
+    assert destinations == {"h1", "h2", "old", "new"}
