@@ -277,15 +277,23 @@ def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
     production.complete(folder)
     folder.set_ssh_addresses(addresses)
 
-    text = "".join(f"wrote {folder.at(name)}\n" for name in dict.fromkeys(folder.written)) + text
+    text = _written_lines(folder) + text
     text += _local_start_lines(folder, description, members)
     if members or flags.given & {"set", "backup-dir", "retire"}:
         text += _update_lines(folder, recovers=recovers)
-    for name in clients:
-        text += (
-            f"\nThe certificate {folder.at(f'clients/{name}.pem')} logs in as the user {name}.\n"
-        )
+    text += _client_lines(folder, clients)
     return text or "no host needs an update\n"
+
+
+def _written_lines(folder: Folder) -> str:
+    return "".join(f"wrote {folder.at(name)}\n" for name in dict.fromkeys(folder.written))
+
+
+def _client_lines(folder: Folder, clients: Sequence[str]) -> str:
+    return "".join(
+        f"\nThe certificate {folder.at(f'clients/{name}.pem')} logs in as the user {name}.\n"
+        for name in clients
+    )
 
 
 def _local_start_lines(
