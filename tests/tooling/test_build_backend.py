@@ -5,6 +5,7 @@ CI's `build` phase compiles through the backend, and conformance/test_wheel.py i
 
 import sys
 import zipfile
+from importlib.metadata import Distribution, MetadataPathFinder
 from pathlib import Path
 
 import pytest
@@ -104,3 +105,22 @@ def test_the_reason_is_no_longer_reported_after_petcd_compile(tmp_path: Path, mo
     assert fallback.fallback_reason() == "no C compiler found"
     monkeypatch.setattr(fallback, "are_compiled", lambda: True)
     assert fallback.fallback_reason() == ""
+
+
+def test_mypy_is_found_although_pip_offers_petcd_for_every_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class BackendFinder(MetadataPathFinder):
+        """Like the finder that pip 26 installs for `backend-path`, it ignores the wanted name."""
+
+        def find_distributions(self, context: object) -> list[Distribution]:
+            return [Distribution.at(tmp_path)]
+
+        def find_spec(self, *_: object) -> None:
+            return None
+
+    (tmp_path / "PKG-INFO").write_text("Name: petcd\nVersion: 0.1.0\n")
+    monkeypatch.setattr(sys, "meta_path", [BackendFinder(), *sys.meta_path])
+    assert build.tools_installed()
+    monkeypatch.setattr(build, "TOOLS", ("mypy~=1.0.0",))
+    assert not build.tools_installed()

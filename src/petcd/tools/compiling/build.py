@@ -17,7 +17,7 @@ import sysconfig
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from importlib.metadata import version
+from importlib.metadata import distributions
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -116,7 +116,9 @@ def tools_installed() -> bool:
     """Returns whether setuptools and the required mypy version are already installed."""
     if find_spec("setuptools") is None or find_spec("mypyc") is None:
         return False
-    return TOOLS[0].startswith(f"mypy~={version('mypy').rpartition('.')[0]}.")
+    # During a build by a recent pip, `version("mypy")` returns the version in petcd's egg-info.
+    found = next((each.version for each in distributions(name="mypy") if each.name == "mypy"), "")
+    return TOOLS[0].startswith(f"mypy~={found.rpartition('.')[0]}.")
 
 
 def pip_install(*arguments: str) -> None:
