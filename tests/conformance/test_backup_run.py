@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import random
 import shutil
 import signal
@@ -89,7 +90,7 @@ def write_randomly(client: petcd.Client, chance: random.Random, seen: dict[int, 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_revision_is_restored_across_kills_and_compactions(kind: str, tmp_path: Path) -> None:
-    print("seed", seed := random.randrange(1 << 30))
+    print("seed", seed := int(os.environ.get("PETCD_SEED", "1")))
     chance, directory, seen = random.Random(seed), tmp_path / "backup", {}
     server = Server(kind, "--max-request-bytes=100000")
     flags = ("--endpoints", endpoint_of(server), "--snapshot-interval=2s", "--hash-interval=0.2s")

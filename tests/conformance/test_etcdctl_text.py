@@ -115,7 +115,7 @@ def test_each_kind_of_space_in_a_transaction_is_read_as_by_etcd(sides: tuple[Sid
 
 
 def test_generated_transactions_do_the_same(sides: tuple[Side, Side]) -> None:
-    seed = random.randrange(1 << 32)
+    seed = int(os.environ.get("PETCD_SEED", "1"))
     print("seed", seed)
     rng = random.Random(seed)
     codes = [assert_equal(sides, ["txn"], transaction(rng)).code for _ in range(TRANSACTIONS)]

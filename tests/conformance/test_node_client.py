@@ -20,6 +20,7 @@ from testkit.servers import ROOT
 
 SCRIPT = Path(__file__).parent / "clients" / "node_etcd3_script.js"
 PACKAGE = "etcd3@1.1.2"
+PUBLISHED_BEFORE = "2027-01-01"  # fixes the versions of the package's dependencies
 INSTALL_TIMEOUT_S = 180
 SCRIPT_TIMEOUT_S = 30
 
@@ -36,7 +37,7 @@ def modules() -> Path:
         if not stamp.exists() or stamp.read_text() != PACKAGE:
             quiet = ("--no-audit", "--no-fund", "--ignore-scripts", "--prefix", str(folder))
             ended = subprocess.run(
-                ["npm", "install", *quiet, PACKAGE],
+                ["npm", "install", *quiet, f"--before={PUBLISHED_BEFORE}", PACKAGE],
                 capture_output=True,
                 text=True,
                 timeout=INSTALL_TIMEOUT_S,

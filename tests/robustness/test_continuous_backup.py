@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import random
 import shutil
 import time
@@ -114,7 +115,7 @@ def restored(directory: Path, revision: int, compacted: int) -> tuple[list[KeyVa
 def test_100_random_revisions_are_restored_across_compactions_elections_and_kills(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    seed = random.randrange(1 << 32)
+    seed = int(os.environ.get("PETCD_SEED", "1"))
     print("seed", seed)
     rng, writer, samples = random.Random(seed), cluster.members[0], {}
     writer.flags = (f"--backup-dir={tmp_path}", "--backup-snapshot-interval=5s")

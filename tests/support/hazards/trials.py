@@ -286,11 +286,12 @@ class Trials:
         def at_new_point(work):
             return runtime.interrupted_at_new_point(work, self.client, self.points)
 
+        delays = random.Random(1)
         for trial in (self.interrupt_use, self.interrupt_follow):
             longest_s = await trial(name, duration)
 
             def interrupt(work, longest_s=longest_s):
-                delay_s = random.random() * longest_s
+                delay_s = delays.random() * longest_s
                 return runtime.interrupted(work, self.client, self.connect, delay_s)
 
             for _ in range(runtime.INTERRUPTS):

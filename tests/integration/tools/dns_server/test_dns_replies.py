@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 import random
 import socket
 import subprocess
@@ -96,7 +97,7 @@ def test_unsupported_queries_get_the_matching_rcode(replies: Replies) -> None:
 
 
 def test_any_packet_gets_a_valid_reply_or_is_ignored(replies: Replies) -> None:
-    seed = random.randrange(2**32)
+    seed = int(os.environ.get("PETCD_SEED", "1"))
     chance = random.Random(seed)
     query = dns.message.make_query("_few._tcp.services.petcd.local", "SRV", payload=1232).to_wire()
     for _ in range(500):

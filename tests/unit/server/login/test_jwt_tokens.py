@@ -1,6 +1,7 @@
 """Signed tokens: every method, keys that cannot be used, and claims of all kinds."""
 
 import json
+import os
 import random
 import string
 
@@ -115,7 +116,7 @@ ODD = [
 
 def test_any_token_yields_a_user_or_is_invalid(files):
     """Claims of all kinds, signed, and tokens with a few characters changed."""
-    seed = random.randrange(1 << 32)
+    seed = int(os.environ.get("PETCD_SEED", "1"))
     chance = random.Random(seed)
     tokens = kind(files, "HS256", "secret")
     for _ in range(2_000):
