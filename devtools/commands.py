@@ -23,6 +23,7 @@ from devtools.environment import (
     with_checkout_on_path,
 )
 from devtools.output import DevError
+from devtools.release.steps import release
 
 COMMAND_PREFIX = "./dev exec "  # petcd puts this before the commands that its messages suggest
 SITE = ROOT / "site"  # the output of mkdocs
@@ -225,6 +226,7 @@ COMMANDS = {
     "image": Command(
         image, "image [--pure]", "build and test the container image", "devtools/packaging/image.py"
     ),
+    "release": Command(release, "release [STEP]", "build and test a release's files in dist/"),
     "sim": Command(sim, "sim [SUITE] [OPTIONS]", "run seeded simulations", "sim/__main__.py"),
     "mutate": Command(
         mutate, "mutate [PATCH ...]", "check that the tests and the simulator catch injected bugs"

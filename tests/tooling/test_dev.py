@@ -40,6 +40,7 @@ def test_it_lists_its_commands_from_any_directory(tmp_path: Path, arguments: tup
         (("test", "--slow", "--all"), "cannot be combined"),
         (("test", "--slow", "tests/fuzz"), "--slow takes no path"),
         (("compile", "--all"), "accepts no arguments, got '--all'"),
+        (("release", "pypi"), "release takes one of sdist, wheel, packages, chart, image; got"),
         (("package", "--deb"), "package takes --pure or a wheel, and --try; got --deb"),
     ],
 )

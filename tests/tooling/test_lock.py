@@ -29,7 +29,7 @@ def locked(**environment):
     return {canonicalize_name(pin.name): str(pin.specifier)[2:] for pin in pins}
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14"])
+@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14", "3.15"])
 @pytest.mark.parametrize(
     "system", ["linux x86_64", "linux aarch64", "darwin x86_64", "darwin arm64"]
 )
