@@ -1,6 +1,6 @@
-# Builds a release: a compiled wheel for each platform and Python version, a pure-Python wheel for
-# all others, Linux packages, the container image and the Helm chart.
-# `./dev wheel` installs and tests each wheel that it builds.
+# Builds and publishes a release: the sdist, a compiled wheel for each platform and Python version,
+# a pure-Python wheel for all others, Linux packages, the container image and the Helm chart.
+# `./dev release` runs the same steps locally. CONTRIBUTING.md has the one-time setup.
 name: release
 
 on:
@@ -17,61 +17,82 @@ jobs:
     with:
       tier: release
 
-  plain:
+  sdist:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
           python-version: "3.11"
-      - run: ./dev wheel --plain
-      - uses: actions/upload-artifact@v6
+      - run: python ./dev release sdist
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: plain
-          path: dist/*-none-any.whl
+          name: pypi-sdist
+          path: dist/*
           if-no-files-found: error
 
   linux:
+    needs: sdist
     strategy:
       fail-fast: false
       matrix:
         machine:
-          - { runner: ubuntu-24.04, image: manylinux_2_28_x86_64 }
-          - { runner: ubuntu-24.04-arm, image: manylinux_2_28_aarch64 }
-        python: [cp311-cp311, cp312-cp312, cp313-cp313, cp314-cp314]
+          - runner: ubuntu-24.04
+            arch: amd64
+            image: quay.io/pypa/manylinux_2_28_x86_64@sha256:0c87ccb5996dab6c3b7612ee4fda7b80c4ab3c44a86c2541e4a872afdf4f131b # 2026.08.15-1
+          - runner: ubuntu-24.04-arm
+            arch: arm64
+            image: quay.io/pypa/manylinux_2_28_aarch64@sha256:561427136aabf3787bffb294b3515748241e0962d1527ae28bea1e076bfb9d99 # 2026.08.15-1
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     runs-on: ${{ matrix.machine.runner }}
-    container: quay.io/pypa/${{ matrix.machine.image }}
+    container: ${{ matrix.machine.image }}
     steps:
-      - uses: actions/checkout@v6
-      - run: /opt/python/${{ matrix.python }}/bin/python ./dev wheel
-      - run: ls dist/*-manylinux_*.whl # fails if the wheel got a non-portable platform tag
-      - uses: actions/upload-artifact@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
-          name: ${{ matrix.machine.image }}-${{ matrix.python }}
-          path: dist/*-manylinux_*.whl
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: pypi-sdist
+          path: dist
+      - run: '"python$PYTHON" ./dev release wheel'
+        env:
+          PYTHON: ${{ matrix.python }}
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: pypi-linux-${{ matrix.machine.arch }}-${{ matrix.python }}
+          path: dist/*-manylinux_*.whl # PyPI rejects the tag `linux`
           if-no-files-found: error
 
   macos:
+    needs: sdist
     strategy:
       fail-fast: false
       matrix:
         machine:
           - { runner: macos-15, arch: arm64 }
           - { runner: macos-15-intel, arch: x86_64 }
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     runs-on: ${{ matrix.machine.runner }}
     env:
       # These Pythons are universal2 builds, so both runners would otherwise build the same wheel.
       ARCHFLAGS: -arch ${{ matrix.machine.arch }}
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
           python-version: ${{ matrix.python }}
-      - run: python ./dev wheel
-      - uses: actions/upload-artifact@v6
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          name: ${{ matrix.machine.runner }}-${{ matrix.python }}
+          name: pypi-sdist
+          path: dist
+      - run: python ./dev release wheel
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: pypi-${{ matrix.machine.runner }}-${{ matrix.python }}
           path: dist/*-macosx_*_${{ matrix.machine.arch }}.whl
           if-no-files-found: error
 
@@ -81,26 +102,27 @@ jobs:
       fail-fast: false
       matrix:
         machine:
-          - { runner: ubuntu-24.04, image: manylinux_2_28_x86_64 }
-          - { runner: ubuntu-24.04-arm, image: manylinux_2_28_aarch64 }
+          - { runner: ubuntu-24.04, arch: amd64 }
+          - { runner: ubuntu-24.04-arm, arch: arm64 }
         python: ["3.11", "3.12", "3.13"]
     runs-on: ${{ matrix.machine.runner }}
     # The oldest supported Debian: pip picks dependency wheels for this system's glibc, and the
     # packages can then require that version.
     container: python:${{ matrix.python }}-bookworm
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - run: git config --global --add safe.directory "$PWD" # the runner's user owns the checkout
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          path: wheels
-          pattern: ${{ matrix.machine.image }}-*
-          merge-multiple: true
+          name: pypi-linux-${{ matrix.machine.arch }}-${{ matrix.python }}
+          path: dist
       - run: apt-get update && apt-get install -y --no-install-recommends rpm
-      - run: ./dev package wheels/*-cp"$(echo ${{ matrix.python }} | tr -d .)"-*.whl
-      - uses: actions/upload-artifact@v6
+      - run: ./dev release packages
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: packages-${{ matrix.machine.image }}-${{ matrix.python }}
+          name: packages-${{ matrix.machine.arch }}-${{ matrix.python }}
           path: |
             dist/*.deb
             dist/*.rpm
@@ -118,7 +140,9 @@ jobs:
       ARCH: ${{ matrix.machine.arch }}
       ETCD_ROOT_PASSWORD: only-for-this-test
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - run: >-
           docker build -t petcd -t "petcd:$ARCH" -f Containerfile
           --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
@@ -129,7 +153,7 @@ jobs:
           docker compose up --detach --no-build --wait --wait-timeout 180
           docker compose exec -T petcd-0 etcdctl --user "root:$ETCD_ROOT_PASSWORD" put key value
       - run: docker save --output "image-$ARCH.tar" "petcd:$ARCH"
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: image-${{ matrix.machine.arch }}
           path: image-*.tar
@@ -138,40 +162,50 @@ jobs:
   chart:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v6
-      - name: Package the chart, with the published image as its default
-        run: |
-          image="ghcr.io/${GITHUB_REPOSITORY,,}"
-          version=$(PYTHONPATH=src python3 -c 'import petcd; print(petcd.__version__)')
-          sed -i "s|^  repository: petcd|  repository: $image|" deploy/helm/petcd/values.yaml
-          helm package deploy/helm/petcd --version "$version" --app-version "$version" -d dist
-          helm template dist/*.tgz | grep -F "$image:$version"
-      - uses: actions/upload-artifact@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: ./dev release chart
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: chart
           path: dist/*.tgz
           if-no-files-found: error
 
-  publish:
+  # The two jobs that may publish do not check out or run the repository's code.
+  pypi:
     if: github.event_name == 'push' && github.ref_type == 'tag'
-    needs: [test, plain, linux, macos, packages, image, chart]
+    needs: [test, sdist, linux, macos, packages, image, chart]
+    runs-on: ubuntu-24.04
+    environment: pypi
+    permissions:
+      id-token: write # trusted publishing
+    steps:
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          pattern: pypi-*
+          path: dist
+          merge-multiple: true
+      - uses: pypa/gh-action-pypi-publish@dc37677b2e1c63e2034f94d8a5b11f265b73ba33 # v1.14.2
+
+  github:
+    needs: pypi
     runs-on: ubuntu-24.04
     permissions:
-      contents: write
-      packages: write
+      contents: write # the release
+      packages: write # the image and the chart
     env:
       GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           path: dist
           merge-multiple: true
-      - name: Check that the tag names petcd's version
-        run: ls "dist/petcd-${GITHUB_REF_NAME#v}.tgz"
       - name: Publish the image
         run: |
           image="ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+          trap 'docker logout ghcr.io' EXIT
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           for arch in amd64 arm64; do
             docker load --input "dist/image-$arch.tar"
@@ -181,6 +215,7 @@ jobs:
           docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
       - name: Publish the chart
         run: |
+          trap 'helm registry logout ghcr.io' EXIT
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           helm push dist/*.tgz "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"
-      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes dist/*.{whl,deb,rpm,tgz}
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes dist/*.{tar.gz,whl,deb,rpm,tgz}

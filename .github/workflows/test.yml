@@ -21,7 +21,9 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - id: list
         env:
           TIER: ${{ inputs.tier || (github.event_name == 'schedule' && 'full' || 'gate') }}
@@ -44,18 +46,21 @@ jobs:
       image: python:${{ matrix.python }}-bookworm
       options: --init --privileged --shm-size=1g
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
+          persist-credentials: false
           fetch-depth: 0 # some tests run the code of release 0.1.0
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version-file: tests/etcd_releases/3.7/go.mod
           cache-dependency-path: "**/go.sum"
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: "20"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
       - run: git config --global --add safe.directory '*' # the runner's user owns the checkout
-      - run: bash .ci/run ${{ matrix.part }}
+      - run: bash .ci/run "$PART"
+        env:
+          PART: ${{ matrix.part }}

@@ -113,8 +113,19 @@ def test_every_test_has_a_tier() -> None:
         assert all(tiers.may_run(each.partition("::")[0], phase) for each in prefixes), phase
 
 
+def test_a_release_omits_exactly_the_parts_with_new_seeds_or_unlocked_dependencies() -> None:
+    def varies(words: list[str]) -> bool:
+        has_new_seed = any(re.search(r"\d{10}", word) for word in words)  # from `date +%s`
+        return has_new_seed or words in (["./dev", "oldest"], [".ci/newest"])
+
+    release = commands_of("release")
+    assert not any(map(varies, release))
+    assert all(words in release for words in commands_of("full") if not varies(words))
+
+
 def test_every_checking_command_has_a_tier() -> None:
-    used = {each[each.index("./dev") + 1] for each in commands_of("release") if "./dev" in each}
+    lines = commands_of("full") + commands_of("release")
+    used = {each[each.index("./dev") + 1] for each in lines if "./dev" in each}
     no_checks = {"run", "lock", "compile", "render", "cluster", "hosts", "clean"}
     run_by_tests = {"lint", "wheel", "mutate"}
     assert used == set(commands.COMMANDS) - no_checks - run_by_tests

@@ -1,0 +1,85 @@
+"""The checks of `./dev release`. The release tier runs the command itself."""
+
+import re
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+import yaml
+
+from devtools.environment import ROOT, project_table
+from devtools.output import DevError
+from devtools.release import sources, steps, trial
+
+REPOSITORY = "https://example.invalid/owner/name"
+README = (ROOT / "README.md").read_text()
+
+
+def test_the_sdist_links_to_files_of_the_released_commit(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(sources, "WHEEL_SOURCES", ("README.md", "pyproject.toml"))
+    monkeypatch.setenv("GITHUB_SERVER_URL", "https://example.invalid")
+    monkeypatch.setenv("GITHUB_REPOSITORY", "owner/name")
+    monkeypatch.setenv("GITHUB_SHA", "abc")
+    sources.copy_sources(tmp_path)
+    targets = re.findall(r"\]\(([^)]+)\)", (tmp_path / "README.md").read_text())
+    assert f"{REPOSITORY}/raw/abc/docs/getting-started/console.png" in targets
+    urls = tomllib.loads((tmp_path / "pyproject.toml").read_text())["project"]["urls"]
+    assert urls["Source"] == REPOSITORY
+    for target in [*targets, *urls.values()]:
+        assert target.startswith(("https://", "#")), target
+        if found := re.match(rf"{REPOSITORY}/(?:blob|raw)/abc/([^#]+)", target):
+            assert (ROOT / found[1]).is_file(), target
+
+
+def test_absolute_links_and_anchors_do_not_change() -> None:
+    text = "[a](https://etcd.io) [b](#limits) ![c](https://etcd.io/c.png) [d](mailto:d@e)"
+    assert sources.with_absolute_links(text, REPOSITORY, "abc") == text
+
+
+@pytest.mark.parametrize("html", ['<a href="docs/a.md">', '<img alt="" src="docs/a.md">'])
+def test_a_remaining_relative_link_is_rejected(html: str) -> None:
+    sources.check_links('<a href="#limits"> <img src="https://etcd.io/c.png">')
+    with pytest.raises(DevError, match=r"docs/a\.md would break"):
+        sources.check_links(html)
+
+
+def test_a_tag_must_name_the_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GITHUB_REF_TYPE", "tag")
+    monkeypatch.setenv("GITHUB_REF_NAME", f"v{steps.VERSION}")
+    steps.check_tag()
+    monkeypatch.setenv("GITHUB_REF_NAME", "v0.0.1")
+    with pytest.raises(DevError, match=r"the tag is v0\.0\.1"):
+        steps.release(["chart"])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "ci", "code"), [([], "", 0), ([], "true", 1), (["chart"], "", 1)]
+)
+def test_a_missing_tool_is_named_and_fails_only_a_required_step(
+    arguments: list[str], ci: str, code: int, monkeypatch, capsys
+) -> None:
+    monkeypatch.setattr(steps, "STEPS", {"chart": steps.Step(pytest.fail, ("missing-helm",))})
+    monkeypatch.setenv("CI", ci)
+    assert steps.release(arguments) == code
+    assert "chart was not built: this machine lacks missing-helm" in capsys.readouterr().err
+
+
+def test_a_file_that_is_not_installed_is_reported(tmp_path: Path) -> None:
+    (tmp_path / "page.html").touch()
+    with pytest.raises(DevError, match=r"page\.html is not installed"):
+        trial.check_files(tmp_path, tmp_path / "installed")
+
+
+def test_the_quickstart_runs_and_its_output_is_compared(tmp_path: Path) -> None:
+    wrong = '```python\nprint("localhost:2379")  # none\n```\n'
+    with pytest.raises(DevError, match=r"instead of \['none'\]"):
+        trial.run_quickstart(README + wrong, Path(sys.executable).parent, tmp_path)
+
+
+def test_the_workflow_builds_a_wheel_for_each_supported_python() -> None:
+    classifiers = " ".join(project_table()["project"]["classifiers"])
+    jobs = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
+    for job in ("linux", "macos"):
+        assert jobs[job]["strategy"]["matrix"]["python"] == re.findall(r"3\.\d+", classifiers)
+    assert set(jobs["pypi"]["needs"]) == set(jobs) - {"pypi", "github"}
