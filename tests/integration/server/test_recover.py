@@ -175,6 +175,26 @@ def test_a_backup_that_is_more_recent_or_unreadable_stops_the_recovery(make):
     assert origin == Origin(name, "", revision, revision).encode()
 
 
+def test_uncommitted_entries_do_not_make_a_survivor_more_recent_than_a_backup(make):
+    site = make()
+    site.append("a", put(b"x"), put(b"y"), put(b"z"))
+    last_index = int(re.search(r"\d+/(\d+)", site.recover("a", "--dry-run")[1].split("log")[1])[1])
+    (directory := site.directory / "backups").mkdir()
+
+    def recover_after_backup_of(writer):
+        name = member_stem(site.timeline_id)
+        file = TimelineWriter(str(directory), timeline=name, writer=writer).snapshot()
+        file.mark(Mark(last_index - 1, site.before["revision"] + 1, 1))
+        file.finish()
+        return site.recover("a", f"--backup-dir={directory}", "--dry-run")
+
+    code, output = recover_after_backup_of("b")
+    assert code == 1 and "may never have been committed" in output
+    shutil.rmtree(directory)
+    directory.mkdir()
+    assert recover_after_backup_of(f"{site.ids['a']:x}")[0] == 0
+
+
 def test_the_survivor_becomes_a_new_cluster_and_its_files_are_kept(make):
     site = make()
     original = site.files(site.directory / "a")

@@ -2,6 +2,7 @@
 
 import os
 
+from petcd.core.cluster import format_id
 from petcd.server.config.backup_flags import BackupConfig
 from petcd.storage.backup.ancestry import choose_lineage
 from petcd.storage.backup.candidates import describe, explain
@@ -38,10 +39,17 @@ def _compare(survivor: Survivor, directory: str, keys: Keys | None, timeline: st
     # Users and leases change without a revision. Only members record Raft indexes.
     files = head.files + head.unreadable
     index = max((one.end.index for one in files if one.writer != WATCH_WRITER), default=0)
+    # A power loss can undo a commit index, but a member backs up only what it has applied.
+    own = [one.end.index for one in files if one.writer == format_id(survivor.local.id)]
+    commit = max([member.applied_index - survivor.uncommitted, *own])
     if not head.name.startswith(stems):
         why = "is of another or a later cluster than this member"
     elif head.last_revision > revision or index > member.applied_index:
         why = f"is more recent than this member, which has revision {revision}"
+    elif index > commit:  # The entries may be a deposed leader's, which others have replaced.
+        why = (
+            "may be more recent than this member, whose last entries may never have been committed"
+        )
     else:
         return
     latest = describe(Candidate(head.label), directory, keys, None)
