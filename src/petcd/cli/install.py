@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     from petcd.tools.cluster_files.decision import Preview
 
 _SYSTEMD = "/run/systemd/system"
-_ACTIONS = ("new-cluster", "dry-run", "status", "export", "copies", "retire", "remove-member")
+_WITHOUT_DIRECTORY = ("export", "check-restart", "retire", "remove-member")
+_ACTIONS = ("new-cluster", "dry-run", "status", "copies", *_WITHOUT_DIRECTORY)
 
 
 def run(session: Session) -> None:
@@ -67,12 +68,13 @@ def _action_of(session: Session) -> str:
         raise UsageError("--backup-dir applies only with --copies")
     if flags.boolean("discard-edits") and action not in ("", "new-cluster", "dry-run"):
         raise UsageError(f"--discard-edits does not apply with --{action}")
-    if action in ("export", "retire", "remove-member"):
+    has_directory = len(session.args) == 1 and bool(session.args[0])
+    if action in _WITHOUT_DIRECTORY:
         if session.args:
             raise UsageError(f"--{action} takes no directory")
         if not flags.values[action]:
             raise UsageError(f"--{action} needs a value")
-    elif (len(session.args) != 1 or not session.args[0]) and (session.args or action != "status"):
+    elif not has_directory and (session.args or action not in ("status", "copies")):
         raise UsageError("expected one argument, a copy of members/NAME from petcd init")
     return action
 
@@ -98,6 +100,9 @@ def _act(session: Session, action: str, source: str) -> None:
         case "copies":
             copies = host_copies.copies(source, flags.string("backup-dir"))
             session.console.line(json.dumps(asdict(copies)))
+        case "check-restart":
+            member, place = installation.required()
+            LiveCluster(member.config, place).await_restart(report)
         case "retire":
             retirement.retire(flags.string(action), program, report)
         case "remove-member":
@@ -165,6 +170,7 @@ has never had data.""",
         Flag("json", BOOL, False, "print the result of --dry-run as JSON", guard=None),
         Flag("status", BOOL, False, "print the state of this host as JSON", guard=None),
         Flag("export", BOOL, False, "print the installed files and keys as JSON", guard=None),
+        Flag("check-restart", BOOL, False, "fail if a restart would cost the quorum", guard=None),
         Flag("copies", BOOL, False, "describe the member's data and backup as JSON", guard=None),
         Flag("backup-dir", STRING, "", "with --copies: a further backup directory", guard=None),
         Flag(

@@ -15,7 +15,6 @@ from one that needs no recovery.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 
 from petcd.storage.backup.names import format_time
 from petcd.tools import ToolError
@@ -32,7 +31,6 @@ from petcd.tools.recover.checks import RecoveryRejected
 from petcd.tools.recover.choice import Source
 from petcd.tools.recover.copies import Backup, Copies
 
-_MARKER = ".recovering"
 _BY_HAND = (
     'The page "Disaster recovery" (docs/operating/disaster-recovery.md) has the steps by hand.'
 )
@@ -62,7 +60,6 @@ class _Recovery:
         self._options = options
         self._selection = selection
         self._report = options.report
-        self._marker = Path(site.folder.at(_MARKER))
         self._members = {member.name: member for member in site.members}
         # One confirmation covers the recovery and the rollout that completes it.
         self._rollout = Rollout(site, replace(options, confirm=None))
@@ -83,19 +80,17 @@ class _Recovery:
             _check_retired_hosts(site)
             self._rollout.check(checks, survey)
             self._recover(survey, hosts, checks)
-        if not self._options.is_dry_run:
-            self._marker.unlink(missing_ok=True)
 
     def _has_new_cluster(self, hosts: dict[str, Copies | None]) -> bool:
         """Refuse a cluster that needs no recovery, unless an interrupted recovery created it."""
         known = {name: copies for name, copies in hosts.items() if copies}
-        if self._marker.exists() and not self._options.is_dry_run:
+        if self._site.is_recovering and not self._options.is_dry_run:
             for name in (name for name, copies in known.items() if copies.is_half_recovered):
                 self._act(name, "complete the recovery", commands.recover)
                 return True
         serving = [member.name for member in self._site.serving()]
         intact = serving or choice.intact_quorum(known)
-        if not intact or self._marker.exists():
+        if not intact or self._site.is_recovering:
             return bool(intact)
         state = "serve clients with a quorum" if serving else "have their data, and are a quorum"
         raise ToolError(
@@ -120,7 +115,7 @@ class _Recovery:
             return
         self._rollout.note_existence()
         self._rollout.save()
-        self._create_first_member(source)
+        self._create_first_member(source, hosts)
         self._rollout.run(preflight=None)
 
     # -- choosing ----------------------------------------------------------------------------------
@@ -133,10 +128,10 @@ class _Recovery:
 
     def _copies_on(self, member: Target) -> Copies | None:
         site, selection = self._site, self._selection
-        if site.statuses[member].program is not Program.CURRENT:
+        if site.statuses[member].is_before_0_7:
             return None
         copies = commands.copies(site.login(member), site.files(member), selection.backup_dir)
-        if copies and selection.ignores_backups:
+        if selection.ignores_backups:
             return replace(copies, backups=(), backup_problem="")
         return copies
 
@@ -167,11 +162,32 @@ class _Recovery:
                 f"the cluster needs no recovery, because {', '.join(intact)} have their data, and "
                 "are a quorum; `petcd apply` starts them without losing a write."
             )
+        known |= self._further_backups(known)
         source = choice.choose(known, self._selection.timeline)
+        if source.member not in self._members:
+            raise RecoveryRejected(
+                f"the most recent copy is {source}. Copy that backup to a member's host, and pass "
+                "--backup-dir DIRECTORY."
+            )
         self._report("copies of the cluster's data:")
         for other in choice.sources(known):
             self._report(f"  {'*' if other == source else ' '} {other}")
         return source
+
+    def _further_backups(self, members: dict[str, Copies]) -> dict[str, Copies]:
+        """Return the retired hosts' backups that no member's host has too. They get no secret."""
+        site = self._site
+        hosts = {member.host for member in site.members}
+        found = {}
+        for retired in site.retired if not self._selection.ignores_backups else ():
+            status = site.statuses[retired]
+            if not status.has_backup or retired.host in hosts:
+                continue
+            copies = Copies(backup_problem="its petcd is older than 0.7.0")
+            if not status.is_before_0_7:
+                copies = commands.copies(site.login(retired), None, "")
+            found[f"the retired {retired.name}"] = choice.without_duplicates(copies, members)
+        return found
 
     def _describe(self, source: Source) -> list[str]:
         """Report what can be lost, and return the steps."""
@@ -203,12 +219,12 @@ class _Recovery:
 
     # -- acting ------------------------------------------------------------------------------------
 
-    def _create_first_member(self, source: Source) -> None:
+    def _create_first_member(self, source: Source, hosts: dict[str, Copies | None]) -> None:
         site, name = self._site, source.member
         survey = self._rollout.survey()  # The answer may have taken long.
         if site.serving():
             raise ToolError("the cluster has regained its quorum, and needs no recovery")
-        self._prepare(self._members[name], survey)
+        self._prepare(source, hosts, survey)
         installed = [member.name for member in site.members if site.statuses[member].name]
         for other in installed:
             self._act(other, "stop the member", commands.stop)
@@ -231,26 +247,39 @@ class _Recovery:
         self._act(name, "restore the backup", partial(commands.restore, backup))
 
     def _set_aside(self, names: Sequence[str]) -> None:
-        self._marker.touch()
+        self._site.note_recovery(is_running=True)
         for name in names:
             self._act(name, "set the member's data aside", commands.set_aside)
 
-    def _prepare(self, first: Target, survey: Survey) -> None:
-        """A restore takes the name, the key and the directories from the installed member."""
-        if not self._site.is_installed(first, self._site.statuses[first]):
-            for step in (*cleanups(survey.states, [first.host]), Step(Action.INSTALL, first)):
-                self._rollout.steps.run(step, survey)
-            self._site.read()
+    def _prepare(self, source: Source, hosts: dict[str, Copies | None], survey: Survey) -> None:
+        """Install the members that have or get data, because the commands read their settings.
+
+        A restore also needs the directory's backup key, which the host may not have received yet.
+        """
+        for state in survey.states:
+            member = state.target
+            if state.is_retired:
+                continue
+            copies = hosts[member.name]
+            is_first = member.name == source.member
+            is_needed = is_first or bool(copies and copies.log)
+            lacks_key = is_first and state.differs and isinstance(source.copy, Backup)
+            if lacks_key or (is_needed and not state.is_installed):
+                for step in (*cleanups(survey.states, [member.host]), Step(Action.INSTALL, member)):
+                    self._rollout.steps.run(step, survey)
+                self._site.read()
 
     def _check_final(self, shown: Source) -> None:
         """Refuse if the stopped members reveal a better copy than the operator has confirmed."""
         known = {name: copies for name, copies in self._read_copies().items() if copies}
-        final = None if choice.intact_quorum(known) else choice.choose(known, shown.copy.timeline)
-        if not final or not choice.is_same_state(final, shown):
-            raise ToolError(
-                "the copies have changed since they were shown. The members are stopped, and "
-                "their data is unchanged; run the same command again"
-            )
+        problem = "the copies have changed since they were shown; run the same command again."
+        try:
+            final = choice.choose(known, shown.copy.timeline)
+            if choice.is_same_state(final, shown) and not choice.intact_quorum(known):
+                return
+        except RecoveryRejected as error:
+            problem = str(error)
+        raise RecoveryRejected(f"{problem}\nThe members are stopped, and their data is unchanged.")
 
     def _act(
         self, name: str, title: str, command: Callable[[Login, Callable[[str], None]], None]
@@ -262,8 +291,8 @@ class _Recovery:
             command(self._site.login(member), self._rollout.steps.progress)
         except ToolError as error:
             raise ToolError(
-                f"{error}\nStopped at {name}. No data was deleted. Correct the cause, and run the "
-                f"same command again. {_BY_HAND}"
+                f"{error}\nStopped at {name}. No data was deleted, but the members may be stopped. "
+                f"Correct the cause, and run the same command again. {_BY_HAND}"
             ) from None
 
 

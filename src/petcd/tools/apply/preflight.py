@@ -130,6 +130,15 @@ class Preflight:
             failures = self._connect(members, idle)
         return self._broken_links(failures, new)
 
+    def check_empty(self) -> None:
+        """Refuse a new cluster if a host has data. A host without petcd cannot report that."""
+        _refuse(
+            f"{member.host} has a member's data in {self._site.configs[member].data_dir}; for a "
+            "new cluster, move that data away"
+            for member, facts in self.facts.items()
+            if facts.has_data
+        )
+
     def _clock_problems(self, new: Sequence[Target]) -> Iterable[str]:
         for ahead, behind in permutations(self.facts, 2):
             offset_s = self.facts[ahead].offset_s_min - self.facts[behind].offset_s_max

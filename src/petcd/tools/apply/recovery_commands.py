@@ -6,7 +6,6 @@ import shlex
 from petcd.tools import ToolError
 from petcd.tools.apply import remote
 from petcd.tools.apply.remote import Files, Report
-from petcd.tools.apply.scripts import script
 from petcd.tools.apply.ssh import Login
 from petcd.tools.recover.copies import Backup, Copies
 
@@ -16,11 +15,15 @@ _LONG_TIMEOUT_S = 6 * 3600.0
 """Covers reading a backup of the largest database from a slow network file system."""
 
 
-def copies(login: Login, files: Files, backup_dir: str) -> Copies | None:
-    """Return the host's copies of the data, or None if its petcd is too old to report them."""
-    output = login.run(script("copies", backup_dir=backup_dir), remote.archive(files))
+def copies(login: Login, files: Files | None, backup_dir: str) -> Copies:
+    """Return the host's copies of the data. Without `files`, the installed files count."""
+    words = ["petcd", "install", "--copies", f"--backup-dir={backup_dir}"]
+    if files:
+        output = login.run(shlex.join([*words, "-"]), remote.archive(files))
+    else:
+        output = login.run(shlex.join(words))
     try:
-        return Copies.parse(json.loads(output)) if output else None
+        return Copies.parse(json.loads(output))
     except (ValueError, LookupError, TypeError) as error:
         raise ToolError(f"{login.host}: cannot read the list of its copies: {error}") from None
 

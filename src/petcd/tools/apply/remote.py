@@ -49,10 +49,16 @@ class Status:
     is_running: bool = False
     broken_links: tuple[tuple[str, str], ...] = ()
     database_bytes: int = 0
+    has_backup: bool = False
 
     @property
     def is_serving(self) -> bool:
         return bool(self.members)
+
+    @property
+    def is_before_0_7(self) -> bool:
+        """Whether `petcd install` lacks --copies, --discard-edits and --check-restart."""
+        return self.program is not Program.CURRENT or self.version.startswith("0.6.")
 
 
 class Preview(NamedTuple):
@@ -95,6 +101,7 @@ def _parsed(values: Mapping[str, Any]) -> Status:
         is_running=values["running"],
         broken_links=tuple((one, other) for one, other in values.get("broken_links", ())),
         database_bytes=values.get("database_bytes", 0),
+        has_backup=values["has_backup"],
     )
 
 
@@ -154,6 +161,11 @@ def readmit_member(login: Login, name: str, peer_url: str) -> None:
 def retire(login: Login, name: str, report: Report) -> None:
     """Disable a member that the cluster does not list, set its data aside, and delete its keys."""
     login.run(f"systemctl stop etcd; petcd install --retire={shlex.quote(name)}", report=report)
+
+
+def check_restart(login: Login, report: Report) -> None:
+    """Wait until `petcd doctor`'s survey says that the quorum survives a restart of the member."""
+    login.run("petcd install --check-restart", report=report)
 
 
 def restart(login: Login) -> None:

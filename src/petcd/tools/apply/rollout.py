@@ -24,7 +24,7 @@ from petcd.tools.cluster_files.members import member_of
 from petcd.tools.cluster_files.production import ROOT_PASSWORD
 
 _UNCHECKED = (Action.PACKAGE, Action.RESTART)
-"""The steps that restart a member without a check of the quorum on its host."""
+"""The steps that restart a member outside `petcd install`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +99,8 @@ class Rollout:
         if planned and preflight:
             self.check(preflight, survey)
             planned = self._plan(survey)
+            if any(step.action is Action.CREATE for step in planned):
+                preflight.check_empty()
         for note in sorted(survey.notes):
             self._report(note)
         if planned and self._options.is_dry_run:
@@ -303,3 +305,5 @@ class Rollout:
         description.new_link = ""
         description.origin = {}
         self.save()
+        if not self._options.is_dry_run:
+            self._site.note_recovery(is_running=False)

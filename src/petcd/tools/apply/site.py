@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import TypeVar
 from urllib.parse import urlsplit
 
@@ -28,6 +29,7 @@ from petcd.tools.cluster_files.versions import settings_of
 T = TypeVar("T")
 _RETIRED_TIMEOUT_S = 60.0
 _CONNECTIONS_MAX = 8
+_RECOVERING = ".recovering"
 
 
 class Site:
@@ -63,6 +65,19 @@ class Site:
         self.unreachable: dict[str, str] = {}
         self._locks: dict[str, Callable[[], bool]] = {}
         self._root_hosts: set[str] = set()
+
+    @property
+    def is_recovering(self) -> bool:
+        """Whether a recovery has begun a new cluster, which has never removed a member."""
+        return Path(self.folder.at(_RECOVERING)).exists()
+
+    def note_recovery(self, *, is_running: bool) -> None:
+        """Record the beginning or the end of a recovery in the directory. Raises OSError."""
+        marker = Path(self.folder.at(_RECOVERING))
+        if is_running:
+            marker.touch()
+        else:
+            marker.unlink(missing_ok=True)
 
     def files(self, member: Target) -> dict[str, bytes]:
         """Return what a member's host gets. A later edit of the directory does not change it."""

@@ -1,7 +1,7 @@
 """Runs one step of `ordering` on its host, and checks the result. The methods raise ToolError.
 
-`petcd install` checks the quorum and the writes for its own steps. A package or a restart has no
-such check, so the caller runs it only straight after a survey, and a write follows it.
+`petcd install` checks the quorum and the writes for its own steps. For a package or a restart, the
+host's check of the quorum precedes the step, and a write follows it.
 """
 
 import time
@@ -59,13 +59,16 @@ class Steps:
         login = site.login(target)
         match step.action:
             case Action.PACKAGE:
+                self._check_restart(target)
                 self._install_package(target, survey.upgrades.get(target, ""))
             case Action.INSTALL:
-                flags = ["--discard-edits"] if self._discards_edits else []
+                discards = self._discards_edits and not site.statuses[target].is_before_0_7
+                flags = ["--discard-edits"] if discards else []
                 remote.install(login, site.files(target), self.progress, *flags)
             case Action.CREATE:
                 self._create(target)
             case Action.RESTART:
+                self._check_restart(target)
                 remote.restart(login)
                 self._await_return(target)
             case Action.READMIT:
@@ -79,6 +82,12 @@ class Steps:
     def progress(self, line: str) -> None:
         """Report a line that belongs to the current step."""
         self._report(f"    {line}")
+
+    def _check_restart(self, target: Target) -> None:
+        """The plan knows who serves, but not who lags or keeps restarting. 0.6.0 cannot tell."""
+        status = self._site.statuses[target]
+        if status.is_serving and not status.is_before_0_7:
+            remote.check_restart(self._site.login(target), self.progress)
 
     def _install_package(self, target: Target, previous: str) -> None:
         """Roll an upgrade back to the version `previous` if the member works worse than before."""

@@ -44,7 +44,7 @@ def take_survey(site: Site, package: Package | None, *, discards_edits: bool) ->
     survey = Survey(listed=_member_list(site))
     comparisons = _compare_packages(site, package) if package else {}
     previews = for_each(
-        lambda member: remote.preview(site.login(member), site.files(member), discards_edits),
+        lambda member: _preview(site, member, discards_edits),
         filter(lambda member: _can_preview(site, member), site.members),
     )
     for target in site.statuses:
@@ -78,13 +78,18 @@ def _state(site: Site, target: Target) -> State:
         target,
         status.program,
         is_retired=target not in site.members,
-        was_retired=target in site.former,
+        was_retired=target in site.former and not site.is_recovering,
         is_installed=is_installed,
         is_serving=is_installed and status.is_serving,
         has_traces=status.has_traces,
         differs=target in site.members,
         cut_off_from=frozenset(peer for own, peer in links if own == target.peer_url),
     )
+
+
+def _preview(site: Site, member: Target, discards_edits: bool) -> Preview:
+    discards = discards_edits and not site.statuses[member].is_before_0_7
+    return remote.preview(site.login(member), site.files(member), discards)
 
 
 def _can_preview(site: Site, member: Target) -> bool:

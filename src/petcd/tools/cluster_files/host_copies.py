@@ -19,15 +19,15 @@ from petcd.storage.backup.errors import BackupError
 from petcd.storage.backup.timeline_names import member_stem
 from petcd.storage.errors import DataDirLocked, StorageError
 from petcd.storage.volumes import missing_backup_volume, missing_member_volume
-from petcd.tools.cluster_files import installation
+from petcd.tools.cluster_files import host_system, installation
 from petcd.tools.cluster_files.folder import BACKUP_KEY
-from petcd.tools.cluster_files.installed import InstalledMember, Owner, member_from, service_user
+from petcd.tools.cluster_files.installed import InstalledMember, Owner, member_from
 from petcd.tools.cluster_files.live_cluster import LiveCluster
 from petcd.tools.cluster_files.production import checked_config
 from petcd.tools.recover.checks import RecoveryRejected
 from petcd.tools.recover.copies import Backup, Copies, Log
 from petcd.tools.recover.directory import locked_survivor
-from petcd.wire.doctor import StateFacts
+from petcd.wire.doctor import MemberFacts, StateFacts
 
 _UNREADABLE = (RecoveryRejected, DataUnusable, UnreadableEntry, JointConsensus, StorageError)
 
@@ -35,13 +35,17 @@ _UNREADABLE = (RecoveryRejected, DataUnusable, UnreadableEntry, JointConsensus, 
 def copies(source: str, other_backup_dir: str) -> Copies:
     """Describe the data of the installed member, its backup, and the backup in another directory.
 
-    `source` has the member's files, which need not be installed yet. Raises ValueError and OSError.
+    `source` has the member's files, which need not be installed yet. Without it, the installed
+    files count. Raises ValueError and OSError.
     """
-    planned = member_from(checked_config(installation.read_source(source), {}))
-    member, place = installation.current() or (planned, "")
+    if source:
+        planned = member_from(checked_config(installation.read_source(source), {}))
+        member, place = installation.current() or (planned, "")
+    else:
+        member, place = installation.required()
     found = _own_data(member, place)
     try:
-        backups = tuple(_backups(member, source, other_backup_dir))
+        backups = tuple(_backups(member, source or place, other_backup_dir))
     except (BackupError, OSError) as error:
         return replace(found, backup_problem=str(error))
     return replace(found, backups=backups)
@@ -51,8 +55,8 @@ def _own_data(member: InstalledMember, place: str) -> Copies:
     if volume := missing_member_volume(member.data_dir, member.wal_dir):
         return Copies(log_problem=f"the volume at {volume} is not mounted")
     cluster = LiveCluster(member.config, place)
-    if place and (state := cluster.state_at(cluster.own_url)):
-        return _running_data(member, state)
+    if place and (facts := cluster.facts_at(cluster.own_url)):
+        return _running_data(member, facts)
     try:
         return _stopped_data(member)
     except DataDirLocked:
@@ -62,7 +66,9 @@ def _own_data(member: InstalledMember, place: str) -> Copies:
         return Copies(log_problem=str(error))
 
 
-def _running_data(member: InstalledMember, state: StateFacts) -> Copies:
+def _running_data(member: InstalledMember, facts: MemberFacts) -> Copies:
+    """A member that is still starting reports no commit index. Its files later tell that index."""
+    state = facts.state or StateFacts()
     if not state.member_id and member.has_data:
         reason = state.reason or state.phase
         problem = f"the member has not loaded it ({reason}); stop it, so that its files can be read"
@@ -76,6 +82,7 @@ def _running_data(member: InstalledMember, state: StateFacts) -> Copies:
         voters=tuple(peer.ID for peer in state.peers if not peer.is_learner),
         term=state.last_term,
         index=state.last_index,
+        commit=facts.status.raftIndex if facts.status else state.last_index,
         revision=state.revision,
         is_running=True,
     )
@@ -100,8 +107,11 @@ def _stopped_data(member: InstalledMember) -> Copies:
                 voters=tuple(info.id for info in survivor.members if not info.is_learner),
                 term=survivor.position.term,
                 index=survivor.position.last_index,
+                commit=survivor.position.last_index - survivor.uncommitted,
                 revision=survivor.member.store.revision,
                 is_running=False,
+                can_vote=not survivor.has_corrupt_wal,
+                can_donate=not (survivor.has_corrupt_wal or survivor.is_rebuilt),
             )
             return Copies(log=log if log.index else None)
 
@@ -135,13 +145,15 @@ def _timelines(directory: str, keys: Keys) -> list[Backup]:
 
 def _latest_state(branch: Timeline, keys: Keys) -> Backup:
     check_readable(branch, keys)
-    ends = (file.end for file in (*branch.files, *branch.unreadable, *branch.latest))
-    last, origin = max(ends), origin_of(branch)
+    newest = max((*branch.files, *branch.unreadable, *branch.latest), key=lambda file: file.end)
+    last = newest.end
+    origin = origin_of(branch)
     return Backup(
         timeline=branch.label,
         index=last.index,
         revision=last.revision,
         time_ms=last.time_ms,
+        writer=newest.writer,
         is_restorable=branch.reaches(last.index),
         parent=origin.timeline if origin else "",
         parent_revision=origin.last_revision if origin else 0,
@@ -151,7 +163,7 @@ def _latest_state(branch: Timeline, keys: Keys) -> Backup:
 def _owner_of(member: InstalledMember) -> Owner | None:
     """Return None on a host that has never had a member, and so has no user for it."""
     with contextlib.suppress(ValueError):
-        return member.owner if member.has_data else service_user()
+        return member.owner if member.has_data else host_system.existing_owner()
     return None
 
 

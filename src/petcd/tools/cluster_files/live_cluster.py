@@ -200,6 +200,11 @@ class LiveCluster:
                     with suppress(ClientError):
                         lease.revoke()
 
+    def await_restart(self, report: Callable[[str], None]) -> None:
+        """Wait until a restart would not cost the quorum. The caller has the hosts' locks."""
+        if members := self._members():
+            self._await_spare_quorum(members, report, has_lock=True)
+
     def check_restart(self) -> None:
         """Refuse a restart that would now cost the quorum, without a lock and without waiting."""
         survey = self._survey(_REQUEST_TIMEOUT_S)

@@ -5,8 +5,10 @@ A wrong choice loses acknowledged writes, so nothing is estimated, and no clock 
 1. A copy that cannot be read may be the newest, and prevents any choice.
 2. Of several timelines, the current one is known only if it descends from all the others, and if
    those have not changed since. Otherwise the operator must name the timeline.
-3. Within the timeline, logs are ordered as in a Raft election. A backup wins only if it is ahead
-   of the best log, which is the rule of `petcd recover`.
+3. Within the timeline, logs are ordered as in a Raft election.
+4. A backup has only committed entries, but no terms. The best log certainly has these entries only
+   up to its commit index. Its later entries may be a deposed leader's, which others have replaced.
+   A backup that ends among these later entries therefore prevents the choice of the log.
 
 The functions raise RecoveryRejected. Their mappings are by the name of the host's member.
 """
@@ -14,6 +16,7 @@ The functions raise RecoveryRejected. Their mappings are by the name of the host
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from petcd.core.cluster import format_id
 from petcd.storage.backup.names import format_time
 from petcd.tools.recover.checks import RecoveryRejected
 from petcd.tools.recover.copies import Backup, Copies, Log
@@ -44,17 +47,21 @@ def sources(hosts: Mapping[str, Copies]) -> list[Source]:
 
 def intact_quorum(hosts: Mapping[str, Copies]) -> list[str]:
     """Return members whose data is enough for a quorum, or none. A start is all that they need."""
-    logs = {name: host.log for name, host in hosts.items() if host.log}
-    for own in logs.values():
-        voters = [
-            name
-            for name, log in logs.items()
-            if (log.cluster_id, log.timeline) == (own.cluster_id, own.timeline)
-            if log.member_id in own.voters
-        ]
-        if len(voters) > len(own.voters) // 2:
+    logs = {name: host.log for name, host in hosts.items() if host.log and host.log.can_vote}
+    for candidate in logs.values():
+        voters = [name for name, log in logs.items() if _votes_for(log, candidate)]
+        is_elected = len(voters) > len(candidate.voters) // 2
+        if is_elected and any(logs[name].can_donate for name in voters):
             return voters
     return []
+
+
+def _votes_for(log: Log, candidate: Log) -> bool:
+    return (
+        (log.cluster_id, log.timeline) == (candidate.cluster_id, candidate.timeline)
+        and {log.member_id, candidate.member_id}.issubset(candidate.voters)
+        and (log.term, log.index) <= (candidate.term, candidate.index)
+    )
 
 
 def choose(hosts: Mapping[str, Copies], timeline: str = "") -> Source:
@@ -71,12 +78,25 @@ def choose(hosts: Mapping[str, Copies], timeline: str = "") -> Source:
     if not logs and not backups:
         raise RecoveryRejected(f"no host has the timeline {timeline}; there are:{_listed(found)}")
     best_log = max(logs, key=lambda source: (logs[source].term, logs[source].index), default=None)
-    newer = [
-        source for source in backups if not best_log or _is_ahead(backups[source], logs[best_log])
+    if best_log:
+        log = logs[best_log]
+        backups = _not_contained(backups, log)
+        if not backups:
+            return best_log
+        if not any(_is_ahead(backup, log) for backup in backups.values()):
+            raise _undecidable(best_log, _best_backup(backups, hosts))
+    return _best_backup(backups, hosts)
+
+
+def without_duplicates(copies: Copies, hosts: Mapping[str, Copies]) -> Copies:
+    """Return only those backups of `copies` that `hosts` have neither as they are nor continued."""
+    known = [backup for host in hosts.values() for backup in host.backups if backup.is_restorable]
+    further = [
+        backup
+        for backup in copies.backups
+        if not any(one.timeline == backup.timeline and one.index >= backup.index for one in known)
     ]
-    if best_log and not newer:
-        return best_log
-    return _best_backup({source: backups[source] for source in newer}, hosts)
+    return Copies(backups=tuple(further), backup_problem=copies.backup_problem)
 
 
 def is_same_state(one: Source, other: Source) -> bool:
@@ -151,9 +171,35 @@ def _copies_of(
     return logs, backups
 
 
+def _not_contained(backups: Mapping[Source, Backup], log: Log) -> dict[Source, Backup]:
+    """A power loss can undo a commit index, but a member backs up only what it has applied."""
+    own = [backup.index for backup in backups.values() if backup.writer == format_id(log.member_id)]
+    commit = min(max([log.commit, *own]), log.index)
+    return {
+        source: backup
+        for source, backup in backups.items()
+        if backup.index > commit or _has_later_revision(backup, log)
+    }
+
+
 def _is_ahead(backup: Backup, log: Log) -> bool:
-    """Users and leases change without a revision, and a running member has unapplied entries."""
-    return backup.index > log.index or (backup.revision > log.revision and not log.is_running)
+    """Return whether the backup has every entry of the log that can have been committed."""
+    return backup.index >= log.index or _has_later_revision(backup, log)
+
+
+def _has_later_revision(backup: Backup, log: Log) -> bool:
+    """A running member's revision lacks its unapplied entries."""
+    return backup.revision > log.revision and not log.is_running
+
+
+def _undecidable(log: Source, backup: Source) -> RecoveryRejected:
+    return RecoveryRejected(
+        f"each of these copies may have writes that the other lacks:{_listed([log, backup])}\n"
+        f"{log.member} does not know whether its last entries were committed, as on a leader that "
+        "was cut off. All of the backup's writes were committed. To restore the backup, stop "
+        f"{log.member}, and run `etcdutl set-aside` on its host. To recover {log.member} instead, "
+        "pass --ignore-backup."
+    )
 
 
 def _listed(found: list[Source]) -> str:

@@ -14,7 +14,10 @@ class Log:
         voters: The IDs of the voters in the member's own member list.
         term: The term of the last entry.
         index: The index of the last entry.
+        commit: The index of the last entry that the member knows to be committed.
         revision: The revision after the last entry, or for a running member the applied revision.
+        can_vote: The WAL is intact.
+        can_donate: The database is intact too, so that another member can repair itself from it.
     """
 
     timeline: str
@@ -23,8 +26,11 @@ class Log:
     voters: tuple[int, ...]
     term: int
     index: int
+    commit: int
     revision: int
     is_running: bool
+    can_vote: bool = True
+    can_donate: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +40,7 @@ class Backup:
     Attributes:
         directory: Empty for the member's own backup directory.
         timeline: The value for `--timeline`.
+        writer: The ID of the member that has written the latest state, as in a file's name.
         is_restorable: No file that the latest state needs is missing.
         parent: The timeline from which this one was restored or recovered, or "".
         parent_revision: The parent's last revision at that time.
@@ -44,6 +51,7 @@ class Backup:
     index: int
     revision: int
     time_ms: int
+    writer: str = ""
     is_restorable: bool = True
     parent: str = ""
     parent_revision: int = 0

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 from petcd_commands import run_petcd
 
+from petcd.tools import ToolError
 from petcd.tools.apply import packages, preflight, remote
 from petcd.tools.apply.ordering import Listed, Program
 from petcd.tools.apply.packages import Package
@@ -31,6 +32,8 @@ class Hosts:
         self.facts: dict[str, preflight.Facts] = {}
         self.held_ports: dict[str, str] = {}
         self.blocked: set[tuple[str, str]] = set()  # by source host and URL
+        self.obstacles: dict[str, str] = {}
+        self.restarted: list[str] = []
         self.after_install: Callable[[], None] = lambda: None
 
     def run(self, line: str, code: int | None = 0) -> str:
@@ -78,6 +81,13 @@ class Hosts:
             self.voters |= set(self.files) if is_new_cluster else {login.host}
         self.after_install()
 
+    def check_restart(self, login: Login, _: object) -> None:
+        if login.host in self.obstacles:
+            raise ToolError(self.obstacles[login.host])
+
+    def restart(self, login: Login) -> None:
+        self.restarted.append(login.host)
+
     def inspect(self, login: Login, *paths: str) -> preflight.Facts:
         return self.facts.get(login.host, preflight.Facts(is_unit_busy=login.host in self.files))
 
@@ -107,6 +117,9 @@ def new(
     monkeypatch.chdir(tmp_path)
     for name in "status", "preview", "install", "export", "remove_member", "retire":
         monkeypatch.setattr(remote, name, getattr(hosts, name))
+    for name in "check_restart", "restart":
+        monkeypatch.setattr(remote, name, getattr(hosts, name))
+    monkeypatch.setattr(remote, "await_start", lambda login: None)
     for name in "inspect", "listening", "failed_connections":
         monkeypatch.setattr(preflight, name, getattr(hosts, name))
     monkeypatch.setattr(packages, "installed_version", lambda to: hosts.packages.get(to.host, ""))

@@ -25,6 +25,7 @@ def log(number: int, index: int, voters: int = 5) -> Log:
         voters=tuple(range(1, voters + 1)),
         term=2,
         index=index,
+        commit=index,
         revision=index,
         is_running=True,
     )
@@ -54,7 +55,9 @@ class Disks:
     def status(self, login: Login, files: Files | None = None, timeout_s: float = 0) -> Status:
         found = self.hosts.status(login)
         has_data = found.is_serving or login.host in self.logs
-        return replace(found, has_data=has_data, has_traces=has_data or login.host in self.backups)
+        has_backup = login.host in self.backups
+        has_traces = has_data or has_backup
+        return replace(found, has_data=has_data, has_traces=has_traces, has_backup=has_backup)
 
     def preview(self, login: Login, files: Files, discards_edits: bool) -> remote.Preview:
         found = self.hosts.preview(login, files, discards_edits)
@@ -65,7 +68,7 @@ class Disks:
         self.hosts.install(login, files, report, *flags)
         self.start(login)
 
-    def copies(self, login: Login, files: Files, backup_dir: str) -> Copies:
+    def copies(self, login: Login, files: Files | None, backup_dir: str) -> Copies:
         own = self.logs.get(login.host)
         backups = (self.backups[login.host],) if login.host in self.backups else ()
         is_running = login.host not in self.stopped
@@ -218,3 +221,35 @@ def test_all_hosts_are_replaced_at_new_addresses_with_two_commands(disks: Disks)
     assert "the hosts match" in hosts.run(RECOVER)
     assert disks.origin == 7 and hosts.voters == {"h6", "h7", "h8"}
     assert "needs no recovery" in hosts.run(RECOVER, 1)
+
+
+def test_a_more_recent_backup_on_a_retired_host_is_not_overlooked(disks: Disks) -> None:
+    lose_quorum(disks, 30)
+    disks.hosts.run("init --retire m3 --lost")
+    assert "the most recent copy is the backup on the retired m3" in disks.hosts.run(RECOVER, 1)
+    assert not disks.changes
+    disks.backups["h1"] = backup(30)
+    disks.hosts.run(RECOVER)
+    assert disks.origin == 30
+
+
+def test_a_member_that_was_once_removed_joins_the_new_cluster(disks: Disks) -> None:
+    disks.hosts.change("--retire m3")
+    disks.hosts.run("init --member m3=h3")
+    lose_quorum(disks, 15)
+    disks.hosts.run(RECOVER)
+    assert len(disks.hosts.voters) == 5
+
+
+def test_old_data_on_a_host_that_has_lost_its_files_is_set_aside(disks: Disks) -> None:
+    lose_quorum(disks, 30)
+    del disks.hosts.files["h1"]
+    disks.hosts.run(RECOVER)
+    assert disks.origin == 30 and sorted(old.index for old in disks.aside) == [10, 20]
+
+
+def test_a_recovery_ends_with_its_first_write_even_if_a_host_has_an_edit(disks: Disks) -> None:
+    lose_quorum(disks, 15)
+    disks.hosts.edits["h1"] = ["max-txn-ops is 5"]
+    assert "edited on a host" in disks.hosts.run(RECOVER, 1)
+    assert "needs no recovery" in disks.hosts.run(RECOVER, 1)

@@ -15,6 +15,7 @@ LOG = Log(
     voters=(1, 2, 3, 4, 5),
     term=3,
     index=100,
+    commit=100,
     revision=50,
     is_running=False,
 )
@@ -39,6 +40,17 @@ def test_a_backup_wins_only_if_it_is_ahead_of_the_best_log() -> None:
     assert chosen(replace(BACKUP, index=101), LOG) == 0
     assert chosen(replace(BACKUP, revision=51), LOG) == 0
     assert chosen(replace(BACKUP, revision=51), replace(LOG, is_running=True)) == 1
+
+
+def test_entries_that_may_be_uncommitted_never_beat_a_backup() -> None:
+    deposed = replace(LOG, index=130, commit=90, revision=80)
+    with pytest.raises(RecoveryRejected, match="does not know whether its last entries"):
+        chosen(deposed, BACKUP)
+    assert chosen(deposed, replace(BACKUP, index=90)) == 0
+    assert chosen(deposed, BACKUP, replace(BACKUP, index=130)) == 2
+    assert chosen(deposed, BACKUP, replace(BACKUP, writer="1")) == 0
+    with pytest.raises(RecoveryRejected, match="does not know whether its last entries"):
+        chosen(deposed, BACKUP, replace(BACKUP, index=99, writer="1"))
 
 
 def test_a_descendant_wins_over_its_unchanged_parent_whatever_the_clocks_say() -> None:
@@ -71,3 +83,16 @@ def test_only_voters_of_one_cluster_count_for_an_intact_quorum() -> None:
     assert intact_quorum({**hosts, "m3": Copies(log=third)}) == ["m1", "m2", "m3"]
     for other in replace(third, member_id=9), replace(third, cluster_id=2):
         assert not intact_quorum({**hosts, "m3": Copies(log=other)})
+
+
+def test_members_that_cannot_elect_a_leader_are_no_intact_quorum() -> None:
+    first = replace(LOG, voters=(1, 2, 3))
+    second = replace(first, member_id=2)
+
+    def is_quorum(*logs: Log) -> bool:
+        return bool(intact_quorum({str(log.member_id): Copies(log=log) for log in logs}))
+
+    assert is_quorum(first, replace(second, index=101, can_donate=False))
+    assert not is_quorum(replace(first, can_donate=False), replace(second, can_donate=False))
+    assert not is_quorum(first, replace(second, can_vote=False))
+    assert not is_quorum(first, replace(second, index=101, voters=LOG.voters))
