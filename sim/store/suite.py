@@ -18,7 +18,7 @@ from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.wire import kv
 from petcd.wire.header import ResponseHeader
-from sim.bounds import PRODUCTION, with_bounds
+from sim.bounds import PRODUCTION, TINY, with_bounds
 from sim.check import history as h
 from sim.check.invariants import InvariantViolation
 from sim.check.model import Model
@@ -303,7 +303,9 @@ def _compare(subject: str, request: object, found: object, expected: object) -> 
 
 
 def _needs(options: Options) -> str:
-    return PRODUCTION if SHAPES[options.seed % len(SHAPES)][0] > SMALL_KEYS_MAX else ""
+    """A store with few keys has many index blocks only if the blocks are tiny."""
+    is_small = SHAPES[options.seed % len(SHAPES)][0] <= SMALL_KEYS_MAX
+    return f"sorted_keys.RUN_KEYS={TINY}" if is_small else PRODUCTION
 
 
 @with_bounds(_needs)
