@@ -153,8 +153,7 @@ def kubernetes(arguments: list[str]) -> int:
     ensure("runtime", "dev")
     os.chdir(ROOT)
     env = testing.pytest_environment(VENV)
-    env["PYTHONPATH"] += f"{os.pathsep}{ROOT / 'tests' / 'support'}"
-    exec_command([str(PYTHON), "-m", "local_kubernetes", *arguments], env)
+    exec_command([str(PYTHON), "-m", "tests.support.local_kubernetes", *arguments], env)
 
 
 def hosts(arguments: list[str]) -> int:

@@ -13,14 +13,12 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 
-import etcd_versions
 import pytest
-import skips
-import tiers
-from external_tools import etcd_release, missing_tool
-from file_times import FileTimes
 
 from testkit import etcd_releases
+from tests.support import etcd_versions, skips, tiers
+from tests.support.external_tools import etcd_release, missing_tool
+from tests.support.file_times import FileTimes
 
 TESTS = Path(__file__).resolve().parent
 STDERR = pytest.StashKey[int]()

@@ -5,10 +5,10 @@ import contextlib
 from collections.abc import Iterator
 
 import pytest
-from etcd_versions import accepted_flags
-from etcdctl_runs import StartServer
 
 from testkit.servers import Server
+from tests.support.etcd_versions import accepted_flags
+from tests.support.etcdctl_runs import StartServer
 
 
 @pytest.fixture(scope="module")

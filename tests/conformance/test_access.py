@@ -11,11 +11,6 @@ import random
 from collections.abc import Callable, Iterator
 
 import pytest
-from pair_with_users import DENIED, NO_USER, OLD_REVISION, PairWithUsers, turn_on
-from peers import Peer
-from random_access import NOBODY, PASSWORD, ROOT, WATCH, AccessHistory, auth_step
-from random_histories import Step
-from server_pair import follow
 
 from petcd.wire import auth as a
 from petcd.wire import cluster, maintenance
@@ -25,6 +20,11 @@ from petcd.wire.codec import Message
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from petcd.wire.maintenance import AlarmAction
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from tests.support.pair_with_users import DENIED, NO_USER, OLD_REVISION, PairWithUsers, turn_on
+from tests.support.peers import Peer
+from tests.support.random_access import NOBODY, PASSWORD, ROOT, WATCH, AccessHistory, auth_step
+from tests.support.random_histories import Step
+from tests.support.server_pair import follow
 
 OPERATIONS = int(os.environ.get("PETCD_DIFF_OPERATIONS", "2000"))
 SEED = os.environ.get("PETCD_DIFF_SEED", "2379")

@@ -18,7 +18,13 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from article import (
+
+from petcd.tools.cluster_files.addresses import MemberAddress
+from petcd.tools.cluster_files.systemd_files import environment_file
+from testkit.clusters import Cluster
+from testkit.polling import wait_until
+from testkit.servers import Server, command_of
+from tests.support.article import (
     ADD_MEMBER,
     HEALTHY,
     MEMBER_OF_ONE,
@@ -32,14 +38,8 @@ from article import (
     matches,
     status_of_cluster,
 )
-from etcdctl_runs import StartServer, program
-from v2_calls import Call, Player
-
-from petcd.tools.cluster_files.addresses import MemberAddress
-from petcd.tools.cluster_files.systemd_files import environment_file
-from testkit.clusters import Cluster
-from testkit.polling import wait_until
-from testkit.servers import Server, command_of
+from tests.support.etcdctl_runs import StartServer, program
+from tests.support.v2_calls import Call, Player
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(240)]
 

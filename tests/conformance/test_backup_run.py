@@ -14,9 +14,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from backup_runs import TIMEOUT_S, backing_up
-from commands import Ran, run
-from secure_servers import SecureServer
 
 import petcd
 from petcd.cli import petcd_runner as program
@@ -31,6 +28,9 @@ from petcd.tools.backup_agent import loop
 from petcd.wire.fast.hot import decode_kv
 from petcd.wire.internal import StoredLease
 from testkit.servers import Server, binaries_of
+from tests.support.backup_runs import TIMEOUT_S, backing_up
+from tests.support.commands import Ran, run
+from tests.support.secure_servers import SecureServer
 
 KINDS = ["petcd", pytest.param("etcd", marks=pytest.mark.real_etcd)]
 Content = list[tuple[bytes, int, int, int, bytes, int]]

@@ -7,7 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_release, require_tool
+
+from tests.support.external_tools import etcd_release, require_tool
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -9,11 +9,11 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import client_script
 import pytest
-from peers import start
 
 from devtools.generators.blocking import to_blocking
+from tests.support import client_script
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from peers import start
 
 import petcd
 from petcd.client.liveness import UNRESPONSIVE
+from tests.support.peers import start
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.parametrize("kind", ["etcd", "petcd"])]
 CLIENTS = (petcd.Client, petcd.AsyncClient)

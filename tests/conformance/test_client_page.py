@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from doc_examples import programs
-from peers import start
 
 import petcd
+from tests.support.doc_examples import programs
+from tests.support.peers import start
 
 PROGRAMS = [
     *programs("../README.md"),

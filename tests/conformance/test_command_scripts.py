@@ -3,8 +3,9 @@
 from pathlib import Path
 
 import pytest
-from command_scripts import check_script
-from etcdctl_runs import StartServer
+
+from tests.support.command_scripts import check_script
+from tests.support.etcdctl_runs import StartServer
 
 pytestmark = pytest.mark.real_etcd
 

@@ -9,8 +9,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from commands import Ran, run
-from external_tools import etcd_kind, etcd_release
 
 from petcd.cli import etcdctl, etcdutl
 from petcd.cli.ctl.table import ROOT as CTL
@@ -20,6 +18,8 @@ from petcd.cli.utl.table import ROOT as UTL
 from petcd.storage.datadir import DataDir
 from testkit.ports import free_port
 from testkit.servers import Server
+from tests.support.commands import Ran, run
+from tests.support.external_tools import etcd_kind, etcd_release
 
 pytestmark = pytest.mark.timeout(120)
 

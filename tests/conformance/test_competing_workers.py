@@ -8,11 +8,11 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from peers import start
-from queue_races import Race, measure
-from released import extract_release
 
 import petcd
+from tests.support.peers import start
+from tests.support.queue_races import Race, measure
+from tests.support.released import extract_release
 
 pytestmark = pytest.mark.real_etcd
 

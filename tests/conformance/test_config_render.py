@@ -7,13 +7,13 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from confd_site import Site
-from etcdctl_runs import StartServer
 
 import petcd
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 from testkit.polling import wait_until
+from tests.support.confd_site import Site
+from tests.support.etcdctl_runs import StartServer
 
 pytestmark = pytest.mark.real_etcd
 

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from browser import Browser
 
 import petcd
 from petcd.tools.keys import lines
 from testkit.polling import wait_until
+from tests.support.browser import Browser
 
 VALUE, PASSWORD = "textarea.value", "input[type=password]"
 # Markup, quotes, a value that turns text around, bytes that are no text, and a long name.

@@ -15,12 +15,12 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from itertools import islice
 from urllib.parse import urlsplit
 
-import browser as browser_module
 import pytest
-from browser import Browser
-from certificate_users import SecuredMember, secured_member
 
 from petcd.api.console.local_users import socket_owner
+from tests.support import browser as browser_module
+from tests.support.browser import Browser
+from tests.support.certificate_users import SecuredMember, secured_member
 
 pytestmark = pytest.mark.timeout(400)
 

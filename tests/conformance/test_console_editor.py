@@ -5,16 +5,24 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from browser import Browser
-from console_keys import BIG_LEASE, INTERCEPT, Client, choose, grant, open_keys, stored
-from console_keys import browser as browser
-from console_keys import page as page
 
 import petcd
 from petcd.cli import etcdutl
 from petcd.tools.keys import lines
 from testkit.ports import free_port
+from tests.support.browser import Browser
 from tests.support.commands import run
+from tests.support.console_keys import (
+    BIG_LEASE,
+    INTERCEPT,
+    Client,
+    choose,
+    grant,
+    open_keys,
+    stored,
+)
+from tests.support.console_keys import browser as browser
+from tests.support.console_keys import page as page
 
 VALUE = "textarea.value"
 CONTROL = "\ue009"

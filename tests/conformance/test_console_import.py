@@ -4,12 +4,12 @@ import base64
 import json
 
 import pytest
-from browser import Browser
-from console_keys import BIG_LEASE, INTERCEPT, Client, choose, grant, stored
-from console_keys import browser as browser
-from console_keys import page as page
 
 from petcd.tools.keys import lines
+from tests.support.browser import Browser
+from tests.support.console_keys import BIG_LEASE, INTERCEPT, Client, choose, grant, stored
+from tests.support.console_keys import browser as browser
+from tests.support.console_keys import page as page
 
 
 def preview_import(page: Browser, data: bytes) -> None:

@@ -9,15 +9,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import browser as browser_module
 import pytest
-from browser import Browser
-from petcd_commands import run_init
-from steady_clients import spaced_ports
 
 import petcd
 from petcd.server import space_quota
 from testkit.ports import free_ports
+from tests.support import browser as browser_module
+from tests.support.browser import Browser
+from tests.support.petcd_commands import run_init
+from tests.support.steady_clients import spaced_ports
 
 WAIT_S = 90.0
 PATH = os.pathsep.join((os.path.dirname(sys.executable), os.environ["PATH"]))

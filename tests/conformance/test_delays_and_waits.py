@@ -8,13 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
-from peers import start
-from watched_client import WatchedClient, as_it_is, clean_up
 
 import petcd
 from petcd import JobCounts, errors
 from petcd.client import methods
 from testkit.polling import async_wait_until, wait_until
+from tests.support.peers import start
+from tests.support.watched_client import WatchedClient, as_it_is, clean_up
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

@@ -14,8 +14,6 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
-from random_histories import History, Step
-from server_pair import Pair, follow
 
 from petcd.wire.kv import (
     CompactionRequest,
@@ -28,6 +26,8 @@ from petcd.wire.kv import (
     RangeResponse,
 )
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
+from tests.support.random_histories import History, Step
+from tests.support.server_pair import Pair, follow
 
 OPERATIONS = int(os.environ.get("PETCD_DIFF_OPERATIONS", "6000"))
 USUAL_SEED = "2379"

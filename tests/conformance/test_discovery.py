@@ -10,11 +10,11 @@ import urllib.error
 import urllib.request
 
 import pytest
-from secure_servers import SecureServer
 
 from testkit.polling import wait_until
 from testkit.ports import free_ports
 from testkit.servers import command_of, real_etcd
+from tests.support.secure_servers import SecureServer
 
 WAIT_S = 60.0
 FORM = "application/x-www-form-urlencoded"

@@ -11,10 +11,10 @@ import dns.message
 import dns.query
 import dns.resolver
 import pytest
-from etcdctl_runs import StartServer
 
 import petcd
 from testkit.polling import wait_until
+from tests.support.etcdctl_runs import StartServer
 
 pytestmark = pytest.mark.real_etcd
 

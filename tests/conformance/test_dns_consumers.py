@@ -12,15 +12,15 @@ from pathlib import Path
 
 import dns.message
 import dns.query
-import libc_lookups
 import pytest
 from dns.flags import TC
-from external_tools import missing_tool, require_tool
-from name_servers import Address, hosts, name_server, put_all, put_service, running
 
 import petcd
 from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support import libc_lookups
+from tests.support.external_tools import missing_tool, require_tool
+from tests.support.name_servers import Address, hosts, name_server, put_all, put_service, running
 
 pytestmark = [
     pytest.mark.timeout(400),

@@ -19,29 +19,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from backup_histories import Backup, random_history
-from certificates import Authority
-from doctor_reports import (
-    WAIT_S,
-    YEAR,
-    Ask,
-    Report,
-    command,
-    ctl,
-    enable_auth,
-    finding,
-    flags_of,
-    has,
-    own_route,
-    reasons,
-    route,
-    run,
-    running,
-    until,
-)
-from external_tools import etcd_kind
-from released import extract_release
-from secure_members import SecureMember
 
 from petcd.api.console.standalone import Standalone
 from petcd.cli import petcd_runner
@@ -62,6 +39,29 @@ from testkit.proxied_cluster import ProxiedCluster
 from testkit.proxy import PASSING
 from testkit.requests import PUT
 from testkit.servers import Server, command_of
+from tests.support.backup_histories import Backup, random_history
+from tests.support.certificates import Authority
+from tests.support.doctor_reports import (
+    WAIT_S,
+    YEAR,
+    Ask,
+    Report,
+    command,
+    ctl,
+    enable_auth,
+    finding,
+    flags_of,
+    has,
+    own_route,
+    reasons,
+    route,
+    run,
+    running,
+    until,
+)
+from tests.support.external_tools import etcd_kind
+from tests.support.released import extract_release
+from tests.support.secure_members import SecureMember
 
 pytestmark = pytest.mark.timeout(300)
 

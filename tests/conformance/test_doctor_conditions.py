@@ -18,8 +18,19 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from certificates import Authority
-from doctor_reports import (
+
+from petcd.cli import etcdctl, petcd_runner
+from petcd.cli.ctl.console import Console
+from petcd.client.endpoint import parse_endpoint
+from petcd.doctor.pages import resolve
+from petcd.transport.http2.frame_format import PREFACE, frame
+from testkit.clusters import fresh_members
+from testkit.member import SHIM
+from testkit.polling import wait_until
+from testkit.ports import free_port
+from testkit.servers import Server
+from tests.support.certificates import Authority
+from tests.support.doctor_reports import (
     WAIT_S,
     YEAR,
     Report,
@@ -34,18 +45,7 @@ from doctor_reports import (
     running,
     until,
 )
-from secure_members import SecureMember
-
-from petcd.cli import etcdctl, petcd_runner
-from petcd.cli.ctl.console import Console
-from petcd.client.endpoint import parse_endpoint
-from petcd.doctor.pages import resolve
-from petcd.transport.http2.frame_format import PREFACE, frame
-from testkit.clusters import fresh_members
-from testkit.member import SHIM
-from testkit.polling import wait_until
-from testkit.ports import free_port
-from testkit.servers import Server
+from tests.support.secure_members import SecureMember
 
 pytestmark = pytest.mark.timeout(300)
 

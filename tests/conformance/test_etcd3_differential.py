@@ -15,13 +15,13 @@ import subprocess
 import sys
 from pathlib import Path
 
-import etcd_versions
 import pytest
-from certificates import Authority
-from client_environments import ETCD3, ROOT, python_with
 
 from testkit.ports import free_ports
 from testkit.servers import Server
+from tests.support import etcd_versions
+from tests.support.certificates import Authority
+from tests.support.client_environments import ETCD3, ROOT, python_with
 
 CLIENTS = Path(__file__).parent / "clients"
 SCRIPT = CLIENTS / "etcd3_differential"

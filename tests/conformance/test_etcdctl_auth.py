@@ -1,8 +1,16 @@
 """`auth`, `user` and `role`: the real etcdctl and ours, at the real etcd and at petcd."""
 
 import pytest
-from etcdctl_auth_script import AUTH_SCRIPT
-from etcdctl_runs import Run, RunHere, Seen, StartServer, assert_same, etcdctl_of_server
+
+from tests.support.etcdctl_auth_script import AUTH_SCRIPT
+from tests.support.etcdctl_runs import (
+    Run,
+    RunHere,
+    Seen,
+    StartServer,
+    assert_same,
+    etcdctl_of_server,
+)
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 CHEAP_PASSWORDS = "--bcrypt-cost=4"

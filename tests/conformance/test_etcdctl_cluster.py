@@ -5,10 +5,10 @@ import time
 from dataclasses import replace
 
 import pytest
-from cluster_runs import Manager, differences
-from etcdctl_runs import Seen
 
 from testkit.servers import ServerFailed, real_etcd
+from tests.support.cluster_runs import Manager, differences
+from tests.support.etcdctl_runs import Seen
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 

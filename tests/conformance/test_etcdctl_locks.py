@@ -7,7 +7,6 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from etcdctl_runs import StartServer, program
 
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
@@ -15,6 +14,7 @@ from petcd.client.endpoint import parse_endpoint
 from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
 from testkit.servers import Server
+from tests.support.etcdctl_runs import StartServer, program
 
 pytestmark = pytest.mark.real_etcd
 

@@ -10,7 +10,6 @@ import threading
 from collections.abc import Callable, Iterator
 
 import pytest
-from etcdctl_runs import Run, Seen, StartServer, Step, assert_same, program
 
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
@@ -20,6 +19,7 @@ from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import Server
+from tests.support.etcdctl_runs import Run, Seen, StartServer, Step, assert_same, program
 
 pytestmark = pytest.mark.real_etcd
 PERF_TIMEOUT_S = 150

@@ -13,12 +13,12 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import pytest
-from etcdctl_runs import COMMAND_TIMEOUT_S, StartServer, call_etcdctl, program
-from external_tools import etcd_kind
 
 import petcd
 from petcd.base.terminal_text import escaped
 from testkit.servers import Server
+from tests.support.etcdctl_runs import COMMAND_TIMEOUT_S, StartServer, call_etcdctl, program
+from tests.support.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(600)
 

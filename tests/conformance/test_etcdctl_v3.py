@@ -7,7 +7,8 @@ petcd's etcdctl runs mostly in the test's process. At petcd, each command also r
 from contextlib import closing
 
 import pytest
-from etcdctl_runs import (
+
+from tests.support.etcdctl_runs import (
     Run,
     RunHere,
     RunRepeatsHere,
@@ -16,7 +17,7 @@ from etcdctl_runs import (
     assert_same,
     etcdctl_of_server,
 )
-from etcdctl_script import SCRIPT
+from tests.support.etcdctl_script import SCRIPT
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 

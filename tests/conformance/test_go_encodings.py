@@ -5,10 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-from external_tools import etcd_release
 
 from petcd.wire.canonical import is_canonical
 from petcd.wire.kv import PutRequest, TxnRequest
+from tests.support.external_tools import etcd_release
 
 TXN = 'mod("k") = "0"\nvalue("k") != ""\n\nput k v\nget --prefix k\n\ndel k\nput other v\n\n'
 

@@ -14,12 +14,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from external_tools import missing_tool, require_tool
-from peers import start
-from slow_link import SlowLink
 
 import petcd
 from testkit.servers import ROOT
+from tests.support.external_tools import missing_tool, require_tool
+from tests.support.peers import start
+from tests.support.slow_link import SlowLink
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 SOURCE = Path(__file__).parent / "clients" / "go_recipes"

@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import patch
 
 import pytest
-from peers import start
 
 import petcd
 from petcd import errors
@@ -17,6 +16,7 @@ from petcd.client.blocking.recipes import message_reader
 from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.blocking.recipes.message_reader import MessageReader
 from testkit.polling import wait_until
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

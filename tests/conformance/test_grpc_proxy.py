@@ -11,12 +11,12 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
-from etcdctl_runs import FOLLOW, Run, Seen, StartServer, Step, assert_same
-from peers import start
 
 import petcd
 from testkit.ports import free_ports
 from testkit.servers import command_of
+from tests.support.etcdctl_runs import FOLLOW, Run, Seen, StartServer, Step, assert_same
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 20.0

@@ -12,9 +12,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_release
-from petcd_commands import run_init as run
-from steady_clients import PUT, TIMEOUT_S, Clients, spaced_ports
 
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Io
@@ -24,6 +21,9 @@ from petcd.client.tls import ClientTls
 from petcd.wire.kv import PutRequest
 from testkit.polling import wait_until
 from testkit.servers import ConfiguredServer
+from tests.support.external_tools import etcd_release
+from tests.support.petcd_commands import run_init as run
+from tests.support.steady_clients import PUT, TIMEOUT_S, Clients, spaced_ports
 
 NAMES = ("m1", "m2", "m3")
 

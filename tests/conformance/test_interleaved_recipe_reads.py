@@ -6,10 +6,10 @@ from itertools import count
 from unittest.mock import patch
 
 import pytest
-from peers import start
 
 import petcd
 from petcd.client.blocking.recipes.context import RecipeContext
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

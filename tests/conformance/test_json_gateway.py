@@ -13,8 +13,9 @@ import re
 from collections import Counter, deque
 
 import pytest
-from peers import start
-from random_json import random_request
+
+from tests.support.peers import start
+from tests.support.random_json import random_request
 
 OPERATIONS = int(os.environ.get("PETCD_DIFF_OPERATIONS", "1500"))
 SEED = os.environ.get("PETCD_DIFF_SEED", "2379")

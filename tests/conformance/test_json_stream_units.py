@@ -7,8 +7,6 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from json_units import Chunks, Frames, coded, result, watch_of
-from peers import Peer, start
 
 from petcd.wire.kv import (
     DeleteRangeRequest,
@@ -19,6 +17,8 @@ from petcd.wire.kv import (
     TxnRequest,
     TxnResponse,
 )
+from tests.support.json_units import Chunks, Frames, coded, result, watch_of
+from tests.support.peers import Peer, start
 
 pytestmark = pytest.mark.real_etcd
 

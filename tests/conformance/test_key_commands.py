@@ -1,11 +1,11 @@
 """`petcd dump`, `load`, `tree` and `diff` do on the real etcd what they do on petcd."""
 
 import pytest
-from commands import run
-from etcdctl_runs import StartServer
 
 import petcd
 from petcd.cli import petcd_runner as program
+from tests.support.commands import run
+from tests.support.etcdctl_runs import StartServer
 
 pytestmark = pytest.mark.real_etcd
 

@@ -4,8 +4,6 @@ import urllib.request
 from collections.abc import Iterator
 
 import pytest
-from peers import Peer
-from server_pair import Pair
 
 from petcd.wire import election as e
 from petcd.wire.codec import Message
@@ -25,6 +23,8 @@ from petcd.wire.lease import (
 )
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest, UnlockResponse
 from testkit.polling import wait_until
+from tests.support.peers import Peer
+from tests.support.server_pair import Pair
 
 pytestmark = pytest.mark.real_etcd
 

@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from types import SimpleNamespace
 
 import pytest
-from peers import start
-from watched_client import WatchedClient
 
 import petcd
 from petcd import errors
+from tests.support.peers import start
+from tests.support.watched_client import WatchedClient
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

@@ -6,7 +6,6 @@ import subprocess
 from collections.abc import Callable, Iterator
 
 import pytest
-from etcdctl_runs import StartServer, program
 
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
@@ -21,6 +20,7 @@ from petcd.wire.kv import (
 )
 from testkit.polling import wait_until
 from testkit.servers import Server
+from tests.support.etcdctl_runs import StartServer, program
 
 pytestmark = pytest.mark.real_etcd
 KEYS = 300

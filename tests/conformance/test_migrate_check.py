@@ -11,9 +11,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from certificate_chains import LEAF, ROOT, chain
-from certificates import Authority
-from external_tools import etcd_kind
 
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
@@ -21,6 +18,9 @@ from petcd.client import errors, methods
 from petcd.client.aio.connection import Connection
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import Server
+from tests.support.certificate_chains import LEAF, ROOT, chain
+from tests.support.certificates import Authority
+from tests.support.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -13,13 +13,13 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_kind
-from released import extract_release
 
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 from testkit.polling import wait_until
 from testkit.servers import Server, command_of
+from tests.support.external_tools import etcd_kind
+from tests.support.released import extract_release
 
 pytestmark = pytest.mark.timeout(300)
 

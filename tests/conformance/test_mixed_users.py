@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from certificates import Authority
 
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server
+from tests.support.certificates import Authority
 
 TOO_OLD = "with authentication enabled, all members must run"
 WAIT_S = 30

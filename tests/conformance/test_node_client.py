@@ -13,10 +13,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from external_tools import missing_tool, require_tool
 
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import ROOT
+from tests.support.external_tools import missing_tool, require_tool
 
 SCRIPT = Path(__file__).parent / "clients" / "node_etcd3_script.js"
 PACKAGE = "etcd3@1.1.2"

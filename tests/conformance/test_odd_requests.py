@@ -13,8 +13,6 @@ from itertools import product
 
 import grpc
 import pytest
-from peers import Peer, start
-from random_histories import Step, comparable
 
 from petcd.wire.cluster import (
     MemberAddRequest,
@@ -56,6 +54,8 @@ from petcd.wire.maintenance import (
     MoveLeaderRequest,
     MoveLeaderResponse,
 )
+from tests.support.peers import Peer, start
+from tests.support.random_histories import Step, comparable
 
 MAX_TXN_OPS = 8
 LEASE_MIN, LEASE_MAX = -(1 << 63), (1 << 63) - 1

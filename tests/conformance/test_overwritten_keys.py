@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from peers import start
 
 import petcd
 from testkit.polling import wait_until
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 KEY, WAIT_S = "services/web/a:1", 60

@@ -7,7 +7,6 @@ import json
 from typing import NamedTuple
 
 import pytest
-from etcdctl_runs import StartServer
 
 from petcd.transport.http1.client import HttpClient, Response
 from petcd.wire.internal import LeaseInternalRequest
@@ -15,6 +14,7 @@ from petcd.wire.kv import CompactionRequest, PutRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest
 from testkit.requests import PUT
 from testkit.servers import Server
+from tests.support.etcdctl_runs import StartServer
 
 LEASE = 7
 

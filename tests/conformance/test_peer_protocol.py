@@ -16,8 +16,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from peer_endpoints import Endpoint
-
 from petcd.core.cluster import cluster_id, format_id, member_id
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp.remote_requests import (
@@ -31,6 +29,7 @@ from petcd.version import ETCD_VERSION
 from testkit.polling import async_wait_until
 from testkit.ports import free_ports
 from testkit.servers import Server
+from tests.support.peer_endpoints import Endpoint
 
 TOKEN = "etcd-cluster"
 

@@ -7,14 +7,14 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from certificates import Authority, trusting
-from etcdctl_runs import program
 
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from testkit.clusters import Cluster, fresh_members
 from testkit.ports import free_ports
 from testkit.requests import PUT, RANGE
 from testkit.servers import Server
+from tests.support.certificates import Authority, trusting
+from tests.support.etcdctl_runs import program
 
 pytestmark = pytest.mark.real_etcd
 

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import pytest
-from http_calls import HttpCalls
-from peers import start
 
 from petcd.api.console.standalone import Standalone
 from petcd.client.endpoint import parse_endpoint
 from petcd.server.observability.log import Logger
+from tests.support.http_calls import HttpCalls
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 CHOSEN = re.compile(rb'"(cluster_id|member_id|raft_term|lease|ID)":"\d+"')

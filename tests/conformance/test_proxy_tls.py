@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from certificates import Authority, Pair
-from etcdctl_runs import program
-from secure_servers import SecureServer
 
 from testkit.ports import free_ports
 from testkit.servers import command_of
+from tests.support.certificates import Authority, Pair
+from tests.support.etcdctl_runs import program
+from tests.support.secure_servers import SecureServer
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 20.0

@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from client_environments import Client, python_with
+
+from tests.support.client_environments import Client, python_with
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -16,11 +16,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from client_environments import ETCD3, Client, python_with
-from peers import start
 
 from testkit.ports import free_ports
 from testkit.servers import command_of, compiled
+from tests.support.client_environments import ETCD3, Client, python_with
+from tests.support.peers import start
 
 SCRIPTS = Path(__file__).parent / "clients"
 SCRIPT_TIMEOUT_S = 60

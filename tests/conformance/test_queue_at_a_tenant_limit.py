@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from random import Random
 
 import pytest
-from peers import start
 
 import petcd
 from petcd import errors
 from petcd.api.tenants import limits
+from tests.support.peers import start
 
 SEEDS = range(8)
 LIMITS = {"keys": (9, 1), "bytes": (900, 37)}

@@ -10,14 +10,14 @@ from itertools import islice
 from types import SimpleNamespace
 
 import pytest
-from peers import start
-from watched_client import WatchedClient
 
 import petcd
 from petcd import JobCounts, errors
 from petcd.client import methods
 from petcd.client.requests import kv
 from petcd.client.results import Page
+from tests.support.peers import start
+from tests.support.watched_client import WatchedClient
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

@@ -10,7 +10,6 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 import pytest
-from peers import start
 
 import petcd
 from petcd.client import methods
@@ -19,6 +18,7 @@ from petcd.client.aio.recipes.lock_queue import _ranges
 from petcd.client.aio.watches import Watch
 from petcd.wire.kv import RangeResponse, TxnResponse
 from testkit.polling import async_wait_until
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 SMALL = 6

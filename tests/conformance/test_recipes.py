@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import recipes_script
-from etcdctl_runs import program
-from lost_answers import LossyClient
-from peers import start
 
 import petcd
 from devtools.generators.blocking import to_blocking
+from tests.support import recipes_script
+from tests.support.etcdctl_runs import program
+from tests.support.lost_answers import LossyClient
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 BLOCKING: dict[str, object] = {"__name__": "blocking_recipes"}

@@ -5,12 +5,12 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from external_tools import etcd_kind
-from peers import Peer, start
 
 import petcd
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from tests.support.external_tools import etcd_kind
+from tests.support.peers import Peer, start
 
 TOKEN_TTL_S = 2
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from peers import start
 
 import petcd
 from petcd import JobCounts, errors
 from petcd.client import methods
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+from tests.support.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

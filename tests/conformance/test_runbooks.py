@@ -4,9 +4,10 @@ import re
 from pathlib import Path
 
 import pytest
-from doc_examples import section
-from doc_pages import Page, follow
-from external_tools import etcd_release
+
+from tests.support.doc_examples import section
+from tests.support.doc_pages import Page, follow
+from tests.support.external_tools import etcd_release
 
 pytestmark = pytest.mark.timeout(400)
 

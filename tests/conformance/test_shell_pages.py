@@ -5,9 +5,10 @@ from pathlib import Path
 import dns.message
 import dns.query
 import pytest
-from doc_examples import DOCS, blocks
-from doc_pages import follow
-from external_tools import etcd_release
+
+from tests.support.doc_examples import DOCS, blocks
+from tests.support.doc_pages import follow
+from tests.support.external_tools import etcd_release
 
 pytestmark = pytest.mark.timeout(300)
 SPARE = "127.0.0.1:14379"  # `follow` replaces it with a reserved port

@@ -11,10 +11,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_kind, etcd_release
 
 from testkit.clusters import Cluster
 from testkit.servers import Server
+from tests.support.external_tools import etcd_kind, etcd_release
 
 pytestmark = [pytest.mark.timeout(300)]
 

@@ -6,8 +6,9 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
-from etcdctl_runs import program
-from secure_servers import SecureServer
+
+from tests.support.etcdctl_runs import program
+from tests.support.secure_servers import SecureServer
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 30

@@ -17,7 +17,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from certificate_chains import (
+from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID as Eku
+
+from petcd.transport.tls.contexts import TlsError, TlsSettings
+from petcd.transport.tls.go_rules import Usage
+from petcd.transport.tls.self_check import check_peers, handshake_failure
+from petcd.transport.tls.verification import CertificateRejected, Verifier, parse_chain
+from tests.support.certificate_chains import (
     CA,
     INTERMEDIATE,
     LEAF,
@@ -29,13 +36,6 @@ from certificate_chains import (
     issue,
     key_usage,
 )
-from cryptography import x509
-from cryptography.x509.oid import ExtendedKeyUsageOID as Eku
-
-from petcd.transport.tls.contexts import TlsError, TlsSettings
-from petcd.transport.tls.go_rules import Usage
-from petcd.transport.tls.self_check import check_peers, handshake_failure
-from petcd.transport.tls.verification import CertificateRejected, Verifier, parse_chain
 
 SOURCE = Path(__file__).parent / "clients" / "go_verify"
 RANDOM_CHAINS = int(os.environ.get("PETCD_TLS_CHAINS", "1000"))

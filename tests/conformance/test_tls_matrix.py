@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from certificates import Authority, Pair
 from cryptography.hazmat.primitives.serialization import Encoding
-from etcdctl_runs import program
 
 from testkit.ports import free_ports
 from testkit.servers import Server
+from tests.support.certificates import Authority, Pair
+from tests.support.etcdctl_runs import program
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 30

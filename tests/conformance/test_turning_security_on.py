@@ -12,8 +12,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from petcd_commands import run_init as petcd_init
-from steady_clients import Clients, spaced_ports
 
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
@@ -22,6 +20,8 @@ from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.tls import ClientTls
 from testkit.servers import ConfiguredServer
+from tests.support.petcd_commands import run_init as petcd_init
+from tests.support.steady_clients import Clients, spaced_ports
 
 NAMES = ("m1", "m2", "m3")
 PLAIN, SECURE = "http", "https"

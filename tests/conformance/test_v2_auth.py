@@ -5,8 +5,9 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from peers import start
-from v2_auth_calls import (
+
+from tests.support.peers import start
+from tests.support.v2_auth_calls import (
     AUTH_SCRIPT,
     DIFFERENCES,
     ENDING,
@@ -14,7 +15,7 @@ from v2_auth_calls import (
     ROOT_AFTERWARDS,
     VALUE_LEFT_OUT,
 )
-from v2_calls import Call, Player, Reply
+from tests.support.v2_calls import Call, Player, Reply
 
 pytestmark = pytest.mark.real_etcd
 

@@ -13,9 +13,10 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-import etcdctl_v2_script as script
 import pytest
-from etcdctl_runs import (
+
+from tests.support import etcdctl_v2_script as script
+from tests.support.etcdctl_runs import (
     NEEDS_OWN_PROCESS,
     Commands,
     Seen,
@@ -24,8 +25,8 @@ from etcdctl_runs import (
     flags_of_help,
     program,
 )
-from peers import Peer, start
-from v2_calls import Player, put
+from tests.support.peers import Peer, start
+from tests.support.v2_calls import Player, put
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 

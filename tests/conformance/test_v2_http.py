@@ -9,9 +9,10 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
-from etcdctl_runs import program
-from peers import start
-from v2_calls import DIFFERENCES, NEW_MEMBER, SCRIPT, Call, Player, delete, get, put
+
+from tests.support.etcdctl_runs import program
+from tests.support.peers import start
+from tests.support.v2_calls import DIFFERENCES, NEW_MEMBER, SCRIPT, Call, Player, delete, get, put
 
 pytestmark = pytest.mark.real_etcd
 

@@ -7,11 +7,11 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from commands import run
-from external_tools import etcd_kind
 
 from petcd.cli import etcdctl
 from testkit.servers import Server
+from tests.support.commands import run
+from tests.support.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(120)
 

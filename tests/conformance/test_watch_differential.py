@@ -16,10 +16,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-import etcd_versions
 import pytest
-from peers import Peer, start
-from random_histories import KEYS, RANGE_ENDS, History, Step, comparable
 
 from petcd.wire.kv import (
     CompactionRequest,
@@ -37,6 +34,9 @@ from petcd.wire.watch import (
     WatchRequest,
     WatchResponse,
 )
+from tests.support import etcd_versions
+from tests.support.peers import Peer, start
+from tests.support.random_histories import KEYS, RANGE_ENDS, History, Step, comparable
 
 SEED = int(os.environ.get("PETCD_DIFF_SEED", "2379"))
 QUIET_S = 0.25

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from etcdctl_runs import program
-from v2_calls import Player, get, put
 
 from testkit.servers import Server
+from tests.support.etcdctl_runs import program
+from tests.support.v2_calls import Player, get, put
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_kind
 
 from faults.__main__ import main
 from faults.cycles import FLAGS, Outcome, Run, draw_faults, run_with_faults, under_load
@@ -30,6 +29,7 @@ from testkit.etcd_releases import SERIES
 from testkit.ports import free_ports
 from testkit.proxied_cluster import ProxiedCluster
 from testkit.servers import Server
+from tests.support.external_tools import etcd_kind
 
 CYCLES = int(os.environ.get("PETCD_FAULT_CYCLES", len(FAULTS)))
 SEED = int(os.environ.get("PETCD_FAULT_SEED", "2379"))

@@ -7,11 +7,11 @@ import contextlib
 from dataclasses import replace
 
 import pytest
-from deployment_files import PASSWORD, Container, Engine, compose
-from released import extract_release
 
 import petcd
 from testkit.polling import wait_until
+from tests.support.deployment_files import PASSWORD, Container, Engine, compose
+from tests.support.released import extract_release
 
 # A member logs this line after a round in which no --join URL has responded.
 WAITING = "waiting to join"

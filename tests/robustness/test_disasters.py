@@ -5,10 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
 
 from faults.disasters.programs import Program, run_trial
 from faults.disasters.steps import FIXED
+from tests.support.external_tools import require_tool
 
 EXPECTED = {
     "forgotten-flag": "served by m1, m4, m5",

@@ -11,12 +11,12 @@ import textwrap
 from pathlib import Path
 
 import pytest
-from doc_examples import Shell, programs
 
 import petcd
 from bench.failover.busy_host import hold
 from testkit.polling import wait_until
 from testkit.ports import free_port, free_ports
+from tests.support.doc_examples import Shell, programs
 
 CLUSTER, JOINING, TLS_CLIENT, ASYNCIO = programs("python/embedding.md")
 

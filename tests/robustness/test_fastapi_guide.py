@@ -11,11 +11,11 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from doc_examples import programs
 
 import petcd
 from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support.doc_examples import programs
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "fastapi_service"

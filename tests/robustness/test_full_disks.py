@@ -11,7 +11,6 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_kind
 
 import petcd
 from bench.aging.full_disks import BUSY, FOLLOWER, Case, judge
@@ -23,6 +22,7 @@ from testkit.polling import wait_until
 from testkit.servers import Server
 from testkit.small_disks import CannotMount, fill, release, small_disk
 from tests.support.backup_histories import Backup, random_history
+from tests.support.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(400)
 MIB = 1 << 20

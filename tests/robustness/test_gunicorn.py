@@ -12,12 +12,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_kind
 
 import petcd
 from testkit.polling import wait_until
 from testkit.ports import free_port
 from testkit.servers import Server
+from tests.support.external_tools import etcd_kind
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples" / "gunicorn_scheduler"
 WAIT_S = 60

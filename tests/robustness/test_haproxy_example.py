@@ -7,10 +7,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
 
 from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support.external_tools import require_tool
 
 DEMO = Path(__file__).resolve().parents[2] / "examples" / "haproxy_discovery" / "demo.py"
 

@@ -29,19 +29,19 @@ from importlib import import_module
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_kind
-from hazards import faults
-from hazards.faults import FAULTS, TOKEN_TTL_S, Site, endpoints_of
-from hazards.scenarios import SCENARIOS
-from slow_link import SlowLink
 
 import petcd
 from petcd.client.aio import recipes
 from testkit.clusters import Cluster, fresh_members
 from testkit.ports import free_ports
 from testkit.proxied_cluster import ProxiedCluster
+from tests.support.external_tools import etcd_kind
+from tests.support.hazards import faults
+from tests.support.hazards.faults import FAULTS, TOKEN_TTL_S, Site, endpoints_of
+from tests.support.hazards.scenarios import SCENARIOS
+from tests.support.slow_link import SlowLink
 
-SUPPORT = Path(__file__).resolve().parents[1] / "support"
+ROOT = Path(__file__).resolve().parents[2]
 RECIPES = os.environ.get("PETCD_HAZARD_RECIPES", "").split() or list(SCENARIOS)
 MODES = ("blocking", "asyncio")
 FLAGS = ("--unsafe-no-fsync", "--bcrypt-cost=4")
@@ -61,10 +61,10 @@ COLUMNS = [
 
 class Worker:
     def __init__(self, mode: str, hazard: str, members, log, environment) -> None:
-        command = [sys.executable, "-m", "hazards.worker", mode, hazard]
+        command = [sys.executable, "-m", "tests.support.hazards.worker", mode, hazard]
         self.process = subprocess.Popen(
             [*command, ",".join(endpoints_of(members)), *RECIPES],
-            cwd=SUPPORT,
+            cwd=ROOT,
             env=os.environ | environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -5,11 +5,10 @@ import json
 import sys
 from contextlib import closing
 
-from http_calls import HttpCalls
-from released import extract_release
-
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import Server
+from tests.support.http_calls import HttpCalls
+from tests.support.released import extract_release
 
 
 def request(member: Server, method: str, path: str = "") -> dict:

@@ -5,10 +5,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
-from real_hosts import require_hosts
 
 from testkit.servers import ROOT
+from tests.support.external_tools import require_tool
+from tests.support.real_hosts import require_hosts
 
 
 @pytest.mark.timeout(1200)  # The test may have to build the image.

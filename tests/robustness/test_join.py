@@ -7,9 +7,6 @@ import subprocess
 from contextlib import closing, suppress
 
 import pytest
-from certificates import Authority
-from released import extract_release
-from secure_members import AUTH, SecureMember
 
 from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
@@ -25,6 +22,9 @@ from testkit.polling import async_wait_until
 from testkit.ports import free_port
 from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
 from testkit.servers import Server, replace_disk
+from tests.support.certificates import Authority
+from tests.support.released import extract_release
+from tests.support.secure_members import AUTH, SecureMember
 
 TIMEOUT_S = 90.0
 MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"

@@ -14,10 +14,10 @@ import shutil
 from collections.abc import Iterator
 
 import pytest
-from written_history import Books, Ledger, within, write_until
 
 from testkit.requests import COMPACT, compact
 from testkit.servers import Server
+from tests.support.written_history import Books, Ledger, within, write_until
 
 ROUNDS = int(os.environ.get("PETCD_KILL_ROUNDS", "20"))
 SEED = int(os.environ.get("PETCD_KILL_SEED", "2379"))

@@ -6,7 +6,6 @@ import shutil
 from contextlib import closing
 
 import pytest
-from commands import run
 
 import petcd.cli.etcdutl
 from petcd.wire.kv import PutRequest
@@ -14,6 +13,7 @@ from petcd.wire.lease import LeaseGrantRequest
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
 from testkit.clusters import Cluster, call, fresh_members
 from testkit.requests import HASH_KV, LEASE_GRANT, PUT
+from tests.support.commands import run
 
 pytestmark = pytest.mark.slow
 

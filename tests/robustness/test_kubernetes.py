@@ -12,10 +12,16 @@ import time
 from pathlib import Path
 
 import pytest
-from deployment_files import DEPLOY
-from external_tools import etcd_release, missing_tool
-from local_kubernetes.images import petcd_image
-from local_kubernetes.node import (
+
+import petcd
+from devtools.generators.manifests import MANIFESTS, RELEASED_SIZE
+from petcd.version import PETCD_VERSION
+from testkit.polling import wait_until
+from testkit.ports import free_ports
+from tests.support.deployment_files import DEPLOY
+from tests.support.external_tools import etcd_release, missing_tool
+from tests.support.local_kubernetes.images import petcd_image
+from tests.support.local_kubernetes.node import (
     NODE_IP,
     NODE_VARIABLE,
     Node,
@@ -24,15 +30,9 @@ from local_kubernetes.node import (
     missing_tools,
     running_node,
 )
-from local_kubernetes.release import CHART, TEST_VALUES, Release
-from local_kubernetes.sequences import Sequence
-from released import extract_release
-
-import petcd
-from devtools.generators.manifests import MANIFESTS, RELEASED_SIZE
-from petcd.version import PETCD_VERSION
-from testkit.polling import wait_until
-from testkit.ports import free_ports
+from tests.support.local_kubernetes.release import CHART, TEST_VALUES, Release
+from tests.support.local_kubernetes.sequences import Sequence
+from tests.support.released import extract_release
 
 pytestmark = pytest.mark.timeout(1800)
 on_request = pytest.mark.skipif(NODE_VARIABLE not in os.environ, reason="run `./dev kubernetes`")

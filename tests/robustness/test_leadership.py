@@ -9,7 +9,6 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from released import extract_release
 
 from bench.failover.leadership import (
     cluster_of,
@@ -25,6 +24,7 @@ from testkit.clusters import Cluster, call, member_id, status
 from testkit.polling import async_wait_until
 from testkit.requests import MOVE_LEADER
 from testkit.servers import Server
+from tests.support.released import extract_release
 
 pytestmark = pytest.mark.timeout(180)
 

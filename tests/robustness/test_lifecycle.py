@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
-from real_hosts import real_hosts, require_hosts
 
 from devtools.packaging.development import current_deb
 from faults.lifecycle import admin, failures, origins, sequences, verdict
 from faults.lifecycle.site import Layout, Site
 from testkit.hosts import manual
+from tests.support.external_tools import require_tool
+from tests.support.real_hosts import real_hosts, require_hosts
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.
 

@@ -13,10 +13,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
-from certificates import Authority
-from external_tools import etcd_kind
-from released import RELEASES, extract_release
-from secure_members import PASSWORD_CLIENTS, SecureMember, enable_authentication, log_in
 
 from faults.cycles import Run, under_load
 from petcd.client.methods import DOWNGRADE
@@ -28,6 +24,15 @@ from testkit.etcd_releases import SERIES
 from testkit.polling import async_wait_until
 from testkit.requests import HASH_KV, PUT, RANGE, one_range
 from testkit.servers import ServerFailed, binaries_of
+from tests.support.certificates import Authority
+from tests.support.external_tools import etcd_kind
+from tests.support.released import RELEASES, extract_release
+from tests.support.secure_members import (
+    PASSWORD_CLIENTS,
+    SecureMember,
+    enable_authentication,
+    log_in,
+)
 
 SEED = 351
 TIMEOUT_S = 90.0

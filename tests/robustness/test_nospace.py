@@ -27,9 +27,6 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from certificates import Authority, trusting
-from released import extract_release
-from secure_members import SecureMember
 
 import petcd
 from petcd.cli import etcdctl, petcd_runner
@@ -40,6 +37,9 @@ from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server
 from testkit.small_disks import CannotMount, fill, release, small_disk
+from tests.support.certificates import Authority, trusting
+from tests.support.released import extract_release
+from tests.support.secure_members import SecureMember
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -7,16 +7,16 @@ sets up a server in another way or needs an etcd member. tests/conformance runs 
 import re
 from collections.abc import Callable, Iterator
 
-import article
 import pytest
-from doc_examples import DOCS, blocks, examples
-from production_pages import INIT, TIMEOUTS, WORK, HostShell, ProductionPage
-from real_hosts import require_hosts
 
 from devtools.packaging.development import current_deb
 from testkit.hosts import manual
 from testkit.hosts.production import ProductionCluster, production_hosts
 from testkit.polling import wait_until
+from tests.support import article
+from tests.support.doc_examples import DOCS, blocks, examples
+from tests.support.production_pages import INIT, TIMEOUTS, WORK, HostShell, ProductionPage
+from tests.support.real_hosts import require_hosts
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.
 

@@ -14,11 +14,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import recipe_worker
-from peers import start
 
 import petcd
 from testkit.polling import wait_until
+from tests.support import recipe_worker
+from tests.support.peers import start
 
 JOBS = int(os.environ.get("PETCD_JOBS", "50"))
 PAUSES = int(os.environ.get("PETCD_PAUSES", "1"))

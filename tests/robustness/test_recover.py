@@ -10,13 +10,13 @@ import sys
 from collections.abc import Callable, Iterator
 
 import pytest
-from external_tools import etcd_kind
-from released import extract_release
-from v2_calls import Call, Player, put
 
 from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
 from testkit.servers import Server
+from tests.support.external_tools import etcd_kind
+from tests.support.released import extract_release
+from tests.support.v2_calls import Call, Player, put
 
 pytestmark = pytest.mark.slow
 

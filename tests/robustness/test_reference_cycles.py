@@ -10,12 +10,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import uncollected_member
 
 from faults.leaks.calls import store_data
 from faults.leaks.cluster import enable_authentication, running_members
 from faults.leaks.connections import CONNECTIONS, complete, reset, run_call
 from faults.leaks.protocols import HTTP1
+from tests.support import uncollected_member
 
 # Classes that have no instance while no client is connected.
 PER_CLIENT = {

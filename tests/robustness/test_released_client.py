@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_kind
-from released import RELEASES, extract_release
 
 import petcd
 from testkit.servers import Server
+from tests.support.external_tools import etcd_kind
+from tests.support.released import RELEASES, extract_release
 
 # Imports the client once, and forks for each test. The child runs the lines of its input.
 INTERPRETER = """

@@ -6,13 +6,13 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from certificates import Authority
-from released import extract_release
 
 from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from testkit.clusters import Cluster, call, fresh_members
 from testkit.requests import PUT, RANGE
 from testkit.servers import Server
+from tests.support.certificates import Authority
+from tests.support.released import extract_release
 
 WAIT_S = 90.0
 VALUE = b"a-value-to-corrupt"

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from real_hosts import real_hosts
-from released import RELEASES, extract_release
 
 from devtools.packaging.development import current_deb, released_deb
 from testkit.hosts.host import Host
 from testkit.hosts.image import DEBIAN_ETCD
+from tests.support.real_hosts import real_hosts
+from tests.support.released import RELEASES, extract_release
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.
 

@@ -7,9 +7,10 @@ import subprocess
 import sys
 
 import pytest
-import transaction_limits
-from peers import start
-from released import extract_release
+
+from tests.support import transaction_limits
+from tests.support.peers import start
+from tests.support.released import extract_release
 
 
 def outcomes(endpoint: str, **env: str) -> dict[str, dict[str, object]]:

@@ -5,11 +5,11 @@ import contextlib
 import random
 
 import pytest
-from external_tools import etcd_kind
-from varied_encodings import requests, varied
 
 from testkit.clusters import running_cluster, status
 from testkit.connection import GrpcError
+from tests.support.external_tools import etcd_kind
+from tests.support.varied_encodings import requests, varied
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -9,8 +9,6 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from external_tools import etcd_release, missing_tool
-from peers import Peer
 
 import petcd
 from petcd.wire.health import HealthCheckRequest, HealthCheckResponse, ServingStatus
@@ -18,6 +16,8 @@ from testkit.clusters import Cluster, enable_tls, fresh_members, status
 from testkit.go_programs import GoUnavailable, build_go_program
 from testkit.polling import wait_until
 from testkit.servers import Server
+from tests.support.external_tools import etcd_release, missing_tool
+from tests.support.peers import Peer
 
 pytestmark = pytest.mark.timeout(600)  # The first build of the Go client takes minutes.
 TOKEN_TTL_S = 5

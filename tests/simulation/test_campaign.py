@@ -3,10 +3,10 @@
 import re
 
 import pytest
-from released import extract_release
-from sim_runs import TIMEOUT_S, simulate
 
 from sim.suites import SUITES
+from tests.support.released import extract_release
+from tests.support.sim_runs import TIMEOUT_S, simulate
 
 # test_long_campaign.py runs the suite `cluster`.
 SHORT_SUITES = [name for name, suite in SUITES.items() if suite.ci and name != "cluster"]

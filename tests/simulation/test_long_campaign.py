@@ -3,10 +3,10 @@
 import re
 
 import pytest
-from sim_runs import TIMEOUT_S, simulate
 
 from sim.faults import FAULTS, STAGED_FAULTS
 from sim.suites import SUITES
+from tests.support.sim_runs import TIMEOUT_S, simulate
 
 EVIDENCE = (
     r"\(([4-9]|\d\d+) per simulated second\)",

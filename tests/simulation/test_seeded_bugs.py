@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from sim_runs import JOBS, ROOT, TIMEOUT_S
 
 from sim.suites import SUITES
+from tests.support.sim_runs import JOBS, ROOT, TIMEOUT_S
 
 PATCHES = sorted(ROOT.glob("sim/mutations/*.patch"))
 

@@ -6,10 +6,10 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from http_calls import HttpCalls
-from peers import start
 
 import petcd
+from tests.support.http_calls import HttpCalls
+from tests.support.peers import start
 
 
 @pytest.fixture(scope="module")

@@ -14,9 +14,6 @@ from urllib.parse import urlsplit
 
 import dns.resolver
 import pytest
-from command_scripts import SCRIPTS, check_script, environment, output_of
-from commands import run as run_in_process
-from http_calls import HttpCalls
 
 import petcd
 from petcd.cli import etcdctl, etcdutl
@@ -25,6 +22,9 @@ from petcd.cli.framework.commands import Group
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from testkit.ports import free_ports
 from testkit.servers import Server
+from tests.support.command_scripts import SCRIPTS, check_script, environment, output_of
+from tests.support.commands import run as run_in_process
+from tests.support.http_calls import HttpCalls
 
 
 @pytest.fixture(scope="module")

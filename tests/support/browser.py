@@ -16,9 +16,8 @@ from contextlib import suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
-from external_tools import missing_tool
-
 from testkit.polling import wait_until
+from tests.support.external_tools import missing_tool
 
 DRIVER, SHELL = shutil.which("chromedriver"), shutil.which("chromium-headless-shell")
 CHROMIUM = SHELL or shutil.which("chromium")  # the shell has the same engine, and needs less CPU

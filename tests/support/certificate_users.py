@@ -9,11 +9,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from commands import run
-from steady_clients import spaced_ports
-
 import petcd
 from petcd.cli import etcdctl, petcd_runner
+from tests.support.commands import run
+from tests.support.steady_clients import spaced_ports
 
 
 class SecuredMember(NamedTuple):

@@ -10,12 +10,11 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from etcd_versions import accepted_flags
-from etcdctl_runs import Run, RunRepeatsHere, Seen, Step, is_same
-
 from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
 from testkit.servers import Server
+from tests.support.etcd_versions import accepted_flags
+from tests.support.etcdctl_runs import Run, RunRepeatsHere, Seen, Step, is_same
 
 HIDDEN = (
     r'"raft_?[tT]erm":\d+',

@@ -2,9 +2,8 @@
 
 from pathlib import Path
 
-from commands import run
-
 from petcd.cli import petcd_runner as program
+from tests.support.commands import run
 
 TEMPLATE = """worker_processes {{getv "/workers"}};
 {{- range getvs "/upstream/*"}}

@@ -4,9 +4,9 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from browser import Browser
 
 import petcd
+from tests.support.browser import Browser
 
 BIG_LEASE = (1 << 62) + 1  # a JavaScript number would round this ID
 # Counts the page's write transactions, and lets a test hold back or fail the one with a number.

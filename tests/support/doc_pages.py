@@ -16,11 +16,10 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from doc_examples import COMMAND_TIMEOUT_S, DOCS, Shell, examples, section
-
 import petcd
 from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support.doc_examples import COMMAND_TIMEOUT_S, DOCS, Shell, examples, section
 
 READY = "ready to serve client requests"
 BIN = Path(sys.executable).parent

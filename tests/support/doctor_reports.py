@@ -8,13 +8,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from secure_members import SecureMember
-
 from petcd.cli import etcdctl, petcd_runner
 from petcd.cli.ctl.console import Console
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server
+from tests.support.secure_members import SecureMember
 
 WAIT_S = 90.0
 YEAR = (-1, 365)

@@ -1,6 +1,6 @@
 """The command lines of `auth`, `user` and `role`, without and with authentication."""
 
-from etcdctl_runs import FOLLOW, HELP, Step
+from tests.support.etcdctl_runs import FOLLOW, HELP, Step
 
 AS_ROOT = {"ETCDCTL_USER": "root:pw"}
 FORMATS = ("json", "fields", "protobuf", "table")

@@ -19,13 +19,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import etcd_versions
-from external_tools import etcd_kind
-
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 from petcd.wire.varint import uvarint
 from testkit.servers import Server, binaries_of
+from tests.support import etcd_versions
+from tests.support.external_tools import etcd_kind
 
 StartServer = Callable[..., Server]
 COMMAND_TIMEOUT_S = 30

@@ -1,6 +1,6 @@
 """The command lines by which etcdctl programs and servers are compared: every command and flag."""
 
-from etcdctl_runs import FOLLOW, HELP, Step
+from tests.support.etcdctl_runs import FOLLOW, HELP, Step
 
 # The patch version, and the last line, which only petcd prints.
 VERSIONS = (r"3\.5\.\d+", r"(?<=API version: 3\.5)\n(petcd version: .*\n)?")

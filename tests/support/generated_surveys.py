@@ -4,8 +4,6 @@ from itertools import permutations
 from random import Random
 from typing import NamedTuple
 
-from doctor_surveys import NEW, NOW_S, REAL, down, empty, frozen, up, with_backup
-
 from petcd.base import reasons
 from petcd.base.data_faults import Fault
 from petcd.core.cluster.startup import SEPARATE_DATA
@@ -13,6 +11,7 @@ from petcd.doctor.findings import Options
 from petcd.doctor.survey import KeyHash, Probe, Survey, Surveyed
 from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire import doctor as d
+from tests.support.doctor_surveys import NEW, NOW_S, REAL, down, empty, frozen, up, with_backup
 
 _VOTING = ("serving", "hidden", "rejecting")  # Only its peers reach a hidden member.
 _NOT_VOTING = ("stopped", "stopped", "frozen", "empty", "cut off", "rival", "never started")

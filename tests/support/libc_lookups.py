@@ -9,9 +9,8 @@ import socket
 import sys
 from pathlib import Path
 
-from name_servers import hosts, name_server, put_service
-
 import petcd
+from tests.support.name_servers import hosts, name_server, put_service
 
 SIZES = (1, 9, 40, 100, 2000)
 OPTIONS = ("", "edns0", "use-vc")

@@ -4,7 +4,8 @@ import os
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
+
+from tests.support.external_tools import require_tool
 
 _SSH = """[ "$1" != -G ] || exit 255
 while [ "$1" != -- ]; do shift; done

@@ -8,8 +8,17 @@ import contextlib
 from collections import deque
 from collections.abc import Callable
 
-from peers import CALL_TIMEOUT_S, Answer, Peer
-from random_access import (
+from petcd.client.blocking.channel import Channel
+from petcd.client.blocking.connection import Stream
+from petcd.client.endpoint import parse_endpoint
+from petcd.transport.grpc_status import status_message
+from petcd.wire import auth as a
+from petcd.wire.codec import Message
+from petcd.wire.kv import RangeRequest, RangeResponse, TxnResponse
+from petcd.wire.lease import LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
+from petcd.wire.watch import WatchCancelRequest, WatchRequest, WatchResponse
+from tests.support.peers import CALL_TIMEOUT_S, Answer, Peer
+from tests.support.random_access import (
     AUTH,
     KEEP_ALIVE,
     NO_RANGES,
@@ -22,18 +31,8 @@ from random_access import (
     question,
     unasked,
 )
-from random_histories import LEASES, Step, comparable
-from server_pair import Pair
-
-from petcd.client.blocking.channel import Channel
-from petcd.client.blocking.connection import Stream
-from petcd.client.endpoint import parse_endpoint
-from petcd.transport.grpc_status import status_message
-from petcd.wire import auth as a
-from petcd.wire.codec import Message
-from petcd.wire.kv import RangeRequest, RangeResponse, TxnResponse
-from petcd.wire.lease import LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
-from petcd.wire.watch import WatchCancelRequest, WatchRequest, WatchResponse
+from tests.support.random_histories import LEASES, Step, comparable
+from tests.support.server_pair import Pair
 
 DENIED = 7, "etcdserver: permission denied"
 NO_USER = 3, "etcdserver: user name is empty"

@@ -6,14 +6,13 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast
 
-from peer_endpoints import CLUSTER_ID, Lines, News
-
 from petcd.server.peers.rafthttp.context import Context
 from petcd.server.peers.rafthttp.counters import NetworkCounters
 from petcd.server.peers.rafthttp.identity import Identity
 from petcd.transport.http import Header
 from petcd.transport.http1.client import Response
 from petcd.transport.http1.response import ResponseHeaders
+from tests.support.peer_endpoints import CLUSTER_ID, Lines, News
 
 OF_MEMBER: Header = (b"x-etcd-cluster-id", f"{CLUSTER_ID:x}".encode())
 """What a member says in its answers, and a proxy between members does not."""

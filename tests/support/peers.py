@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterator
 from typing import Generic, NamedTuple, TypeVar
 
 import grpc
-from aged_server import start_aged
-from etcd_versions import accepted_flags
 
 from petcd.wire.codec import Message
 from testkit.servers import Server
+from tests.support.aged_server import start_aged
+from tests.support.etcd_versions import accepted_flags
 
 CALL_TIMEOUT_S = 20
 

@@ -9,10 +9,9 @@ but a `petcd` command without endpoints gets no connection variables, as after s
 import re
 from collections.abc import Mapping
 
-from doc_examples import DOCS, Shell
-from doc_pages import Page
-
 from testkit.hosts.production import ProductionCluster
+from tests.support.doc_examples import DOCS, Shell
+from tests.support.doc_pages import Page
 
 WORK = "/mnt/work"
 INIT = (

@@ -10,12 +10,11 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
 from uuid import uuid4
 
-from skipping_loop import run_skipping
-
 import petcd
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.io import Io
 from petcd.client.aio.leases import Leases
+from tests.support.skipping_loop import run_skipping
 
 
 @dataclass

@@ -9,8 +9,6 @@ import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from random_histories import RANGE_ENDS, History, Step
-
 from petcd.wire import auth as a
 from petcd.wire.kv import (
     CompactionRequest,
@@ -26,6 +24,7 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
 )
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from tests.support.random_histories import RANGE_ENDS, History, Step
 
 ROOT, NOBODY = "root", ""
 USERS = ("ann", "bob", "eve")

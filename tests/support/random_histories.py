@@ -17,8 +17,6 @@ import random
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-import etcd_versions
-
 from petcd.wire.codec import Message
 from petcd.wire.kv import (
     CompactionRequest,
@@ -45,6 +43,7 @@ from petcd.wire.lease import (
     LeaseTimeToLiveResponse,
 )
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
+from tests.support import etcd_versions
 
 KEYS = (b"a", b"a/1", b"a/2", b"ab", b"b", b"b/x", b"c", b"\x00", b"\x00\x00", b"z\xff", b"\xff")
 RANGE_ENDS = (b"", b"\x00", b"b", b"a0", b"c", b"\xff", b"\xff\xff", b"a")

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from external_tools import missing_tool
 
 from testkit.hosts import image
 from testkit.hosts.host import Host
 from testkit.hosts.network import running_hosts
+from tests.support.external_tools import missing_tool
 
 
 def require_hosts() -> None:

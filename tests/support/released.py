@@ -2,9 +2,8 @@
 
 from pathlib import Path
 
-from external_tools import missing_tool, require_tool
-
 from testkit.releases import MissingCommit, extract_commit
+from tests.support.external_tools import missing_tool, require_tool
 
 RELEASES = {
     "0.1.0": "37fcd43",

@@ -19,9 +19,8 @@ from contextlib import ExitStack, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
-from browser import Browser
-
 import petcd
+from tests.support.browser import Browser
 
 README_PICTURE = Path(__file__).parents[2] / "docs/getting-started/console.png"
 PASSWORD = "example"

@@ -12,8 +12,6 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from certificates import Authority, trusting
-
 from faults.cycles import FLAGS, Run
 from faults.recording import Session
 from faults.workload import ANSWER_TIMEOUT_S, Client, connect_to_any_member, guards, keys
@@ -22,6 +20,7 @@ from testkit.clusters import call
 from testkit.connection import CONNECT_TIMEOUT_S, Connection, literal
 from testkit.member import Member
 from testkit.servers import Server, command_of
+from tests.support.certificates import Authority, trusting
 
 AUTH = "/etcdserverpb.Auth/"
 PASSWORD_CLIENTS = {21: keys, 22: guards}  # by their number in the history

@@ -2,11 +2,10 @@
 
 from pathlib import Path
 
-from certificates import Authority
-from etcd_versions import accepted_flags
-
 from testkit.ports import free_ports
 from testkit.servers import Server
+from tests.support.certificates import Authority
+from tests.support.etcd_versions import accepted_flags
 
 
 class SecureServer:

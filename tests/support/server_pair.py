@@ -4,8 +4,9 @@ import contextlib
 from collections import deque
 
 import pytest
-from peers import start
-from random_histories import History, Step, comparable
+
+from tests.support.peers import start
+from tests.support.random_histories import History, Step, comparable
 
 HISTORY_SHOWN = 12
 

@@ -18,9 +18,8 @@ from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
 
-from external_tools import require_tool
-
 from petcd.base.scheduler import Scheduler
+from tests.support.external_tools import require_tool
 
 BEGIN_STEP = Scheduler.begin_step.__code__
 LINE_S = 1e-7

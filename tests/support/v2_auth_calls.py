@@ -2,7 +2,7 @@
 
 import base64
 
-from v2_calls import FORM, JSON, Call, get, post, put
+from tests.support.v2_calls import FORM, JSON, Call, get, post, put
 
 AUTH = "/v2/auth"
 

@@ -7,13 +7,12 @@ or written although they have their default value.
 import random
 from collections.abc import Iterator
 
-from random_histories import History
-
 from petcd.wire import auth, rpcs
 from petcd.wire.codec import BOOL, BYTES, ENUM, IMPLICIT, MESSAGE, Field, Message
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
 from petcd.wire.varint import MASK_64, uvarint
 from petcd.wire.walking import text_bytes
+from tests.support.random_histories import History
 
 UNKNOWN_NUMBERS = (15, 77, 2047, (1 << 29) - 1)
 

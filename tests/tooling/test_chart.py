@@ -11,13 +11,13 @@ import tarfile
 
 import pytest
 import yaml
-from deployment_files import INSTRUCTIONS, ROOT
-from external_tools import require_tool
-from released import extract_release
 
 from devtools.generators.manifests import CHART, DEPLOY, MANIFESTS, render
 from petcd.server.config.flag_table import FLAGS
 from petcd.version import PETCD_VERSION
+from tests.support.deployment_files import INSTRUCTIONS, ROOT
+from tests.support.external_tools import require_tool
+from tests.support.released import extract_release
 
 EVERYTHING = (
     "tls.peer.issuerRef.name=ca,tls.client.enabled=true,tls.client.issuerRef.name=ca,"

@@ -11,9 +11,9 @@ import subprocess
 
 import pytest
 import yaml
-from external_tools import require_tool
 
 from devtools.generators.manifests import CHART
+from tests.support.external_tools import require_tool
 
 pytestmark = pytest.mark.slow
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())

@@ -7,10 +7,10 @@ import re
 import tomllib
 
 import pytest
-from deployment_files import CONTAINERFILE, INSTRUCTIONS, PASSWORD, ROOT, compose
 
 from petcd.cli.container import etcd_arguments
 from petcd.server.config.settings import load_config
+from tests.support.deployment_files import CONTAINERFILE, INSTRUCTIONS, PASSWORD, ROOT, compose
 
 
 def config_of(container):

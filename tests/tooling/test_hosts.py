@@ -7,10 +7,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from real_hosts import real_hosts, require_hosts
 
 from testkit.hosts.network import ROOT
 from testkit.polling import wait_until
+from tests.support.real_hosts import real_hosts, require_hosts
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]  # A test may have to build the image.
 

@@ -11,7 +11,8 @@ from importlib.util import resolve_name
 from pathlib import Path
 
 import pytest
-from syntax_trees import statements
+
+from tests.support.syntax_trees import statements
 
 ROOT = Path(__file__).resolve().parents[2]
 # Each of these packages may import only those before it.

@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from syntax_trees import statements
+
+from tests.support.syntax_trees import statements
 
 ROOT = Path(__file__).resolve().parents[2]
 SRC = ROOT / "src"

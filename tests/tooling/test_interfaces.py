@@ -1,10 +1,10 @@
 """The current code offers every interface of every release."""
 
 import pytest
-from released import RELEASES
 
 from devtools.interfaces import ROOT, STORED, incompatibilities, list_interfaces
 from devtools.interfaces.names import Names
+from tests.support.released import RELEASES
 
 LISTS = {file.stem: file.read_text().splitlines() for file in STORED.glob("*.txt")}
 

@@ -6,7 +6,8 @@ import sys
 from pathlib import Path
 
 import pytest
-import skips
+
+from tests.support import skips
 
 SKIPS = {
     "call": "def test(): pytest.skip(REASON)",
@@ -27,9 +28,10 @@ SKIPS = {
 def test_only_a_permitted_skip_passes_in_ci(tmp_path, ci, reason, code, summary):
     for name, source in SKIPS.items():
         (tmp_path / f"test_{name}.py").write_text(f"import pytest\nREASON = {reason!r}\n{source}")
-    env = {**os.environ, "CI": ci, "PYTHONPATH": str(Path(skips.__file__).parent)}
+    env = {**os.environ, "CI": ci, "PYTHONPATH": str(Path(__file__).resolve().parents[2])}
     env["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
-    command = [sys.executable, "-m", "pytest", "-pskips", "--continue-on-collection-errors"]
+    command = [sys.executable, "-m", "pytest", "-p", skips.__name__]
+    command += ["--continue-on-collection-errors"]
     done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
     assert done.returncode == code and summary in done.stdout, done
 

@@ -4,9 +4,8 @@ import ast
 import re
 from pathlib import Path
 
-from syntax_trees import statements
-
 from petcd.tools.compiling.hot_modules import hot_paths
+from tests.support.syntax_trees import statements
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("src", "bench", "sim", "faults", "testkit", "devtools")

@@ -6,13 +6,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-import etcd_versions
-import external_tools
 import pytest
-import tiers
 
 from devtools import commands, testing
 from testkit import etcd_releases
+from tests.support import etcd_versions, external_tools, tiers
 
 TESTS = Path(__file__).resolve().parents[1]
 FILES = [path.relative_to(TESTS).as_posix() for path in TESTS.rglob("test_*.py")]

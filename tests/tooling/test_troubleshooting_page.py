@@ -4,9 +4,8 @@ import ast
 import functools
 import re
 
-from doc_examples import DOCS
-
 from petcd.base import reasons
+from tests.support.doc_examples import DOCS
 
 PAGE = DOCS / "operating/troubleshooting.md"
 SOURCE = DOCS.parent / "src/petcd"

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 CONFTEST = Path(__file__).resolve().parents[1] / "conftest.py"
-IMPORT_PATHS = (CONFTEST.parents[1], CONFTEST.parent / "support")
+ROOT = CONFTEST.parents[1]
 DEAF = """
 import time
 import pytest
@@ -40,7 +40,7 @@ def ended_with(test: str, folder: Path) -> subprocess.CompletedProcess[str]:
     shutil.copy(CONFTEST, folder)
     (folder / "test_it.py").write_text(test)
     command = [sys.executable, "-m", "pytest", "-o", "timeout=30", "--rootdir", ".", "test_it.py"]
-    command += ["-o", f"pythonpath={shlex.join(map(str, IMPORT_PATHS))}"]
+    command += ["-o", f"pythonpath={shlex.quote(str(ROOT))}"]
     before = signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
         process = subprocess.Popen(

@@ -7,7 +7,8 @@ import sys
 import time
 
 import pytest
-from skipping_loop import run_skipping
+
+from tests.support.skipping_loop import run_skipping
 
 
 def bind() -> None:

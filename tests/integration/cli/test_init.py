@@ -11,7 +11,6 @@ import pytest
 import yaml
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from petcd_commands import run_init as run
 
 from petcd.cli.etcd_member import banner
 from petcd.server.config.settings import load_config
@@ -19,6 +18,7 @@ from petcd.tools.cluster_files import folder as folder_module
 from petcd.tools.cluster_files.members import members_from
 from petcd.transport.tls.contexts import TlsSettings
 from petcd.transport.tls.self_check import handshake_failure
+from tests.support.petcd_commands import run_init as run
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 THREE = ["--member=m1=10.0.0.1,node1.example", "--member=m2=10.0.0.2", "--member=m3=fd00::3"]

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from petcd_commands import run_init
 
 from petcd.tools.cluster_files.folder import Folder
+from tests.support.petcd_commands import run_init
 
 NOW = datetime.datetime.now(datetime.UTC)
 ALL_LOST = "--retire m1,m2 --retire m3 --lost"

@@ -8,7 +8,6 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from commands import run
 
 import petcd
 from petcd.cli import petcd_runner as program
@@ -20,6 +19,7 @@ from petcd.cli.keys.connection import open_cluster
 from petcd.cli.petcd_commands import ROOT
 from petcd.client.v2.keys import Keys
 from petcd.tools.keys import loader
+from tests.support.commands import run
 
 Run = Callable[..., tuple[int, str, str]]
 

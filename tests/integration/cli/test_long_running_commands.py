@@ -10,13 +10,13 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
-from commands import run
-from confd_site import Site
 
 import petcd
 from petcd.cli import etcdctl
 from petcd.storage.backup.hook import run_command
 from testkit.polling import wait_until
+from tests.support.commands import run
+from tests.support.confd_site import Site
 
 linux_only = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 

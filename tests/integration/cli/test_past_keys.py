@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from commands import Ran, run
 
 import petcd
 from petcd.cli import etcdutl
@@ -15,6 +14,7 @@ from petcd.cli.keys import load
 from petcd.client.v2.keys import Node as Found
 from petcd.tools.keys import v2_tree
 from petcd.tools.keys.lines import Node
+from tests.support.commands import Ran, run
 
 Run = Callable[..., Ran]
 

@@ -12,7 +12,6 @@ from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
-from commands import run
 
 import petcd
 from petcd.cli import etcdctl
@@ -22,6 +21,7 @@ from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_commands import ALIASES, ROOT
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from testkit.ports import free_port
+from tests.support.commands import run
 
 PETCD = [sys.executable, "-m", "petcd.cli.petcd"]
 SECTIONS = ["NAME", "USAGE", "DESCRIPTION", "EXAMPLES", "OPTIONS"]

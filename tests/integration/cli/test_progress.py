@@ -6,7 +6,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from commands import run
 
 import petcd
 from petcd.cli import petcd_runner as program
@@ -16,6 +15,7 @@ from petcd.cli.ctl.output.progress import BYTES, KEYS, Progress
 from petcd.cli.keys import bar
 from petcd.client.snapshot_file import SnapshotFile
 from petcd.wire.maintenance import SnapshotResponse
+from tests.support.commands import run
 
 
 @pytest.mark.parametrize(

@@ -5,13 +5,13 @@ import shutil
 import subprocess
 
 import pytest
-from petcd_commands import run_petcd
 
 from petcd.cli.render import parse_members
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.settings import load_config
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.systemd_files import environment_file, unit
+from tests.support.petcd_commands import run_petcd
 
 
 def variables(text):

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from commands import Ran, run
 
 import petcd
 from petcd.cli import petcd_runner as program
@@ -20,6 +19,7 @@ from petcd.tools.backup_agent.snapshots import download, store
 from petcd.tools.backup_agent.source import Source
 from petcd.tools.keys.cluster import Cluster
 from testkit.polling import wait_until
+from tests.support.commands import Ran, run
 
 
 class Terminal(io.BytesIO):

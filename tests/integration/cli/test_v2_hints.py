@@ -4,7 +4,6 @@ import io
 from collections.abc import Iterator
 
 import pytest
-from commands import Ran
 
 import petcd
 from petcd.cli import etcdctl as program
@@ -13,6 +12,7 @@ from petcd.client import methods
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, KeyValue
 from petcd.wire.watch import WatchResponse
+from tests.support.commands import Ran
 
 FIRST_EVENT = ("--rev=1", "--", "false")  # The failing command ends the watch.
 

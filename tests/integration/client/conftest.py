@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterator
 
 import pytest
-from fake_servers import FakeServer, serving
 
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.credentials import Credentials
 from petcd.client.endpoint import Endpoint, parse_endpoint
+from tests.support.fake_servers import FakeServer, serving
 
 serve = pytest.fixture(serving, name="serve")
 

@@ -15,7 +15,6 @@ from datetime import timedelta
 from typing import NamedTuple
 
 import pytest
-from certificates import Authority
 
 import petcd
 from petcd import errors
@@ -25,6 +24,7 @@ from petcd.client.dialing import DialError
 from petcd.client.errors import AUTH_NOT_ENABLED
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
 from testkit.polling import wait_until
+from tests.support.certificates import Authority
 
 WAIT_S = 30
 NAMESPACES = (f"{number}/" for number in itertools.count())

@@ -10,12 +10,12 @@ from types import SimpleNamespace
 
 import grpc
 import pytest
-from peers import Peer, start
-from watched_client import WatchedClient
 
 import petcd
 from petcd.client import methods
 from petcd.wire.kv import TxnRequest
+from tests.support.peers import Peer, start
+from tests.support.watched_client import WatchedClient
 
 
 async def listed(jobs) -> list:

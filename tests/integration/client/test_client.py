@@ -7,7 +7,6 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from virtual_io import VirtualIo
 
 import petcd
 from petcd import errors
@@ -25,6 +24,7 @@ from petcd.wire.kv import (
     RangeRequest,
     RangeResponse,
 )
+from tests.support.virtual_io import VirtualIo
 
 HEADER = ResponseHeader(revision=3)
 

@@ -5,11 +5,11 @@ import sys
 from importlib.util import find_spec
 
 import pytest
-from certificates import Authority
 
 from petcd.client import methods
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
+from tests.support.certificates import Authority
 
 PROGRAM = """
 from gevent import monkey

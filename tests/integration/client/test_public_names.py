@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from doc_examples import section
 
 import petcd
 from petcd.client.blocking import administration
 from petcd.client.blocking.client import Client
+from tests.support.doc_examples import section
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = (ROOT / "docs" / "python/api.md").read_text()

@@ -7,12 +7,12 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from watched_client import Send, WatchedClient, as_it_is, clean_up, pull_and_cancel
 
 import petcd
 from petcd import errors
 from petcd.client.requests.call import Call
 from testkit.ports import free_port
+from tests.support.watched_client import Send, WatchedClient, as_it_is, clean_up, pull_and_cancel
 
 WAITS: dict[str, tuple[Callable[[petcd.Client], object], object]] = {
     "lock": (lambda client: client.lock("l").acquire(timeout=0.2), False),

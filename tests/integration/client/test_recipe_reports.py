@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from math import inf, nan
 
 import pytest
-from released import extract_release
 
 from petcd import errors
 from testkit.polling import wait_until
+from tests.support.released import extract_release
 
 WAIT_S = 60
 UNUSED = """import petcd

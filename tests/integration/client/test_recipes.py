@@ -3,11 +3,11 @@
 import asyncio
 
 import pytest
-from watched_client import Send, WatchedClient, as_it_is, clean_up, pull_and_cancel
 
 import petcd
 from petcd import errors
 from petcd.client.requests.call import Call
+from tests.support.watched_client import Send, WatchedClient, as_it_is, clean_up, pull_and_cancel
 
 
 @pytest.mark.parametrize("limits", [{"attempts": 0}, {"max_jobs": 0}, {"max_age": 0}])

@@ -5,8 +5,6 @@ import time
 from pathlib import Path
 
 import pytest
-from certificates import Authority, Pair
-from fake_servers import FakeServer
 
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Connection
@@ -16,6 +14,8 @@ from petcd.client.endpoint import Endpoint, parse_endpoint
 from petcd.client.errors import Unavailable
 from petcd.client.tls import ClientTls, TlsError
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
+from tests.support.certificates import Authority, Pair
+from tests.support.fake_servers import FakeServer
 
 ECHO = b"/t.T/Echo"
 

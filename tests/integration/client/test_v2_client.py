@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
-from fake_http import Answers, FakeHttp, answer, answering
 
 from petcd.client.v2.cluster import Cluster, Settings
 from petcd.client.v2.errors import (
@@ -22,6 +21,7 @@ from petcd.client.v2.errors import (
 from petcd.client.v2.keys import Keys
 from petcd.client.v2.members import checked_urls, member_list, sync_endpoints
 from petcd.client.v2.url import Url, clean_path, escape_form, escape_path
+from tests.support.fake_http import Answers, FakeHttp, answer, answering
 
 http = pytest.fixture(answering, name="http")
 NOWHERE = "http://127.0.0.1:1"

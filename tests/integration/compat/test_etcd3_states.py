@@ -4,12 +4,12 @@ import os
 import uuid
 
 import pytest
-from fake_servers import serving
 
 import petcd
 import petcd.compat.etcd3 as etcd3
 from petcd.client import methods
 from petcd.client.errors import NO_LEADER
+from tests.support.fake_servers import serving
 
 serve = pytest.fixture(serving, name="serve")
 

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Iterator
 
 import pytest
-from embedded_calls import Calls
 
 import petcd
+from tests.support.embedded_calls import Calls
 
 
 @pytest.fixture

@@ -6,7 +6,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from doc_examples import programs
+
+from tests.support.doc_examples import programs
 
 pytestmark = pytest.mark.wheel_only
 

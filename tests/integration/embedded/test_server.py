@@ -8,9 +8,9 @@ import signal
 import subprocess
 import sys
 import threading
+from pathlib import Path
 from types import SimpleNamespace
 
-import open_files
 import pytest
 
 import petcd
@@ -27,7 +27,7 @@ def test_any_client_can_connect_to_the_server(server, connect):
 
 USE_AND_LOOK = """
 import os, sys, threading
-from open_files import open_files
+from tests.support.open_files import open_files
 import petcd
 
 with petcd.Server():  # what is imported and made once
@@ -48,8 +48,8 @@ assert not os.path.exists(folder)
 def test_a_closed_server_leaks_no_resources(members, tmp_path):
     """Runs in a separate process, because other tests' servers may open sockets at any time."""
     command = [sys.executable, "-W", "error", "-c", USE_AND_LOOK, str(members), str(tmp_path)]
-    folder = os.path.dirname(open_files.__file__)
-    ended = subprocess.run(command, capture_output=True, text=True, cwd=folder)
+    root = Path(__file__).resolve().parents[3]
+    ended = subprocess.run(command, capture_output=True, text=True, cwd=root)
     assert ended.returncode == 0, ended.stderr
     assert "ResourceWarning" not in ended.stderr
 

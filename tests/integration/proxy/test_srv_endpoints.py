@@ -3,12 +3,12 @@
 from pathlib import Path
 
 import pytest
-from certificates import Authority
-from fake_servers import FakeServer, serving
 
 from petcd.client.srv import LookupFailed, Target
 from petcd.proxy.srv_endpoints import discover_remotes
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
+from tests.support.certificates import Authority
+from tests.support.fake_servers import FakeServer, serving
 
 serve = pytest.fixture(serving, name="serve")
 

@@ -6,11 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from http.client import HTTPConnection, HTTPSConnection
 
-import access_table as table
 import pytest
-from access_table import CERTIFICATE, EXPIRED, FORGED, NOBODY, READER, ROOT, WRITER, HttpRow, Row
-from certificates import Authority, trusting
-from running_member import FREE_PORT, Running
 
 from petcd.api.json_gateway.shapes import shape_of
 from petcd.api.json_gateway.writing import write_message
@@ -28,6 +24,20 @@ from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveResponse, LeaseRevokeRequest
 from petcd.wire.rpcs import json_routes
 from petcd.wire.watch import WatchResponse
+from tests.support import access_table as table
+from tests.support.access_table import (
+    CERTIFICATE,
+    EXPIRED,
+    FORGED,
+    NOBODY,
+    READER,
+    ROOT,
+    WRITER,
+    HttpRow,
+    Row,
+)
+from tests.support.certificates import Authority, trusting
+from tests.support.running_member import FREE_PORT, Running
 
 INVALID_TOKEN = "etcdserver: invalid auth token"
 WHY_NOT = {

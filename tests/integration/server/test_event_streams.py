@@ -5,12 +5,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 import pytest
-from http_calls import EventSource, HttpCalls
-from running_member import Running
 
 from petcd.api.json_gateway.event_streams import RETRY
 from petcd.api.json_gateway.plain_mode import WATCH
 from petcd.server.config.settings import default_config
+from tests.support.http_calls import EventSource, HttpCalls
+from tests.support.running_member import Running
 
 
 @pytest.fixture(scope="module")

@@ -11,9 +11,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from certificates import Authority, trusting
 from hpack import Decoder, Encoder
-from running_member import Running
 
 from petcd.server.config.settings import PagesConfig
 from petcd.transport.tls.contexts import TlsSettings
@@ -29,6 +27,8 @@ from testkit.connection import (
 )
 from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support.certificates import Authority, trusting
+from tests.support.running_member import Running
 
 PORTS = ("client", "metrics", "peer", "v2 proxy", "grpc proxy", "console")
 ODD_PARTS = (

@@ -5,10 +5,10 @@ import socket
 from collections.abc import Callable, Iterator
 
 import pytest
-from running_member import Running
 
 from petcd.base.steps import STEP_BYTES
 from petcd.transport.http1.web_socket import CLOSE, PING, PONG, TEXT
+from tests.support.running_member import Running
 from tests.unit.transport.test_web_socket import sent
 
 FOO, BAR = "Zm9v", "YmFy"

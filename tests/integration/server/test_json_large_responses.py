@@ -9,11 +9,11 @@ import tracemalloc
 from collections.abc import Iterator
 
 import pytest
-from json_units import CLOSE, PING, PONG, TEXT, Chunks, Frames, result, watch_of
-from running_member import Running
 
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse
 from testkit.polling import wait_until
+from tests.support.json_units import CLOSE, PING, PONG, TEXT, Chunks, Frames, result, watch_of
+from tests.support.running_member import Running
 
 # Together, the values are far larger than the buffers of a socket.
 VALUES, VALUE_BYTES = 400, 60_000

@@ -5,13 +5,13 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from http_calls import HttpCalls
-from open_api import misfit
-from running_member import Running
 
 from petcd.api.json_gateway.key_requests import PARAMETERS
 from petcd.api.json_gateway.routes import PREFIX
 from petcd.wire.rpcs import json_routes
+from tests.support.http_calls import HttpCalls
+from tests.support.open_api import misfit
+from tests.support.running_member import Running
 
 
 @pytest.fixture(scope="module")

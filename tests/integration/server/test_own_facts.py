@@ -9,7 +9,6 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from petcd_commands import run_init
 
 from petcd.client import methods
 from petcd.server.config.settings import load_config
@@ -18,6 +17,7 @@ from petcd.wire import auth, lease
 from petcd.wire.doctor import MemberFacts
 from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support.petcd_commands import run_init
 from tests.support.server_cluster import ServerCluster
 
 

@@ -4,10 +4,10 @@ import json
 from collections.abc import Iterator
 
 import pytest
-from http_calls import HttpCalls
-from running_member import Running
 
 from petcd.base.steps import STEP_BYTES
+from tests.support.http_calls import HttpCalls
+from tests.support.running_member import Running
 
 
 @pytest.fixture(scope="module")

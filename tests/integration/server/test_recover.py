@@ -14,10 +14,6 @@ from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
-from member_content import ask, describe, fill
-from petcd_commands import run_petcd
-from shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
-from startup_fakes import Peers, infos, url
 
 from petcd.client import methods
 from petcd.client.errors import ClientError
@@ -43,7 +39,11 @@ from petcd.wire import kv, maintenance
 from petcd.wire.cluster import MemberListRequest, MemberListResponse
 from petcd.wire.fast.hot import internal_request
 from testkit.polling import wait_until
+from tests.support.member_content import ask, describe, fill
+from tests.support.petcd_commands import run_petcd
 from tests.support.server_cluster import ServerCluster
+from tests.support.shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
+from tests.support.startup_fakes import Peers, infos, url
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,6 @@ from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
-from certificates import Authority, trusting
-from running_member import Running
 
 from petcd.server.config.settings import default_config
 from petcd.transport.tls.contexts import TlsSettings
@@ -23,6 +21,8 @@ from petcd.wire import routes
 from petcd.wire.routes import ROUTES, Port, Route
 from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support.certificates import Authority, trusting
+from tests.support.running_member import Running
 
 ANONYMOUS, BAD_TOKEN, STRANGER, USER, ROOT, CERTIFICATE, LIMITED, PEER = (
     *("anonymous", "bad-token", "stranger", "user", "root", "certificate", "limited", "peer"),

@@ -6,7 +6,6 @@ from contextlib import closing
 from unittest.mock import Mock
 
 import pytest
-from running_member import FREE_PORT
 
 from petcd.api.tasks import Tasks
 from petcd.server.config.settings import default_config
@@ -20,6 +19,7 @@ from petcd.server.server import Server
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.storage.wal.log import Wal
 from testkit.polling import async_wait_until
+from tests.support.running_member import FREE_PORT
 
 STEPS = {
     "peers": (PeerPort, "stop"),

@@ -21,7 +21,6 @@ from random import Random
 from typing import Any
 
 import pytest
-from running_member import Running
 
 from petcd.api.interceptors import request_gate
 from petcd.api.json_gateway import calls
@@ -44,6 +43,7 @@ from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 from testkit.polling import wait_until
 from tests.support.large_requests import Case, json_cases, nested_txn, protobuf_cases
+from tests.support.running_member import Running
 from tests.support.step_meter import StepMeter
 from tests.unit.transport.test_web_socket import sent
 

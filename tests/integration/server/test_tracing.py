@@ -7,9 +7,7 @@ import sys
 from typing import Any
 
 import pytest
-from certificates import Authority
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
-from peer_endpoints import Lines
 
 from petcd.client.aio.connection import connect
 from petcd.client.endpoint import parse_endpoint
@@ -24,6 +22,8 @@ from petcd.transport.grpc_status import CANCELLED, DEADLINE_EXCEEDED, INTERNAL, 
 from petcd.transport.listener import Listener
 from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
+from tests.support.certificates import Authority
+from tests.support.peer_endpoints import Lines
 
 pytestmark = pytest.mark.wheel_only
 

@@ -5,11 +5,11 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from running_member import Running
 
 from petcd.wire import kv, lease
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from tests.integration.server.test_v2_server import KV, ask
+from tests.support.running_member import Running
 
 OLD_DATA = Path(__file__).parents[2] / "support/data/directories_of_api_2.tar.xz"
 WEB, OWN = b"/skydns/local/test/web", b"/skydns/local/test/own/"

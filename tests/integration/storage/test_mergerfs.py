@@ -7,7 +7,6 @@ import subprocess
 from contextlib import closing, contextmanager
 
 import pytest
-from external_tools import require_tool
 
 from petcd.base.output_file import OutputFile
 from petcd.server.start.directory_watch import find_loss
@@ -15,6 +14,7 @@ from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirLocked
 from petcd.storage.lmdb.reader import LmdbReader, ReadInterrupted
 from testkit.polling import wait_until
+from tests.support.external_tools import require_tool
 from tests.support.member_files import PLACES, Files, replace_with_copy
 
 pytestmark = pytest.mark.slow

@@ -3,12 +3,20 @@
 import os
 
 import pytest
-from shared_group import GROUP, OWNER, USER, as_user, assert_both_can_write, needs_root, shared_copy
 
 from petcd.server.config.log_flags import Rotation
 from petcd.server.observability.log_rotation import RotatedFile
 from petcd.storage.files import replace_file
 from petcd.storage.ownership import hand_over
+from tests.support.shared_group import (
+    GROUP,
+    OWNER,
+    USER,
+    as_user,
+    assert_both_can_write,
+    needs_root,
+    shared_copy,
+)
 
 pytestmark = needs_root
 

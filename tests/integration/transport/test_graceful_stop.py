@@ -5,11 +5,11 @@ import contextlib
 import socket
 
 import pytest
-from certificates import Authority
 
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tls.contexts import ServerTls, TlsSettings, client_context
+from tests.support.certificates import Authority
 
 GET = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
 

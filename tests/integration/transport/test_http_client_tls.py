@@ -6,7 +6,6 @@ from collections.abc import AsyncGenerator
 from pathlib import Path
 
 import pytest
-from certificates import Authority, Pair
 
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.connection import TlsFailed
@@ -14,6 +13,7 @@ from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
+from tests.support.certificates import Authority, Pair
 
 
 class Peers:

@@ -15,8 +15,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from certificate_chains import LEAF, chain
-from certificates import Authority, Pair
 from cryptography.hazmat.primitives import serialization
 
 from petcd.base.scheduler import Scheduler
@@ -30,6 +28,8 @@ from petcd.transport.tls.handshakes import STEPS_MAX
 from petcd.transport.tls.self_check import handshake_failure
 from petcd.transport.tls.server_session import ServerSession
 from testkit.polling import wait_until
+from tests.support.certificate_chains import LEAF, chain
+from tests.support.certificates import Authority, Pair
 
 GET = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 

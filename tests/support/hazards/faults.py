@@ -12,10 +12,9 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from slow_link import SlowLink
-
 import petcd
-from hazards.scenario import TTLS
+from tests.support.hazards.scenario import TTLS
+from tests.support.slow_link import SlowLink
 
 TOKEN_TTL_S = 3
 QUOTA_BYTES = 8 << 20

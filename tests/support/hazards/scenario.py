@@ -4,8 +4,8 @@ import os
 import time
 from contextlib import suppress
 
-from hazards.asyncio_runtime import sleep
 from petcd import Get, errors
+from tests.support.hazards.asyncio_runtime import sleep
 
 WAIT_S = 30.0
 """The limit for anything that is expected to happen. Only a failing test waits this long."""

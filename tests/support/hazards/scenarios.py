@@ -3,9 +3,16 @@
 import time
 from contextlib import aclosing, asynccontextmanager, suppress
 
-from hazards.asyncio_runtime import sleep
-from hazards.scenario import TIMEOUT_S, TRANSIENT, WAIT_S, Scenario, eventually, gives_up
 from petcd import Put, errors
+from tests.support.hazards.asyncio_runtime import sleep
+from tests.support.hazards.scenario import (
+    TIMEOUT_S,
+    TRANSIENT,
+    WAIT_S,
+    Scenario,
+    eventually,
+    gives_up,
+)
 
 
 class Holding(Scenario):

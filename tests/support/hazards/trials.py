@@ -17,12 +17,12 @@ import traceback
 from contextlib import asynccontextmanager, nullcontext, suppress
 from unittest import mock
 
-from hazards import asyncio_runtime as runtime
-from hazards.asyncio_runtime import Background, sleep
-from hazards.scenario import LATE_S, TIMEOUT_S, TTLS, WAIT_S, eventually
-from hazards.scenarios import SCENARIOS
 from petcd import errors
 from petcd.client.logger import LOGGER
+from tests.support.hazards import asyncio_runtime as runtime
+from tests.support.hazards.asyncio_runtime import Background, sleep
+from tests.support.hazards.scenario import LATE_S, TIMEOUT_S, TTLS, WAIT_S, eventually
+from tests.support.hazards.scenarios import SCENARIOS
 
 TTL_S = 300
 """So long that no lease expires during a trial: only a complete cleanup removes a key."""

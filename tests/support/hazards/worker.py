@@ -1,4 +1,6 @@
-"""Runs scenarios through one hazard: `python -m hazards.worker MODE HAZARD ENDPOINTS [NAME...]`.
+"""Runs scenarios through one hazard.
+
+    python -m tests.support.hazards.worker MODE HAZARD ENDPOINTS [NAME...]
 
 Each line of output is a JSON object: a result `{"cell": NAME, "failure": TEXT}`, or `{}` when the
 worker waits for the test to start or end a cluster fault. A line on stdin lets the worker continue.
@@ -30,7 +32,8 @@ def import_as_blocking(name: str) -> None:
     source = path.read_text()
     for pattern, replacement in BLOCKING.items():
         source = re.sub(pattern, replacement, source)
-    module = sys.modules[f"hazards.{name}"] = ModuleType(f"hazards.{name}")
+    module = ModuleType(f"{__package__}.{name}")
+    sys.modules[module.__name__] = module
     exec(compile(source, path, "exec"), vars(module))
 
 
@@ -57,4 +60,5 @@ if __name__ == "__main__":
         import_as_blocking("scenario")
         import_as_blocking("scenarios")
         import_as_blocking("trials")
-    importlib.import_module("hazards.trials").main(mode, hazard, endpoints.split(","), names)
+    trials = importlib.import_module(f"{__package__}.trials")
+    trials.main(mode, hazard, endpoints.split(","), names)

@@ -17,8 +17,9 @@ import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from deployment_files import CMD, ENTRYPOINT, INSTRUCTIONS
 from packaging.requirements import Requirement
+
+from tests.support.deployment_files import CMD, ENTRYPOINT, INSTRUCTIONS
 
 _PAUSE = "#include <unistd.h>\nint main(void) { for (;;) pause(); }"
 _LIBRARY = f"usr/local/lib/python{sysconfig.get_python_version()}"

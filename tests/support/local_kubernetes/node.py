@@ -20,10 +20,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from external_tools import etcd_release
-
-from local_kubernetes.images import pause_image
 from testkit.polling import wait_until
+from tests.support.external_tools import etcd_release
+from tests.support.local_kubernetes.images import pause_image
 
 # With this variable, the tests share the node that `./dev kubernetes` runs in that directory.
 NODE_VARIABLE = "PETCD_KUBERNETES_NODE"

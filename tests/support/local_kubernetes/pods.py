@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from local_kubernetes.node import Node, children
+from tests.support.local_kubernetes.node import Node, children
 
 _TASKS = "run/containerd/io.containerd.runtime.v2.task/k8s.io"
 _PARTITION = """table ip partition {

@@ -21,12 +21,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from deployment_files import DEPLOY
-
-from local_kubernetes.node import FAILURES, Node, Rejected
-from local_kubernetes.pods import Pod
 from petcd.client import errors
 from testkit.polling import wait_until
+from tests.support.deployment_files import DEPLOY
+from tests.support.local_kubernetes.node import FAILURES, Node, Rejected
+from tests.support.local_kubernetes.pods import Pod
 
 CHART = DEPLOY / "helm" / "petcd"
 STOP_MAX_S = 120.0

@@ -4,9 +4,9 @@ import contextlib
 import random
 import time
 
-from local_kubernetes.node import Rejected
-from local_kubernetes.pods import Pod
-from local_kubernetes.release import Release
+from tests.support.local_kubernetes.node import Rejected
+from tests.support.local_kubernetes.pods import Pod
+from tests.support.local_kubernetes.release import Release
 
 STEPS = 4
 PAUSES_S = (0, 0, 1, 3, 8)

@@ -3,7 +3,6 @@
 from unittest.mock import MagicMock
 
 import pytest
-from raft_nodes import restarted_node
 
 from petcd.core.raft.log import Log
 from petcd.core.raft.types import (
@@ -20,6 +19,7 @@ from sim.check.durable import Durable
 from sim.options import Options
 from sim.situations.raft import RaftObserver
 from sim.situations.table import take_counts
+from tests.support.raft_nodes import restarted_node
 
 VOTERS = ConfState([1, 2, 3])
 

@@ -4,13 +4,13 @@ import io
 from pathlib import Path
 
 import pytest
-from saved_files import every_way
 
 from petcd.base.saved_text import UnreadableText, decode, lines, variables
 from petcd.cli.ctl.txn import read_block
 from petcd.cli.ctl.txn_input import parse_compare, parse_request
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
+from tests.support.saved_files import every_way
 
 CONFIG = """\
 # Knoten für Zürich

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 
 import pytest
-from commands import Ran, run
 
 from petcd.cli import etcdctl as program
+from tests.support.commands import Ran, run
 
 
 @pytest.fixture

@@ -4,12 +4,12 @@ import io
 from pathlib import Path
 
 import pytest
-from stored_data import unpack
 
 from petcd.cli.ctl.console import Console
 from petcd.cli.etcdutl import run
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.lmdb.backend import LmdbBackend
+from tests.support.stored_data import unpack
 
 ROW = bytes(7) + b"\2_" + bytes(8)
 

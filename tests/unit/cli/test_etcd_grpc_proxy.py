@@ -4,7 +4,6 @@ import ssl
 from pathlib import Path
 
 import pytest
-from certificates import Authority
 
 from petcd.cli import etcd_grpc_proxy
 from petcd.cli.etcd import run
@@ -12,6 +11,7 @@ from petcd.cli.etcd_gateway import StartupError
 from petcd.cli.framework.flags import FlagSet
 from petcd.proxy.srv_endpoints import remote_of
 from petcd.server.observability.log import Logger
+from tests.support.certificates import Authority
 
 
 def test_without_start_it_explains_itself(capsys):

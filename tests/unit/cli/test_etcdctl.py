@@ -4,7 +4,6 @@ import io
 import json
 
 import pytest
-from commands import run
 
 from petcd.cli import etcdutl
 from petcd.cli.ctl.console import Console
@@ -12,6 +11,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.table import ROOT
 from petcd.cli.framework.flags import FlagSet
 from petcd.version import ETCD_VERSION, PETCD_VERSION
+from tests.support.commands import run
 
 
 def test_version_names_etcd_and_petcd(etcdctl) -> None:

@@ -3,7 +3,6 @@
 import os
 
 import pytest
-from virtual_io import VirtualIo
 
 from petcd.client import errors as e
 from petcd.client.aio.leases import Leases
@@ -13,6 +12,7 @@ from petcd.wire.lease import (
     LeaseKeepAliveRequest,
     LeaseKeepAliveResponse,
 )
+from tests.support.virtual_io import VirtualIo
 
 SILENT = None
 

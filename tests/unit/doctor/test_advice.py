@@ -3,7 +3,12 @@
 import shlex
 
 import pytest
-from doctor_surveys import (
+
+from petcd.doctor.findings import Options
+from petcd.doctor.report import report_of
+from petcd.doctor.survey import Survey, Surveyed
+from petcd.wire import doctor as d
+from tests.support.doctor_surveys import (
     down,
     empty,
     frozen,
@@ -15,11 +20,6 @@ from doctor_surveys import (
     up,
     with_backup,
 )
-
-from petcd.doctor.findings import Options
-from petcd.doctor.report import report_of
-from petcd.doctor.survey import Survey, Surveyed
-from petcd.wire import doctor as d
 
 
 def test_a_member_that_waits_for_its_volume_is_not_restarted() -> None:

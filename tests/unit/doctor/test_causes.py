@@ -5,17 +5,6 @@ from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
-from doctor_surveys import (
-    NOW_S,
-    down,
-    empty,
-    frozen,
-    hosts,
-    incidents,
-    outline,
-    up,
-    with_backup,
-)
 
 from petcd.doctor import checks
 from petcd.doctor.causes import CAUSES
@@ -26,6 +15,17 @@ from petcd.doctor.texts import FINDINGS
 from petcd.server.health.disks import Trend
 from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire import doctor as d
+from tests.support.doctor_surveys import (
+    NOW_S,
+    down,
+    empty,
+    frozen,
+    hosts,
+    incidents,
+    outline,
+    up,
+    with_backup,
+)
 
 
 def test_setup_advice_changes_the_status_but_not_the_verdict() -> None:

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from petcd_commands import run_petcd
 
 from petcd.cli import doctor as command
 from petcd.doctor import examination, pages
@@ -29,6 +28,7 @@ from petcd.wire.doctor import (
 )
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
+from tests.support.petcd_commands import run_petcd
 
 ROOT = Path(__file__).resolve().parents[3]
 Hashes = Callable[[int, int], KeyHash | None]

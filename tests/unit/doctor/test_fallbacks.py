@@ -1,7 +1,12 @@
 """Which data doctor's fallbacks replace, and from which copy."""
 
 import pytest
-from doctor_surveys import (
+
+from petcd.doctor import pages
+from petcd.doctor.survey import Surveyed
+from petcd.storage.errors import WalSnapshotNotFound
+from petcd.wire import doctor as d
+from tests.support.doctor_surveys import (
     NEW,
     REAL,
     down,
@@ -13,11 +18,6 @@ from doctor_surveys import (
     up,
     with_backup,
 )
-
-from petcd.doctor import pages
-from petcd.doctor.survey import Surveyed
-from petcd.storage.errors import WalSnapshotNotFound
-from petcd.wire import doctor as d
 
 
 def test_data_is_replaced_only_after_a_report_or_a_check_of_its_fault() -> None:

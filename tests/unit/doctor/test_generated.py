@@ -4,10 +4,10 @@ import re
 from collections import Counter
 
 import pytest
-from generated_surveys import Drawn, draw
 
 from petcd.doctor.report import report_of
 from petcd.wire.doctor import DoctorResponse, Step
+from tests.support.generated_surveys import Drawn, draw
 
 Cases = list[tuple[int, Drawn, DoctorResponse]]
 SEEDS = range(1000)

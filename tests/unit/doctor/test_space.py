@@ -1,9 +1,9 @@
 """The findings and the advice for disks that the space plan uses up."""
 
 import pytest
-from doctor_surveys import incidents, up
 
 from petcd.wire import doctor as d
+from tests.support.doctor_surveys import incidents, up
 
 GB = 10**9
 

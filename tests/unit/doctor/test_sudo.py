@@ -1,12 +1,12 @@
 """Printed commands for an operator who uses sudo."""
 
 import pytest
-from doctor_surveys import down, installed, up
 
 from petcd.doctor import sudo
 from petcd.doctor.findings import Options
 from petcd.doctor.report import report_of
 from petcd.doctor.survey import Survey
+from tests.support.doctor_surveys import down, installed, up
 
 
 @pytest.mark.parametrize(

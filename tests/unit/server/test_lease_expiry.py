@@ -6,7 +6,6 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
-from raft_nodes import follow_in_next_term
 
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, V2
 from petcd.core.raft.kinds import MessageType
@@ -14,6 +13,7 @@ from petcd.server.peers.renewal_batches import BATCH, RENEW_PATH
 from petcd.transport.http1.client import IDLE_CONNECTIONS_MAX
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 from petcd.wire.v2request import Request
+from tests.support.raft_nodes import follow_in_next_term
 from tests.unit.server.cycle.test_apply_queue import LongEntry, propose, renew
 
 TTL_S = 3

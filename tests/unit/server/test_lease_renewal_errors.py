@@ -3,11 +3,11 @@
 from unittest.mock import Mock
 
 import pytest
-from isolated import isolated
 
 from petcd.base.steps import finish
 from petcd.core.member.errors import Stopped
 from petcd.server.lease_renewal import Leases, _time_to_live_steps, parse_renewal, renewal_response
+from tests.support.isolated import isolated
 
 
 def test_a_stopped_member_fails_a_renewal_immediately():

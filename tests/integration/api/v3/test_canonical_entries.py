@@ -4,13 +4,13 @@ import contextlib
 import random
 
 import pytest
-from running_member import starting
-from varied_encodings import requests, varied
 
 from petcd.client.errors import ClientError
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.internal import InternalRaftRequest
 from petcd.wire.stamp import stamp_field
+from tests.support.running_member import starting
+from tests.support.varied_encodings import requests, varied
 
 start = pytest.fixture(starting)
 

@@ -4,10 +4,10 @@ from random import Random
 from statistics import median
 
 import pytest
-from raft_nodes import follow_in_next_term
 
 from petcd.core.raft.kinds import MessageType
 from petcd.server.cycle.linear_reads import SPACING_S
+from tests.support.raft_nodes import follow_in_next_term
 
 
 @pytest.fixture

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from open_files import lists_open_files, open_files
 
 from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
@@ -26,6 +25,7 @@ from petcd.wire.maintenance import (
     SnapshotRequest,
     SnapshotResponse,
 )
+from tests.support.open_files import lists_open_files, open_files
 
 PUT = b"/etcdserverpb.KV/Put"
 SNAPSHOT = b"/etcdserverpb.Maintenance/Snapshot"

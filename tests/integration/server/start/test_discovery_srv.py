@@ -3,13 +3,13 @@
 import asyncio
 
 import pytest
-from fake_dns import name_server
 
 from petcd.client.srv import resolver
 from petcd.server.config.settings import load_config
 from petcd.server.start import host_lookup
 from petcd.server.start.discovery.methods import _from_dns
 from petcd.server.start.discovery.registry import DiscoveryFailed
+from tests.support.fake_dns import name_server
 
 
 class Notes:

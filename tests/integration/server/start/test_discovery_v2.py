@@ -5,13 +5,13 @@ import json
 from contextlib import asynccontextmanager
 
 import pytest
-from certificates import Authority
 
 from petcd.server.start.discovery.registry import DiscoveryFailed, Entry, ServiceUnavailable
 from petcd.server.start.discovery.v2 import V2Registry
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
+from tests.support.certificates import Authority
 
 
 @asynccontextmanager

@@ -9,8 +9,6 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from member_content import ask, describe, fill
-from petcd_commands import run_petcd
 
 from petcd.client import methods
 from petcd.server.start import repair
@@ -18,6 +16,8 @@ from petcd.storage.errors import BackendCorrupt
 from petcd.wire import cluster as members
 from petcd.wire import kv
 from testkit.polling import wait_until
+from tests.support.member_content import ask, describe, fill
+from tests.support.petcd_commands import run_petcd
 from tests.support.server_cluster import ServerCluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]

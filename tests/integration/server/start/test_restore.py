@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from commands import Ran, run
 
 import petcd.cli.etcdctl
 import petcd.cli.etcdutl
@@ -29,6 +28,7 @@ from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse, SnapshotResponse
 from testkit.ports import free_port
+from tests.support.commands import Ran, run
 
 PUT = b"/etcdserverpb.KV/Put"
 RANGE = b"/etcdserverpb.KV/Range"

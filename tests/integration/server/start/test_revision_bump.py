@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from commands import run
 
 import petcd.cli.etcdctl
 import petcd.cli.etcdutl
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
+from tests.support.commands import run
 
 PUT = b"/etcdserverpb.KV/Put"
 RANGE = b"/etcdserverpb.KV/Range"

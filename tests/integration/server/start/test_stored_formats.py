@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from stored_data import unpack, v2_keys
 
 from petcd.client import methods
 from petcd.storage.data_format import FORMAT
@@ -13,6 +12,7 @@ from petcd.storage.files import OsFiles
 from petcd.storage.wal.segment import list_segments
 from petcd.wire.kv import PutRequest, PutResponse
 from tests.support.member_content import describe
+from tests.support.stored_data import unpack, v2_keys
 
 
 @pytest.mark.parametrize("number", range(1, FORMAT + 1))

@@ -11,9 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from commands import run
-from shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
-from stored_data import unpack, v2_keys
 
 import petcd.cli.etcdctl
 import petcd.cli.etcdutl
@@ -28,7 +25,10 @@ from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError, DataDirForeign
 from petcd.storage.lmdb.reader import LmdbReader
+from tests.support.commands import run
 from tests.support.member_content import describe
+from tests.support.shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
+from tests.support.stored_data import unpack, v2_keys
 
 ETCDS = ("etcd-3.4.13", "etcd-3.5.1")
 API_2 = {"ETCDCTL_API": "2"}

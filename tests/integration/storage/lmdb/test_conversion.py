@@ -7,13 +7,13 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from stored_data import unpack
 
 from petcd.storage.backend import BUCKETS
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import CopyFailed
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.conversion import add_checksums, remove_checksums
+from tests.support.stored_data import unpack
 
 Convert = Callable[[DataDir, LmdbBackend], None]
 

@@ -14,7 +14,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from open_files import lists_open_files, open_files
 from packaging.requirements import Requirement
 
 import petcd.storage.lmdb.backend
@@ -29,6 +28,7 @@ from petcd.storage.errors import (
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import open_environment, write_database
 from petcd.storage.lmdb.pages import check_pages
+from tests.support.open_files import lists_open_files, open_files
 
 
 @pytest.fixture

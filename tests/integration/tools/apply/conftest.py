@@ -7,7 +7,6 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from petcd_commands import run_petcd
 
 from petcd.tools import ToolError
 from petcd.tools.apply import packages, preflight, remote
@@ -17,6 +16,7 @@ from petcd.tools.apply.remote import Files, Preview, Status
 from petcd.tools.apply.ssh import Login, Unreachable
 from petcd.tools.cluster_files.settings_file import SettingsFile
 from petcd.tools.cluster_files.stamp import STAMP, Stamp
+from tests.support.petcd_commands import run_petcd
 
 
 class Hosts:

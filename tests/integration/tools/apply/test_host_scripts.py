@@ -6,12 +6,12 @@ import sys
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
-from local_ssh import Programs
 
 from petcd.tools.apply import preflight
 from petcd.tools.apply.ssh import Login
 from testkit.ports import free_ports
+from tests.support.external_tools import require_tool
+from tests.support.local_ssh import Programs
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 LOGIN = Login("h")

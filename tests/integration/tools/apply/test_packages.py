@@ -4,13 +4,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
-from local_ssh import Programs
-from petcd_commands import run_petcd
 
 from petcd.tools import ToolError
 from petcd.tools.apply.packages import Package, installed_version
 from petcd.tools.apply.ssh import Login
+from tests.support.external_tools import require_tool
+from tests.support.local_ssh import Programs
+from tests.support.petcd_commands import run_petcd
 
 LOGIN = Login("h")
 INSTALLED = "install ok installed"

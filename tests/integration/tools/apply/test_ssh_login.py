@@ -4,13 +4,13 @@ import shlex
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
-from local_ssh import Programs
 
 from petcd.tools import ToolError
 from petcd.tools.apply import ssh
 from petcd.tools.apply.ssh import CommandDenied, Login, LoginDenied, SudoDenied, Unreachable
 from testkit.polling import wait_until
+from tests.support.external_tools import require_tool
+from tests.support.local_ssh import Programs
 
 
 @pytest.fixture(autouse=True)

@@ -3,12 +3,12 @@
 from pathlib import Path
 
 import pytest
-from external_tools import require_tool
-from local_ssh import Programs
 
 from petcd.doctor import hosts
 from petcd.tools import ToolError
 from petcd.tools.apply.ssh import Login, can_prompt
+from tests.support.external_tools import require_tool
+from tests.support.local_ssh import Programs
 
 CONFIG = """Host h
 HostName 127.0.0.1

@@ -6,7 +6,6 @@ import shutil
 from pathlib import Path
 
 import pytest
-from petcd_commands import run_init
 
 from petcd.tools.cluster_files import decision, host_directories, installation, running_member
 from petcd.tools.cluster_files.addresses import MemberAddress
@@ -16,6 +15,7 @@ from petcd.tools.cluster_files.installed import Owner
 from petcd.tools.cluster_files.stamp import STAMP
 from petcd.tools.cluster_files.systemd_files import environment_file
 from petcd.wire.doctor import ConditionFacts, MemberFacts, Setting, StateFacts
+from tests.support.petcd_commands import run_init
 
 BACKUP = "--backup-dir=/b/etcd"
 

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from petcd_commands import run_init
 
 from petcd.server.config.settings import load_config
 from petcd.tools.cluster_files import live_cluster
@@ -16,6 +15,7 @@ from petcd.tools.cluster_files.installation import InstallError
 from petcd.tools.cluster_files.live_cluster import LiveCluster
 from testkit.polling import wait_until
 from testkit.ports import free_port
+from tests.support.petcd_commands import run_init
 
 
 @contextlib.contextmanager

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from confd_site import KEYS, Site
 
 import petcd
+from tests.support.confd_site import KEYS, Site
 
 
 @pytest.fixture

@@ -3,14 +3,14 @@
 from pathlib import Path
 
 import pytest
-from commands import run
-from confd_site import WANTED, Site
 
 from petcd.cli import config_render
 from petcd.cli import petcd_runner as program
 from petcd.client.srv import Target
 from petcd.tools.config_render import settings
 from petcd.tools.config_render.resources import BadResource
+from tests.support.commands import run
+from tests.support.confd_site import WANTED, Site
 
 
 def flags_of(folder: Path, text: str, *given: str) -> tuple[dict[str, str], list[str]]:

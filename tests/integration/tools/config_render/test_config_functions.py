@@ -4,12 +4,12 @@ from datetime import datetime, timedelta, timezone
 
 import dns.resolver
 import pytest
-from fake_dns import name_server
 
 from petcd.tools.config_render.dates import go_time
 from petcd.tools.config_render.functions import FUNCTIONS, Keys
 from petcd.tools.go_template.execution import Template
 from petcd.tools.go_template.values import Source, TemplateError
+from tests.support.fake_dns import name_server
 
 VALUES = {
     "/app/upstream/app1": "10.0.1.100:80",

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
 import pytest
-from confd_site import KEYS, TEMPLATE, WANTED, Site
 
 import petcd
 from petcd.cli.ctl.console import Console
@@ -29,6 +28,7 @@ from petcd.tools.config_render import readers
 from petcd.tools.config_render import renderer as renderer_module
 from petcd.tools.config_render.readers import Outage, Unreachable, V2Reader, V3Reader
 from petcd.tools.config_render.resources import resources
+from tests.support.confd_site import KEYS, TEMPLATE, WANTED, Site
 
 
 def test_a_file_is_written_once_and_then_left_alone(site: Site) -> None:

@@ -5,12 +5,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from confd_site import Site
 
 import petcd
 from petcd.cli.ctl.console import Console
 from petcd.tools.config_render import renderer
 from petcd.tools.config_render.resources import resources
+from tests.support.confd_site import Site
 
 RELOAD = "echo $(cat cert) $(cat key) >> reloads"
 

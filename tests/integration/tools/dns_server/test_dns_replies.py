@@ -16,8 +16,6 @@ import dns.opcode
 import dns.query
 import dns.rcode
 import pytest
-from commands import run
-from dns_keys import SERVICES, answers_of, registered
 
 from petcd.cli import petcd_runner as program
 from petcd.client.errors import ClientClosed, Unavailable
@@ -26,6 +24,8 @@ from petcd.tools.dns_server.mirror import Mirror, OutageTracker
 from petcd.tools.dns_server.replies import QUERY_BYTES_MAX, Replies
 from petcd.transport.event_loop import new_event_loop
 from testkit.ports import free_port
+from tests.support.commands import run
+from tests.support.dns_keys import SERVICES, answers_of, registered
 
 FEW = [registered("few", f"10.0.0.{each}:80") for each in range(3)]
 MANY = [registered("many", f"10.0.1.{each}:80") for each in range(100)]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from perfect_store import PerfectStore
 
 from sim.check.checkers import check_history
 from sim.check.history import (
@@ -24,6 +23,7 @@ from sim.check.history import (
     Watcher,
 )
 from sim.check.v2_records import V2Node, V2Response, V2Set, V2Watch
+from tests.support.perfect_store import PerfectStore
 
 pytestmark = pytest.mark.slow
 

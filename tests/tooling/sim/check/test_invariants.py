@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from raft_nodes import restarted_node
 
 from petcd.core.cluster import MemberInfo
 from petcd.core.raft.log import Log
@@ -12,6 +11,7 @@ from petcd.core.raft.types import ConfState, Entry, HardState, Message, MessageT
 from petcd.storage.wal.reader import Replay
 from sim.check.durable import Durable
 from sim.check.invariants import Invariants, InvariantViolation
+from tests.support.raft_nodes import restarted_node
 
 pytestmark = pytest.mark.slow
 

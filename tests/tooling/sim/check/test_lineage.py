@@ -3,7 +3,6 @@
 from typing import Any
 
 import pytest
-from perfect_store import KEYS, PerfectStore
 
 from sim.check import linear
 from sim.check.checkers import check_history
@@ -23,6 +22,7 @@ from sim.check.history import (
 )
 from sim.check.lineage import Lineage
 from sim.check.v2_records import NOT_FOUND, V2Error, V2Get, V2Node, V2Response, V2Set
+from tests.support.perfect_store import KEYS, PerfectStore
 
 pytestmark = pytest.mark.slow
 

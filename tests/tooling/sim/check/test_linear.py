@@ -6,7 +6,6 @@ import random
 from typing import Any
 
 import pytest
-from perfect_store import PerfectStore
 
 from sim.check import linear
 from sim.check.history import (
@@ -29,6 +28,7 @@ from sim.check.history import (
     Revoke,
 )
 from sim.check.model import has_written
+from tests.support.perfect_store import PerfectStore
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,6 @@ from math import inf
 from typing import Any
 
 import pytest
-from perfect_store import PerfectStore
 
 from sim.check import linear
 from sim.check.history import (
@@ -25,6 +24,7 @@ from sim.check.history import (
 )
 from sim.check.model import Model
 from sim.check.search import Call, check_registers, is_linearizable
+from tests.support.perfect_store import PerfectStore
 
 pytestmark = pytest.mark.slow
 

@@ -7,10 +7,10 @@ import random
 from collections.abc import Mapping, Sequence
 
 import pytest
-from perfect_store import PerfectStore
 
 from sim.check import linear, watching
 from sim.check.history import Event, KeyValue, Message, Watch, Watcher
+from tests.support.perfect_store import PerfectStore
 
 pytestmark = pytest.mark.slow
 

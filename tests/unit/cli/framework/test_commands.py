@@ -4,14 +4,14 @@ import shlex
 from contextlib import suppress
 
 import pytest
-from etcdctl_auth_script import AUTH_SCRIPT
-from etcdctl_runs import HELP
-from etcdctl_script import SCRIPT
 
 from petcd.cli.ctl.table import ROOT
 from petcd.cli.framework.commands import Command, Entry, Group, UnknownCommand, find
 from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
 from petcd.cli.framework.help_text import Versions, help_of
+from tests.support.etcdctl_auth_script import AUTH_SCRIPT
+from tests.support.etcdctl_runs import HELP
+from tests.support.etcdctl_script import SCRIPT
 
 TREE = Group(
     "prog",

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 
 import pytest
-from raft_nodes import restarted_node
 
 from petcd.core.auth import AuthStore
 from petcd.core.auth.identity import NOBODY
@@ -20,6 +19,7 @@ from petcd.server.start.opening import founding_entries
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.codec import Message
 from petcd.wire.fast.hot import internal_request
+from tests.support.raft_nodes import restarted_node
 
 LOCAL = MemberInfo(7, ("http://localhost:2380",), "one")
 

@@ -1,7 +1,6 @@
 """The mind: requests go through the log, a restart goes on from the applied index."""
 
 import pytest
-from raft_nodes import follow_in_next_term
 
 from petcd.core.cluster import MemberNotFound
 from petcd.core.lease import LeaseExists, LeaseNotFound
@@ -46,6 +45,7 @@ from petcd.wire.membership import (
     ClusterVersionSetRequest,
 )
 from petcd.wire.varint import uvarint
+from tests.support.raft_nodes import follow_in_next_term
 
 
 def alarm(action: int, kind: int = AlarmType.NOSPACE, member_id: int = 7) -> AlarmRequest:

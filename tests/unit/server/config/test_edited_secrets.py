@@ -1,10 +1,10 @@
 """A running member does not log a secret that is misplaced in its edited configuration file."""
 
 import pytest
-from peer_endpoints import Lines
 
 from petcd.server.config.settings import load_config
 from petcd.server.process.needed_files import UNUSABLE, NeededFiles
+from tests.support.peer_endpoints import Lines
 
 
 @pytest.mark.parametrize(

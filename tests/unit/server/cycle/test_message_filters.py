@@ -3,12 +3,12 @@
 from contextlib import nullcontext
 
 import pytest
-from isolated import isolated
 
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.errors import OtherHistory
 from petcd.core.raft.types import ConfChange, Entry, EntryType, Message, MessageType
 from petcd.server.cycle.mailbox import Mailbox
+from tests.support.isolated import isolated
 
 REMOVED = 9
 

@@ -3,7 +3,6 @@
 from unittest.mock import Mock
 
 import pytest
-from isolated import isolated
 
 from petcd.base.memory_budget import Account
 from petcd.base.steps import STEP_REQUESTS, finish
@@ -28,6 +27,7 @@ from petcd.server.cycle.proposal_queue import (
 from petcd.server.cycle.proposals import Proposals
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Request
+from tests.support.isolated import isolated
 
 A_PUT = internal_request(1, PUT, b"")
 WAYS = ("propose", "propose_change", "decide_as_leader")

@@ -3,10 +3,10 @@
 from unittest.mock import Mock
 
 import pytest
-from isolated import isolated, take_calls
 
 from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.raft_cycles import RaftCycles
+from tests.support.isolated import isolated, take_calls
 
 
 def idle_cycles():

@@ -3,13 +3,13 @@
 from unittest.mock import Mock
 
 import pytest
-from isolated import isolated
 
 from petcd.base.scheduler import STEP_S
 from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member.errors import Stopped, TimedOut
 from petcd.server.cycle.linear_reads import RETRY_S, SPACING_S, LinearReads
 from petcd.server.cycle.read_serving import Read, ReadServing
+from tests.support.isolated import isolated
 
 
 @pytest.fixture

@@ -6,8 +6,6 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
-from peer_endpoints import Lines
-from peer_fakes import FakeClient, response
 
 from petcd.base.scheduler import Scheduler
 from petcd.core.cluster import MemberInfo, MemberNotFound
@@ -18,6 +16,8 @@ from petcd.server.lease_renewal import parse_renewal, parse_time_to_live
 from petcd.server.membership.conf_changes import parse_promotion
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.transport.http1.client import HttpClient
+from tests.support.peer_endpoints import Lines
+from tests.support.peer_fakes import FakeClient, response
 
 OURS = (b"x-etcd-cluster-id", b"9")
 OTHER = (b"x-etcd-cluster-id", b"a")

@@ -6,8 +6,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from peer_endpoints import Lines
-from peer_fakes import FakeClient, response
 
 from petcd.core.cluster import MemberInfo
 from petcd.core.mvcc.errors import Compacted
@@ -26,6 +24,8 @@ from petcd.transport.http1.client import Unreachable
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.maintenance import AlarmMember, AlarmRequest, AlarmType
+from tests.support.peer_endpoints import Lines
+from tests.support.peer_fakes import FakeClient, response
 
 OWN, TWO, THREE = 1, 2, 3
 SAME = PeerHash(9, 77, 4)

@@ -2,11 +2,10 @@
 
 from unittest.mock import Mock
 
-from isolated import isolated
-
 from petcd.api.tasks import Tasks
 from petcd.core.member.errors import TimedOut
 from petcd.server.membership.conf_changes import ConfChanges
+from tests.support.isolated import isolated
 
 
 def test_a_removal_that_has_timed_out_is_withdrawn_and_never_proposed_again():

@@ -5,13 +5,13 @@ import ssl
 from pathlib import Path
 
 import pytest
-from certificates import Authority
 from cryptography import x509
 
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.process.certificates import peer_tls_for, tls_for
 from petcd.server.process.self_signed import self_signed
+from tests.support.certificates import Authority
 
 
 class Lines:

@@ -5,8 +5,6 @@ from contextlib import closing
 from unittest.mock import Mock
 
 import pytest
-from skipping_loop import run_skipping
-from startup_fakes import JOIN_URL, Peers, config_of, initial_cluster, report, url
 
 from petcd.core.cluster.startup import Action, Candidate, Report, decide_bootstrap
 from petcd.server.observability.member_state import MemberState, Phase
@@ -18,6 +16,8 @@ from petcd.server.start.bootstrap_expect import (
     with_members,
 )
 from petcd.storage.datadir import DataDir
+from tests.support.skipping_loop import run_skipping
+from tests.support.startup_fakes import JOIN_URL, Peers, config_of, initial_cluster, report, url
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from stored_data import unpack
 
 from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.server.start.etcd_v2_keys import tree_of
@@ -13,6 +12,7 @@ from petcd.storage.errors import WalCorrupt
 from petcd.storage.wal.reader import valid_snapshots
 from petcd.storage.wal.segment import SegmentWalk
 from petcd.wire.v2request import Request
+from tests.support.stored_data import unpack
 
 ETCDS = (
     *("etcd-2.3.8-v2", "etcd-3.1.20-v2", "etcd-3.2.32-v2", "etcd-3.3.27-v2"),

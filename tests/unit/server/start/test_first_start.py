@@ -4,8 +4,6 @@ import asyncio
 import re
 
 import pytest
-from peer_endpoints import Lines
-from peer_fakes import FakeClient, response
 
 from petcd.core.cluster import MemberInfo, format_id, is_promotion
 from petcd.core.raft.changes import decode_conf_change, encode_conf_change
@@ -28,6 +26,8 @@ from petcd.server.start.initial_cluster import (
     parse_initial_cluster,
 )
 from petcd.transport.name_lookups import NameLookups
+from tests.support.peer_endpoints import Lines
+from tests.support.peer_fakes import FakeClient, response
 
 TWO = RemoteCluster(
     9, (MemberInfo(1, ("http://127.0.0.1:1",), "a"), MemberInfo(2, ("http://127.0.0.1:2",)))

@@ -3,7 +3,13 @@
 import asyncio
 
 import pytest
-from startup_fakes import (
+
+from petcd.core.cluster import MemberInfo
+from petcd.core.raft.changes import encode_conf_change
+from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
+from petcd.server.start import force_check
+from petcd.server.start.force_check import StoredMembers
+from tests.support.startup_fakes import (
     JOIN_URL,
     Peers,
     StoredMember,
@@ -13,12 +19,6 @@ from startup_fakes import (
     report,
     url,
 )
-
-from petcd.core.cluster import MemberInfo
-from petcd.core.raft.changes import encode_conf_change
-from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
-from petcd.server.start import force_check
-from petcd.server.start.force_check import StoredMembers
 
 
 @pytest.fixture

@@ -3,12 +3,12 @@
 import asyncio
 
 import pytest
-from fake_names import KnownNames
-from peer_endpoints import Lines
-from skipping_loop import run_skipping
 
 from petcd.server.start.host_lookup import RESOLVE_TIMEOUT_S, are_same_urls, look_up_urls
 from petcd.transport.name_lookups import NameLookups
+from tests.support.fake_names import KnownNames
+from tests.support.peer_endpoints import Lines
+from tests.support.skipping_loop import run_skipping
 
 NAMES = {"a": ("10.0.0.1", 0.0), "late": ("10.0.0.2", 7.5)}
 

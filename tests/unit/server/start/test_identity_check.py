@@ -4,8 +4,6 @@ import asyncio
 from unittest.mock import Mock
 
 import pytest
-from skipping_loop import run_skipping
-from startup_fakes import JOIN_URL, Peers, StoredMember, config_of, infos, report, url
 
 from petcd.client import errors
 from petcd.core.cluster.startup import Standing
@@ -13,6 +11,8 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.observability.member_state import MemberState
 from petcd.server.start import identity
 from petcd.server.start.opening import DataUnusable
+from tests.support.skipping_loop import run_skipping
+from tests.support.startup_fakes import JOIN_URL, Peers, StoredMember, config_of, infos, report, url
 
 
 @pytest.fixture

@@ -6,8 +6,6 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
-from skipping_loop import run_skipping
-from startup_fakes import JOIN_URL, Peers, StoredMember, config_of, report, url
 
 from petcd.core.cluster.startup import Standing
 from petcd.core.raft.errors import AcknowledgedEntriesLost
@@ -17,6 +15,8 @@ from petcd.server.start import identity, identity_review, recovery
 from petcd.server.start.identity import MemberRemoved, MustRejoin
 from petcd.server.start.identity_review import IdentityReview
 from petcd.server.start.opening import DataUnusable
+from tests.support.skipping_loop import run_skipping
+from tests.support.startup_fakes import JOIN_URL, Peers, StoredMember, config_of, report, url
 
 
 @pytest.fixture

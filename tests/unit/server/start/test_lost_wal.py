@@ -4,11 +4,11 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from startup_fakes import JOIN_URL, OWN, Peers, StoredMember, config_of, report
 
 from petcd.client.errors import Unavailable
 from petcd.core.cluster.startup import Silence, Standing
 from petcd.server.start import lost_wal
+from tests.support.startup_fakes import JOIN_URL, OWN, Peers, StoredMember, config_of, report
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ from dataclasses import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from startup_fakes import OWN, Peers, StoredMember, config_of, infos, initial_cluster, url
 
 from petcd.client.errors import FailedPrecondition
 from petcd.server.config.flag_texts import ConfigError
@@ -13,6 +12,15 @@ from petcd.server.start import first_start, join_steps
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 from petcd.wire.cluster import Member, MemberListResponse
 from petcd.wire.header import ResponseHeader
+from tests.support.startup_fakes import (
+    OWN,
+    Peers,
+    StoredMember,
+    config_of,
+    infos,
+    initial_cluster,
+    url,
+)
 
 STARTED = [replace(each, client_urls=("http://client.invalid:2379",)) for each in infos(1, 2)]
 NEW = config_of(joins=False, initial_cluster=initial_cluster(1, 2))

@@ -7,14 +7,14 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from skipping_loop import run_skipping
-from startup_fakes import OWN, Peers, config_of, infos, url
 
 from petcd.server.peers.rafthttp.errors import MemberRemoved
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start import repair, repair_donors
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair, RepairFailed
 from petcd.server.start.repair_donors import Donors, find_donors
+from tests.support.skipping_loop import run_skipping
+from tests.support.startup_fakes import OWN, Peers, config_of, infos, url
 
 DONORS = Donors(infos(2, 3), has_majority=True)
 

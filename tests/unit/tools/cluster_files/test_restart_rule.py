@@ -1,10 +1,9 @@
 """When `petcd install` may restart its member, for members with given facts."""
 
-from doctor_surveys import down, reporting, up
-
 from petcd.doctor.survey import Probe, Survey, Surveyed
 from petcd.tools.cluster_files.restart_rule import obstacle
 from petcd.wire.doctor import ConnectedPeers
+from tests.support.doctor_surveys import down, reporting, up
 
 
 def for_first(*members: Surveyed) -> str:

@@ -7,7 +7,6 @@ from typing import NamedTuple
 import dns.message
 import dns.name
 import pytest
-from dns_keys import SERVICES, SKYDNS, answers_of, pair, registered, skydns
 
 from petcd.client.results import KeyValue
 from petcd.tools.dns_server.answers import Answers
@@ -16,6 +15,7 @@ from petcd.tools.dns_server.encoding import encode
 from petcd.tools.dns_server.mirror import ChangeTracker
 from petcd.tools.dns_server.records import BadRecord, name_of
 from petcd.tools.dns_server.zones import zones_of
+from tests.support.dns_keys import SERVICES, SKYDNS, answers_of, pair, registered, skydns
 
 
 class Response(NamedTuple):

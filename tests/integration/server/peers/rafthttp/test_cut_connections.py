@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 import uvloop
-from peer_endpoints import Endpoint
 
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp import stream_reader
+from tests.support.peer_endpoints import Endpoint
 
 pytestmark = pytest.mark.slow
 

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 import uvloop
-from peer_endpoints import Endpoint
 
 from petcd.core.raft.types import ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata
 from petcd.server.peers.rafthttp import incoming_file
 from petcd.server.peers.rafthttp.snapshot_upload import CHUNK_BYTES
 from petcd.server.peers.rafthttp.stream_writer import STREAM_BYTES_MAX
 from testkit.polling import async_wait_until
+from tests.support.peer_endpoints import Endpoint
 
 A, B = 0xAAAA000000000001, 0xB2
 

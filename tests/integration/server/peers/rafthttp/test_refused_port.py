@@ -9,8 +9,6 @@ from unittest.mock import Mock
 
 import pytest
 import uvloop
-from peer_endpoints import Endpoint
-from peer_fakes import REMOTE_ID, Bench, FakeResponder
 
 from petcd.server.peers.rafthttp import peer as peer_module
 from petcd.server.peers.rafthttp.peer import Peer
@@ -18,6 +16,8 @@ from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S, REDIAL_FIRST_S
 from petcd.transport.http1.client import Unreachable
 from petcd.wire.doctor import CRASHED, SHUT_DOWN
+from tests.support.peer_endpoints import Endpoint
+from tests.support.peer_fakes import REMOTE_ID, Bench, FakeResponder
 
 
 class Rig:

@@ -1,5 +1,6 @@
 import pytest
-from peer_fakes import Bench
+
+from tests.support.peer_fakes import Bench
 
 
 @pytest.fixture

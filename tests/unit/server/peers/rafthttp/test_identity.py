@@ -1,10 +1,10 @@
 """Versions and clusters that fit together, and those that do not; ids as etcd reads them."""
 
 import pytest
-from peer_endpoints import CLUSTER_ID
 
 from petcd.server.peers.rafthttp.errors import ClusterIdMismatch, IncompatibleVersion
 from petcd.server.peers.rafthttp.identity import Identity, parse_member_id, sender_of
+from tests.support.peer_endpoints import CLUSTER_ID
 
 US = Identity(1, CLUSTER_ID, version=lambda: "3.5.33")
 CLUSTER = f"{CLUSTER_ID:x}".encode()

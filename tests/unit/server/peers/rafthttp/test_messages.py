@@ -3,13 +3,13 @@
 import random
 
 import pytest
-from raft_messages import LOCAL_ID, REMOTE_ID, number, random_message, to_wire
 
 from petcd.core.raft.types import Entry, Message, MessageType, Snapshot
 from petcd.server.peers.rafthttp import messages
 from petcd.server.peers.rafthttp.errors import MalformedPeerData
 from petcd.server.peers.rafthttp.messages import Route, decode_message, encode_message
 from petcd.wire import raftpb
+from tests.support.raft_messages import LOCAL_ID, REMOTE_ID, number, random_message, to_wire
 
 ROUTE = Route(LOCAL_ID, REMOTE_ID)
 ROUNDS = 1500

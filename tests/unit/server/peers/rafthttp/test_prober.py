@@ -4,11 +4,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 import pytest
-from peer_fakes import Bench, response
 
 from petcd.server.peers.rafthttp.prober import Prober, parse_probe
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http1.client import Unreachable
+from tests.support.peer_fakes import Bench, response
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 import random
 
 import pytest
-from raft_messages import LOCAL_ID, REMOTE_ID, random_appends, random_message
 
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp.errors import MalformedPeerData
@@ -14,6 +13,7 @@ from petcd.server.peers.rafthttp.streams import (
     MessageWriter,
     frame,
 )
+from tests.support.raft_messages import LOCAL_ID, REMOTE_ID, random_appends, random_message
 
 Reader = AppendReader | MessageReader
 
