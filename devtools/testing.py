@@ -10,7 +10,8 @@
     seeded-bugs  the simulator's seeded bugs, in the background during all other phases
 
 `.ci/run` assigns the phases to tiers.
-Each pytest phase is one run of `pytest --phase=NAME`. tests/support/tiers.py selects its files.
+Each pytest phase is one run of `pytest --phase=NAME`.
+tests/support/harness/tiers.py selects its files.
 """
 
 import contextlib

@@ -2,7 +2,8 @@
 
 `age` sends only requests, so it works for petcd, its releases and etcd, and gives all of them the
 same keys and revisions. Requests cannot reach a high revision quickly, so
-`tests/support/aged_server.py` restores a snapshot first. `sim.rare_values` ages a simulated store.
+`tests/support/members/aged_server.py` restores a snapshot first.
+`sim.rare_values` ages a simulated store.
 """
 
 import contextlib

@@ -1,6 +1,6 @@
 """Options and hooks for all tests: phases, the etcd to compare with, file order, and hard timeouts.
 
-The rules are in `support/tiers.py` and `support/etcd_versions.py`.
+The rules are in `support/harness/tiers.py` and `support/comparison/etcd_versions.py`.
 """
 
 import contextlib
@@ -16,9 +16,10 @@ from pathlib import Path
 import pytest
 
 from testkit import etcd_releases
-from tests.support import etcd_versions, skips, tiers
-from tests.support.external_tools import etcd_release, missing_tool
-from tests.support.file_times import FileTimes
+from tests.support.comparison import etcd_versions
+from tests.support.harness import skips, tiers
+from tests.support.harness.external_tools import etcd_release, missing_tool
+from tests.support.harness.file_times import FileTimes
 
 TESTS = Path(__file__).resolve().parent
 STDERR = pytest.StashKey[int]()

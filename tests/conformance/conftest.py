@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from testkit.servers import Server
-from tests.support.etcd_versions import accepted_flags
-from tests.support.etcdctl_runs import StartServer
+from tests.support.comparison.etcd_versions import accepted_flags
+from tests.support.comparison.etcdctl_runs import StartServer
 
 
 @pytest.fixture(scope="module")

@@ -20,11 +20,24 @@ from petcd.wire.codec import Message
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest
 from petcd.wire.maintenance import AlarmAction
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
-from tests.support.pair_with_users import DENIED, NO_USER, OLD_REVISION, PairWithUsers, turn_on
-from tests.support.peers import Peer
-from tests.support.random_access import NOBODY, PASSWORD, ROOT, WATCH, AccessHistory, auth_step
-from tests.support.random_histories import Step
-from tests.support.server_pair import follow
+from tests.support.comparison.pair_with_users import (
+    DENIED,
+    NO_USER,
+    OLD_REVISION,
+    PairWithUsers,
+    turn_on,
+)
+from tests.support.comparison.peers import Peer
+from tests.support.comparison.random_access import (
+    NOBODY,
+    PASSWORD,
+    ROOT,
+    WATCH,
+    AccessHistory,
+    auth_step,
+)
+from tests.support.comparison.random_histories import Step
+from tests.support.comparison.server_pair import follow
 
 OPERATIONS = int(os.environ.get("PETCD_DIFF_OPERATIONS", "2000"))
 SEED = os.environ.get("PETCD_DIFF_SEED", "2379")

@@ -24,7 +24,7 @@ from petcd.tools.cluster_files.systemd_files import environment_file
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server, command_of
-from tests.support.article import (
+from tests.support.comparison.article import (
     ADD_MEMBER,
     HEALTHY,
     MEMBER_OF_ONE,
@@ -38,8 +38,8 @@ from tests.support.article import (
     matches,
     status_of_cluster,
 )
-from tests.support.etcdctl_runs import StartServer, program
-from tests.support.v2_calls import Call, Player
+from tests.support.comparison.etcdctl_runs import StartServer, program
+from tests.support.comparison.v2_calls import Call, Player
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(240)]
 

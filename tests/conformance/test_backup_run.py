@@ -28,9 +28,9 @@ from petcd.tools.backup_agent import loop
 from petcd.wire.fast.hot import decode_kv
 from petcd.wire.internal import StoredLease
 from testkit.servers import Server, binaries_of
-from tests.support.backup_runs import TIMEOUT_S, backing_up
-from tests.support.commands import Ran, run
-from tests.support.secure_servers import SecureServer
+from tests.support.tls.secure_servers import SecureServer
+from tests.support.tools.backup_runs import TIMEOUT_S, backing_up
+from tests.support.tools.commands import Ran, run
 
 KINDS = ["petcd", pytest.param("etcd", marks=pytest.mark.real_etcd)]
 Content = list[tuple[bytes, int, int, int, bytes, int]]

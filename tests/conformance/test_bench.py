@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.external_tools import etcd_release, require_tool
+from tests.support.harness.external_tools import etcd_release, require_tool
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from devtools.generators.blocking import to_blocking
-from tests.support import client_script
-from tests.support.peers import start
+from tests.support.clients import client_script
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 

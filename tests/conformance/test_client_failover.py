@@ -13,7 +13,7 @@ import pytest
 
 import petcd
 from petcd.client.liveness import UNRESPONSIVE
-from tests.support.peers import start
+from tests.support.comparison.peers import start
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.parametrize("kind", ["etcd", "petcd"])]
 CLIENTS = (petcd.Client, petcd.AsyncClient)

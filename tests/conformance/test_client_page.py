@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 import petcd
-from tests.support.doc_examples import programs
-from tests.support.peers import start
+from tests.support.comparison.peers import start
+from tests.support.docs.examples import programs
 
 PROGRAMS = [
     *programs("../README.md"),

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.command_scripts import check_script
-from tests.support.etcdctl_runs import StartServer
+from tests.support.comparison.etcdctl_runs import StartServer
+from tests.support.tools.command_scripts import check_script
 
 pytestmark = pytest.mark.real_etcd
 

@@ -18,8 +18,8 @@ from petcd.cli.utl.table import ROOT as UTL
 from petcd.storage.datadir import DataDir
 from testkit.ports import free_port
 from testkit.servers import Server
-from tests.support.commands import Ran, run
-from tests.support.external_tools import etcd_kind, etcd_release
+from tests.support.harness.external_tools import etcd_kind, etcd_release
+from tests.support.tools.commands import Ran, run
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 import pytest
 
 import petcd
-from tests.support.peers import start
-from tests.support.queue_races import Race, measure
-from tests.support.released import extract_release
+from tests.support.clients.queue_races import Race, measure
+from tests.support.comparison.peers import start
+from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.real_etcd
 

@@ -12,8 +12,8 @@ import petcd
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 from testkit.polling import wait_until
-from tests.support.confd_site import Site
-from tests.support.etcdctl_runs import StartServer
+from tests.support.comparison.etcdctl_runs import StartServer
+from tests.support.tools.confd_site import Site
 
 pytestmark = pytest.mark.real_etcd
 

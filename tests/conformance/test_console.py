@@ -8,7 +8,7 @@ import pytest
 import petcd
 from petcd.tools.keys import lines
 from testkit.polling import wait_until
-from tests.support.browser import Browser
+from tests.support.tools.browser import Browser
 
 VALUE, PASSWORD = "textarea.value", "input[type=password]"
 # Markup, quotes, a value that turns text around, bytes that are no text, and a long name.

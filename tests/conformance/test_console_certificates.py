@@ -18,9 +18,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from petcd.api.console.local_users import socket_owner
-from tests.support import browser as browser_module
-from tests.support.browser import Browser
-from tests.support.certificate_users import SecuredMember, secured_member
+from tests.support.tls.certificate_users import SecuredMember, secured_member
+from tests.support.tools import browser as browser_module
+from tests.support.tools.browser import Browser
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -10,9 +10,9 @@ import petcd
 from petcd.cli import etcdutl
 from petcd.tools.keys import lines
 from testkit.ports import free_port
-from tests.support.browser import Browser
-from tests.support.commands import run
-from tests.support.console_keys import (
+from tests.support.tools.browser import Browser
+from tests.support.tools.commands import run
+from tests.support.tools.console_keys import (
     BIG_LEASE,
     INTERCEPT,
     Client,
@@ -21,8 +21,8 @@ from tests.support.console_keys import (
     open_keys,
     stored,
 )
-from tests.support.console_keys import browser as browser
-from tests.support.console_keys import page as page
+from tests.support.tools.console_keys import browser as browser
+from tests.support.tools.console_keys import page as page
 
 VALUE = "textarea.value"
 CONTROL = "\ue009"

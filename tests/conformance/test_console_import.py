@@ -6,10 +6,10 @@ import json
 import pytest
 
 from petcd.tools.keys import lines
-from tests.support.browser import Browser
-from tests.support.console_keys import BIG_LEASE, INTERCEPT, Client, choose, grant, stored
-from tests.support.console_keys import browser as browser
-from tests.support.console_keys import page as page
+from tests.support.tools.browser import Browser
+from tests.support.tools.console_keys import BIG_LEASE, INTERCEPT, Client, choose, grant, stored
+from tests.support.tools.console_keys import browser as browser
+from tests.support.tools.console_keys import page as page
 
 
 def preview_import(page: Browser, data: bytes) -> None:

@@ -14,10 +14,10 @@ import pytest
 import petcd
 from petcd.server import space_quota
 from testkit.ports import free_ports
-from tests.support import browser as browser_module
-from tests.support.browser import Browser
-from tests.support.petcd_commands import run_init
-from tests.support.steady_clients import spaced_ports
+from tests.support.members.steady_clients import spaced_ports
+from tests.support.tools import browser as browser_module
+from tests.support.tools.browser import Browser
+from tests.support.tools.petcd_commands import run_init
 
 WAIT_S = 90.0
 PATH = os.pathsep.join((os.path.dirname(sys.executable), os.environ["PATH"]))

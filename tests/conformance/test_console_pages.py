@@ -14,7 +14,7 @@ import yaml
 
 import petcd
 from petcd.client.errors import Compacted
-from tests.support.browser import Browser
+from tests.support.tools.browser import Browser
 
 KUBERNETES_OBJECTS = Path(__file__).parents[1] / "support/data/kubernetes_objects.tar.xz"
 """One object of each known kind, with every field set, as protobuf and as JSON. The values are made

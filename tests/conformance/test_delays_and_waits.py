@@ -13,8 +13,8 @@ import petcd
 from petcd import JobCounts, errors
 from petcd.client import methods
 from testkit.polling import async_wait_until, wait_until
-from tests.support.peers import start
-from tests.support.watched_client import WatchedClient, as_it_is, clean_up
+from tests.support.clients.watched_client import WatchedClient, as_it_is, clean_up
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

@@ -26,8 +26,8 @@ from petcd.wire.kv import (
     RangeResponse,
 )
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
-from tests.support.random_histories import History, Step
-from tests.support.server_pair import Pair, follow
+from tests.support.comparison.random_histories import History, Step
+from tests.support.comparison.server_pair import Pair, follow
 
 OPERATIONS = int(os.environ.get("PETCD_DIFF_OPERATIONS", "6000"))
 USUAL_SEED = "2379"

@@ -14,7 +14,7 @@ import pytest
 from testkit.polling import wait_until
 from testkit.ports import free_ports
 from testkit.servers import command_of, real_etcd
-from tests.support.secure_servers import SecureServer
+from tests.support.tls.secure_servers import SecureServer
 
 WAIT_S = 60.0
 FORM = "application/x-www-form-urlencoded"

@@ -14,7 +14,7 @@ import pytest
 
 import petcd
 from testkit.polling import wait_until
-from tests.support.etcdctl_runs import StartServer
+from tests.support.comparison.etcdctl_runs import StartServer
 
 pytestmark = pytest.mark.real_etcd
 

@@ -18,9 +18,16 @@ from dns.flags import TC
 import petcd
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support import libc_lookups
-from tests.support.external_tools import missing_tool, require_tool
-from tests.support.name_servers import Address, hosts, name_server, put_all, put_service, running
+from tests.support.dns import libc_lookups
+from tests.support.dns.name_servers import (
+    Address,
+    hosts,
+    name_server,
+    put_all,
+    put_service,
+    running,
+)
+from tests.support.harness.external_tools import missing_tool, require_tool
 
 pytestmark = [
     pytest.mark.timeout(400),

@@ -39,9 +39,12 @@ from testkit.proxied_cluster import ProxiedCluster
 from testkit.proxy import PASSING
 from testkit.requests import PUT
 from testkit.servers import Server, command_of
-from tests.support.backup_histories import Backup, random_history
-from tests.support.certificates import Authority
-from tests.support.doctor_reports import (
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.harness.released import extract_release
+from tests.support.tls.certificates import Authority
+from tests.support.tls.secure_members import SecureMember
+from tests.support.tools.backup_histories import Backup, random_history
+from tests.support.tools.doctor_reports import (
     WAIT_S,
     YEAR,
     Ask,
@@ -59,9 +62,6 @@ from tests.support.doctor_reports import (
     running,
     until,
 )
-from tests.support.external_tools import etcd_kind
-from tests.support.released import extract_release
-from tests.support.secure_members import SecureMember
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -29,8 +29,9 @@ from testkit.member import SHIM
 from testkit.polling import wait_until
 from testkit.ports import free_port
 from testkit.servers import Server
-from tests.support.certificates import Authority
-from tests.support.doctor_reports import (
+from tests.support.tls.certificates import Authority
+from tests.support.tls.secure_members import SecureMember
+from tests.support.tools.doctor_reports import (
     WAIT_S,
     YEAR,
     Report,
@@ -45,7 +46,6 @@ from tests.support.doctor_reports import (
     running,
     until,
 )
-from tests.support.secure_members import SecureMember
 
 pytestmark = pytest.mark.timeout(300)
 

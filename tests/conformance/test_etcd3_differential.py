@@ -19,9 +19,9 @@ import pytest
 
 from testkit.ports import free_ports
 from testkit.servers import Server
-from tests.support import etcd_versions
-from tests.support.certificates import Authority
-from tests.support.client_environments import ETCD3, ROOT, python_with
+from tests.support.clients.environments import ETCD3, ROOT, python_with
+from tests.support.comparison import etcd_versions
+from tests.support.tls.certificates import Authority
 
 CLIENTS = Path(__file__).parent / "clients"
 SCRIPT = CLIENTS / "etcd3_differential"

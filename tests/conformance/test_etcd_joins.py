@@ -15,7 +15,7 @@ from petcd.wire.cluster import MemberAddRequest, MemberAddResponse
 from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
 from testkit.servers import ServerFailed, real_etcd
-from tests.support.server_cluster import ServerCluster, free_port
+from tests.support.members.server_cluster import ServerCluster, free_port
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(120)]
 HASH = b"/etcdserverpb.Maintenance/HashKV"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.etcdctl_auth_script import AUTH_SCRIPT
-from tests.support.etcdctl_runs import (
+from tests.support.comparison.etcdctl_auth_script import AUTH_SCRIPT
+from tests.support.comparison.etcdctl_runs import (
     Run,
     RunHere,
     Seen,

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from testkit.servers import ServerFailed, real_etcd
-from tests.support.cluster_runs import Manager, differences
-from tests.support.etcdctl_runs import Seen
+from tests.support.comparison.cluster_runs import Manager, differences
+from tests.support.comparison.etcdctl_runs import Seen
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 

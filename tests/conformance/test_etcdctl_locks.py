@@ -14,7 +14,7 @@ from petcd.client.endpoint import parse_endpoint
 from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
 from testkit.servers import Server
-from tests.support.etcdctl_runs import StartServer, program
+from tests.support.comparison.etcdctl_runs import StartServer, program
 
 pytestmark = pytest.mark.real_etcd
 

@@ -19,7 +19,7 @@ from petcd.wire.kv import PutRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import Server
-from tests.support.etcdctl_runs import Run, Seen, StartServer, Step, assert_same, program
+from tests.support.comparison.etcdctl_runs import Run, Seen, StartServer, Step, assert_same, program
 
 pytestmark = pytest.mark.real_etcd
 PERF_TIMEOUT_S = 150

@@ -17,8 +17,13 @@ import pytest
 import petcd
 from petcd.base.terminal_text import escaped
 from testkit.servers import Server
-from tests.support.etcdctl_runs import COMMAND_TIMEOUT_S, StartServer, call_etcdctl, program
-from tests.support.external_tools import etcd_kind
+from tests.support.comparison.etcdctl_runs import (
+    COMMAND_TIMEOUT_S,
+    StartServer,
+    call_etcdctl,
+    program,
+)
+from tests.support.harness.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.support.etcdctl_runs import (
+from tests.support.comparison.etcdctl_runs import (
     Run,
     RunHere,
     RunRepeatsHere,
@@ -17,7 +17,7 @@ from tests.support.etcdctl_runs import (
     assert_same,
     etcdctl_of_server,
 )
-from tests.support.etcdctl_script import SCRIPT
+from tests.support.comparison.etcdctl_script import SCRIPT
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 

@@ -8,7 +8,7 @@ import pytest
 
 from petcd.wire.canonical import is_canonical
 from petcd.wire.kv import PutRequest, TxnRequest
-from tests.support.external_tools import etcd_release
+from tests.support.harness.external_tools import etcd_release
 
 TXN = 'mod("k") = "0"\nvalue("k") != ""\n\nput k v\nget --prefix k\n\ndel k\nput other v\n\n'
 

@@ -17,9 +17,9 @@ import pytest
 
 import petcd
 from testkit.servers import ROOT
-from tests.support.external_tools import missing_tool, require_tool
-from tests.support.peers import start
-from tests.support.slow_link import SlowLink
+from tests.support.clients.slow_link import SlowLink
+from tests.support.comparison.peers import start
+from tests.support.harness.external_tools import missing_tool, require_tool
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 SOURCE = Path(__file__).parent / "clients" / "go_recipes"

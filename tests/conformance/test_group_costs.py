@@ -16,7 +16,7 @@ from petcd.client.blocking.recipes import message_reader
 from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.blocking.recipes.message_reader import MessageReader
 from testkit.polling import wait_until
-from tests.support.peers import start
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

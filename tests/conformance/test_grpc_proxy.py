@@ -15,8 +15,8 @@ import pytest
 import petcd
 from testkit.ports import free_ports
 from testkit.servers import command_of
-from tests.support.etcdctl_runs import FOLLOW, Run, Seen, StartServer, Step, assert_same
-from tests.support.peers import start
+from tests.support.comparison.etcdctl_runs import FOLLOW, Run, Seen, StartServer, Step, assert_same
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 20.0

@@ -21,9 +21,9 @@ from petcd.client.tls import ClientTls
 from petcd.wire.kv import PutRequest
 from testkit.polling import wait_until
 from testkit.servers import ConfiguredServer
-from tests.support.external_tools import etcd_release
-from tests.support.petcd_commands import run_init as run
-from tests.support.steady_clients import PUT, TIMEOUT_S, Clients, spaced_ports
+from tests.support.harness.external_tools import etcd_release
+from tests.support.members.steady_clients import PUT, TIMEOUT_S, Clients, spaced_ports
+from tests.support.tools.petcd_commands import run_init as run
 
 NAMES = ("m1", "m2", "m3")
 

@@ -9,7 +9,7 @@ import pytest
 
 import petcd
 from petcd.client.blocking.recipes.context import RecipeContext
-from tests.support.peers import start
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

@@ -14,8 +14,8 @@ from collections import Counter, deque
 
 import pytest
 
-from tests.support.peers import start
-from tests.support.random_json import random_request
+from tests.support.comparison.peers import start
+from tests.support.comparison.random_json import random_request
 
 OPERATIONS = int(os.environ.get("PETCD_DIFF_OPERATIONS", "1500"))
 SEED = os.environ.get("PETCD_DIFF_SEED", "2379")

@@ -17,8 +17,8 @@ from petcd.wire.kv import (
     TxnRequest,
     TxnResponse,
 )
-from tests.support.json_units import Chunks, Frames, coded, result, watch_of
-from tests.support.peers import Peer, start
+from tests.support.comparison.peers import Peer, start
+from tests.support.protocols.json_units import Chunks, Frames, coded, result, watch_of
 
 pytestmark = pytest.mark.real_etcd
 

@@ -4,8 +4,8 @@ import pytest
 
 import petcd
 from petcd.cli import petcd_runner as program
-from tests.support.commands import run
-from tests.support.etcdctl_runs import StartServer
+from tests.support.comparison.etcdctl_runs import StartServer
+from tests.support.tools.commands import run
 
 pytestmark = pytest.mark.real_etcd
 

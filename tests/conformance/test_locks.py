@@ -23,8 +23,8 @@ from petcd.wire.lease import (
 )
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest, UnlockResponse
 from testkit.polling import wait_until
-from tests.support.peers import Peer
-from tests.support.server_pair import Pair
+from tests.support.comparison.peers import Peer
+from tests.support.comparison.server_pair import Pair
 
 pytestmark = pytest.mark.real_etcd
 

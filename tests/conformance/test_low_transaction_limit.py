@@ -12,8 +12,8 @@ import pytest
 
 import petcd
 from petcd import errors
-from tests.support.peers import start
-from tests.support.watched_client import WatchedClient
+from tests.support.clients.watched_client import WatchedClient
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

@@ -20,7 +20,7 @@ from petcd.wire.kv import (
 )
 from testkit.polling import wait_until
 from testkit.servers import Server
-from tests.support.etcdctl_runs import StartServer, program
+from tests.support.comparison.etcdctl_runs import StartServer, program
 
 pytestmark = pytest.mark.real_etcd
 KEYS = 300

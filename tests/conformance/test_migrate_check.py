@@ -18,9 +18,9 @@ from petcd.client import errors, methods
 from petcd.client.aio.connection import Connection
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import Server
-from tests.support.certificate_chains import LEAF, ROOT, chain
-from tests.support.certificates import Authority
-from tests.support.external_tools import etcd_kind
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.tls.certificate_chains import LEAF, ROOT, chain
+from tests.support.tls.certificates import Authority
 
 pytestmark = pytest.mark.timeout(120)
 

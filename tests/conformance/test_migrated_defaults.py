@@ -18,8 +18,8 @@ from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 from testkit.polling import wait_until
 from testkit.servers import Server, command_of
-from tests.support.external_tools import etcd_kind
-from tests.support.released import extract_release
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -14,7 +14,7 @@ from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse, RequestOp, Tx
 from testkit.clusters import UNREACHABLE, Cluster, call, fresh_members, running_cluster
 from testkit.connection import GrpcError, literal
 from testkit.polling import async_wait_until
-from tests.support.external_tools import etcd_kind
+from tests.support.harness.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(120)
 KV, AUTH = "/etcdserverpb.KV/", "/etcdserverpb.Auth/"

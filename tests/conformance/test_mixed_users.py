@@ -18,7 +18,7 @@ from petcd.cli.ctl.console import Console
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server
-from tests.support.certificates import Authority
+from tests.support.tls.certificates import Authority
 
 TOO_OLD = "with authentication enabled, all members must run"
 WAIT_S = 30

@@ -16,7 +16,7 @@ import pytest
 
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import ROOT
-from tests.support.external_tools import missing_tool, require_tool
+from tests.support.harness.external_tools import missing_tool, require_tool
 
 SCRIPT = Path(__file__).parent / "clients" / "node_etcd3_script.js"
 PACKAGE = "etcd3@1.1.2"

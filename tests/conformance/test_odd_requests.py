@@ -54,8 +54,8 @@ from petcd.wire.maintenance import (
     MoveLeaderRequest,
     MoveLeaderResponse,
 )
-from tests.support.peers import Peer, start
-from tests.support.random_histories import Step, comparable
+from tests.support.comparison.peers import Peer, start
+from tests.support.comparison.random_histories import Step, comparable
 
 MAX_TXN_OPS = 8
 LEASE_MIN, LEASE_MAX = -(1 << 63), (1 << 63) - 1

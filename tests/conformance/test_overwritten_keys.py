@@ -8,7 +8,7 @@ import pytest
 
 import petcd
 from testkit.polling import wait_until
-from tests.support.peers import start
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 KEY, WAIT_S = "services/web/a:1", 60

@@ -14,7 +14,7 @@ from petcd.wire.kv import CompactionRequest, PutRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest
 from testkit.requests import PUT
 from testkit.servers import Server
-from tests.support.etcdctl_runs import StartServer
+from tests.support.comparison.etcdctl_runs import StartServer
 
 LEASE = 7
 

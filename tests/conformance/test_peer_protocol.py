@@ -29,7 +29,7 @@ from petcd.version import ETCD_VERSION
 from testkit.polling import async_wait_until
 from testkit.ports import free_ports
 from testkit.servers import Server
-from tests.support.peer_endpoints import Endpoint
+from tests.support.raft.peer_endpoints import Endpoint
 
 TOKEN = "etcd-cluster"
 

@@ -13,8 +13,8 @@ from testkit.clusters import Cluster, fresh_members
 from testkit.ports import free_ports
 from testkit.requests import PUT, RANGE
 from testkit.servers import Server
-from tests.support.certificates import Authority, trusting
-from tests.support.etcdctl_runs import program
+from tests.support.comparison.etcdctl_runs import program
+from tests.support.tls.certificates import Authority, trusting
 
 pytestmark = pytest.mark.real_etcd
 

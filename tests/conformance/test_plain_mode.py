@@ -12,8 +12,8 @@ import pytest
 from petcd.api.console.standalone import Standalone
 from petcd.client.endpoint import parse_endpoint
 from petcd.server.observability.log import Logger
-from tests.support.http_calls import HttpCalls
-from tests.support.peers import start
+from tests.support.comparison.peers import start
+from tests.support.protocols.http_calls import HttpCalls
 
 pytestmark = pytest.mark.real_etcd
 CHOSEN = re.compile(rb'"(cluster_id|member_id|raft_term|lease|ID)":"\d+"')

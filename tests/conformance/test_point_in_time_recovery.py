@@ -23,12 +23,12 @@ from petcd.wire.kv import PutRequest, PutResponse
 from testkit.polling import wait_until
 from testkit.ports import free_port
 from testkit.servers import Server, real_etcd
-from tests.support.aged_server import start_aged
-from tests.support.commands import run
-from tests.support.doc_examples import Shell
-from tests.support.member_content import Call, ask, describe
-from tests.support.released import extract_release
-from tests.support.stored_data import unpack
+from tests.support.docs.examples import Shell
+from tests.support.harness.released import extract_release
+from tests.support.members.aged_server import start_aged
+from tests.support.members.member_content import Call, ask, describe
+from tests.support.members.stored_data import unpack
+from tests.support.tools.commands import run
 
 pytestmark = pytest.mark.timeout(300)
 

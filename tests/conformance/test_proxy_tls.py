@@ -11,9 +11,9 @@ import pytest
 
 from testkit.ports import free_ports
 from testkit.servers import command_of
-from tests.support.certificates import Authority, Pair
-from tests.support.etcdctl_runs import program
-from tests.support.secure_servers import SecureServer
+from tests.support.comparison.etcdctl_runs import program
+from tests.support.tls.certificates import Authority, Pair
+from tests.support.tls.secure_servers import SecureServer
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 20.0

@@ -13,7 +13,7 @@ from petcd.client.blocking.connection import Connection
 from petcd.client.dialing import connect_any
 from petcd.client.endpoint import parse_endpoint
 from petcd.wire.kv import PutRequest, PutResponse
-from tests.support.peers import start
+from tests.support.comparison.peers import start
 
 PAIRS = [(b"k%d" % (number % 150), b"v" * (1 + number % 200)) for number in range(200)]
 

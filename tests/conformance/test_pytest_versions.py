@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.client_environments import Client, python_with
+from tests.support.clients.environments import Client, python_with
 
 pytestmark = pytest.mark.timeout(600)
 

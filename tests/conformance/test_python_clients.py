@@ -19,8 +19,8 @@ import pytest
 
 from testkit.ports import free_ports
 from testkit.servers import command_of, compiled
-from tests.support.client_environments import ETCD3, Client, python_with
-from tests.support.peers import start
+from tests.support.clients.environments import ETCD3, Client, python_with
+from tests.support.comparison.peers import start
 
 SCRIPTS = Path(__file__).parent / "clients"
 SCRIPT_TIMEOUT_S = 60

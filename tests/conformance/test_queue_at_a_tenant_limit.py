@@ -10,7 +10,7 @@ import pytest
 import petcd
 from petcd import errors
 from petcd.api.tenants import limits
-from tests.support.peers import start
+from tests.support.comparison.peers import start
 
 SEEDS = range(8)
 LIMITS = {"keys": (9, 1), "bytes": (900, 37)}

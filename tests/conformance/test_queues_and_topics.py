@@ -16,8 +16,8 @@ from petcd import JobCounts, errors
 from petcd.client import methods
 from petcd.client.requests import kv
 from petcd.client.results import Page
-from tests.support.peers import start
-from tests.support.watched_client import WatchedClient
+from tests.support.clients.watched_client import WatchedClient
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

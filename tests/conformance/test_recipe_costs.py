@@ -18,7 +18,7 @@ from petcd.client.aio.recipes.lock_queue import _ranges
 from petcd.client.aio.watches import Watch
 from petcd.wire.kv import RangeResponse, TxnResponse
 from testkit.polling import async_wait_until
-from tests.support.peers import start
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 SMALL = 6

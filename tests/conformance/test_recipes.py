@@ -12,10 +12,10 @@ import pytest
 
 import petcd
 from devtools.generators.blocking import to_blocking
-from tests.support import recipes_script
-from tests.support.etcdctl_runs import program
-from tests.support.lost_answers import LossyClient
-from tests.support.peers import start
+from tests.support.clients import recipes_script
+from tests.support.clients.lost_answers import LossyClient
+from tests.support.comparison.etcdctl_runs import program
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 BLOCKING: dict[str, object] = {"__name__": "blocking_recipes"}

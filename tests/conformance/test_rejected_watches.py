@@ -9,8 +9,8 @@ import pytest
 import petcd
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
-from tests.support.external_tools import etcd_kind
-from tests.support.peers import Peer, start
+from tests.support.comparison.peers import Peer, start
+from tests.support.harness.external_tools import etcd_kind
 
 TOKEN_TTL_S = 2
 

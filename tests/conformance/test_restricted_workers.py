@@ -11,7 +11,7 @@ import petcd
 from petcd import JobCounts, errors
 from petcd.client import methods
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
-from tests.support.peers import start
+from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.doc_examples import section
-from tests.support.doc_pages import Page, follow
-from tests.support.external_tools import etcd_release
+from tests.support.docs.examples import section
+from tests.support.docs.pages import Page, follow
+from tests.support.harness.external_tools import etcd_release
 
 pytestmark = pytest.mark.timeout(400)
 

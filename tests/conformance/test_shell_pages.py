@@ -6,9 +6,9 @@ import dns.message
 import dns.query
 import pytest
 
-from tests.support.doc_examples import DOCS, blocks
-from tests.support.doc_pages import follow
-from tests.support.external_tools import etcd_release
+from tests.support.docs.examples import DOCS, blocks
+from tests.support.docs.pages import follow
+from tests.support.harness.external_tools import etcd_release
 
 pytestmark = pytest.mark.timeout(300)
 SPARE = "127.0.0.1:14379"  # `follow` replaces it with a reserved port

@@ -14,7 +14,7 @@ from petcd.storage.snapshots import page_copy
 from petcd.wire.maintenance import DefragmentRequest
 from testkit.polling import wait_until
 from testkit.servers import Server, command_of
-from tests.support.released import extract_release
+from tests.support.harness.released import extract_release
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 

@@ -14,7 +14,7 @@ import pytest
 
 from testkit.clusters import Cluster
 from testkit.servers import Server
-from tests.support.external_tools import etcd_kind, etcd_release
+from tests.support.harness.external_tools import etcd_kind, etcd_release
 
 pytestmark = [pytest.mark.timeout(300)]
 

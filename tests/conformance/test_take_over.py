@@ -28,7 +28,7 @@ from petcd.wire.cluster import (
 from petcd.wire.kv import PutRequest, PutResponse
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import Server, ServerFailed, real_etcd
-from tests.support.member_content import Call, ask, describe, fill
+from tests.support.members.member_content import Call, ask, describe, fill
 
 SEED = 23
 

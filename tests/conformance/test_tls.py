@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.etcdctl_runs import program
-from tests.support.secure_servers import SecureServer
+from tests.support.comparison.etcdctl_runs import program
+from tests.support.tls.secure_servers import SecureServer
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 30

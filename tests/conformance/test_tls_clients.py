@@ -11,8 +11,8 @@ import pytest
 
 from testkit.ports import free_ports
 from testkit.servers import command_of
-from tests.support.etcdctl_runs import Run, Seen, Step, assert_same, program
-from tests.support.secure_servers import SecureServer
+from tests.support.comparison.etcdctl_runs import Run, Seen, Step, assert_same, program
+from tests.support.tls.secure_servers import SecureServer
 
 Play = Callable[[str, str], list[Seen]]
 

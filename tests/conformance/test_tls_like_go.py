@@ -24,7 +24,7 @@ from petcd.transport.tls.contexts import TlsError, TlsSettings
 from petcd.transport.tls.go_rules import Usage
 from petcd.transport.tls.self_check import check_peers, handshake_failure
 from petcd.transport.tls.verification import CertificateRejected, Verifier, parse_chain
-from tests.support.certificate_chains import (
+from tests.support.tls.certificate_chains import (
     CA,
     INTERMEDIATE,
     LEAF,

@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from testkit.ports import free_ports
 from testkit.servers import Server
-from tests.support.certificates import Authority, Pair
-from tests.support.etcdctl_runs import program
+from tests.support.comparison.etcdctl_runs import program
+from tests.support.tls.certificates import Authority, Pair
 
 pytestmark = pytest.mark.real_etcd
 WAIT_S = 30

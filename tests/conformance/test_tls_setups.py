@@ -14,9 +14,9 @@ from petcd.transport.tls.contexts import TlsSettings
 from testkit.clusters import Cluster, fresh_members
 from testkit.ports import free_ports
 from testkit.servers import Server, ServerFailed
-from tests.support.certificate_chains import LEAF, ROOT, Chain, chain, issue, key_usage
-from tests.support.etcdctl_runs import program
-from tests.support.stored_data import unpack
+from tests.support.comparison.etcdctl_runs import program
+from tests.support.members.stored_data import unpack
+from tests.support.tls.certificate_chains import LEAF, ROOT, Chain, chain, issue, key_usage
 
 NAMED_LIKE_ITS_CA = LEAF.but(name="root", key_name="leaf")
 ENCIPHERMENT_ONLY = key_usage("key_encipherment", "data_encipherment")

@@ -20,8 +20,8 @@ from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.tls import ClientTls
 from testkit.servers import ConfiguredServer
-from tests.support.petcd_commands import run_init as petcd_init
-from tests.support.steady_clients import Clients, spaced_ports
+from tests.support.members.steady_clients import Clients, spaced_ports
+from tests.support.tools.petcd_commands import run_init as petcd_init
 
 NAMES = ("m1", "m2", "m3")
 PLAIN, SECURE = "http", "https"

@@ -22,7 +22,7 @@ from petcd.cli import petcd_runner
 from petcd.cli.ctl.console import Console
 from testkit.polling import wait_until
 from testkit.servers import Server as Process
-from tests.support.released import extract_release
+from tests.support.harness.released import extract_release
 
 WAIT_S = 60
 PETCD = (sys.executable, "-m", "petcd.cli.petcd")

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.peers import start
-from tests.support.v2_auth_calls import (
+from tests.support.comparison.peers import start
+from tests.support.comparison.v2_auth_calls import (
     AUTH_SCRIPT,
     DIFFERENCES,
     ENDING,
@@ -15,7 +15,7 @@ from tests.support.v2_auth_calls import (
     ROOT_AFTERWARDS,
     VALUE_LEFT_OUT,
 )
-from tests.support.v2_calls import Call, Player, Reply
+from tests.support.comparison.v2_calls import Call, Player, Reply
 
 pytestmark = pytest.mark.real_etcd
 

@@ -15,8 +15,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support import etcdctl_v2_script as script
-from tests.support.etcdctl_runs import (
+from tests.support.comparison import etcdctl_v2_script as script
+from tests.support.comparison.etcdctl_runs import (
     NEEDS_OWN_PROCESS,
     Commands,
     Seen,
@@ -25,8 +25,8 @@ from tests.support.etcdctl_runs import (
     flags_of_help,
     program,
 )
-from tests.support.peers import Peer, start
-from tests.support.v2_calls import Player, put
+from tests.support.comparison.peers import Peer, start
+from tests.support.comparison.v2_calls import Player, put
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 

@@ -10,9 +10,18 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.etcdctl_runs import program
-from tests.support.peers import start
-from tests.support.v2_calls import DIFFERENCES, NEW_MEMBER, SCRIPT, Call, Player, delete, get, put
+from tests.support.comparison.etcdctl_runs import program
+from tests.support.comparison.peers import start
+from tests.support.comparison.v2_calls import (
+    DIFFERENCES,
+    NEW_MEMBER,
+    SCRIPT,
+    Call,
+    Player,
+    delete,
+    get,
+    put,
+)
 
 pytestmark = pytest.mark.real_etcd
 

@@ -10,8 +10,8 @@ import pytest
 
 from petcd.cli import etcdctl
 from testkit.servers import Server
-from tests.support.commands import run
-from tests.support.external_tools import etcd_kind
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.tools.commands import run
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -34,9 +34,9 @@ from petcd.wire.watch import (
     WatchRequest,
     WatchResponse,
 )
-from tests.support import etcd_versions
-from tests.support.peers import Peer, start
-from tests.support.random_histories import KEYS, RANGE_ENDS, History, Step, comparable
+from tests.support.comparison import etcd_versions
+from tests.support.comparison.peers import Peer, start
+from tests.support.comparison.random_histories import KEYS, RANGE_ENDS, History, Step, comparable
 
 SEED = int(os.environ.get("PETCD_DIFF_SEED", "2379"))
 QUIET_S = 0.25

@@ -10,7 +10,7 @@ from bench.aging.command import DAYS_MIN
 from bench.aging.life import FIGURES, one_member
 from bench.aging.verdicts import Settings
 from petcd.server.durability.auto_compaction import FLOOR_S, URGENT_FLOOR_S
-from tests.support.external_tools import etcd_kind
+from tests.support.harness.external_tools import etcd_kind
 
 pytestmark = pytest.mark.timeout(600)
 SHORT = Settings(sys.executable, days=DAYS_MIN, seed=1, is_quick=True)

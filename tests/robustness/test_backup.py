@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from testkit.servers import Server
-from tests.support.etcdctl_runs import program
-from tests.support.v2_calls import Player, get, put
+from tests.support.comparison.etcdctl_runs import program
+from tests.support.comparison.v2_calls import Player, get, put
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ from petcd.storage.lmdb import pages
 from petcd.storage.lmdb.backend import LmdbBackend
 from testkit.polling import wait_until
 from testkit.servers import ROOT, Server
-from tests.support.released import extract_release
+from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.timeout(600)
 WAIT_S = 120.0

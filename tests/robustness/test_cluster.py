@@ -29,7 +29,7 @@ from testkit.etcd_releases import SERIES
 from testkit.ports import free_ports
 from testkit.proxied_cluster import ProxiedCluster
 from testkit.servers import Server
-from tests.support.external_tools import etcd_kind
+from tests.support.harness.external_tools import etcd_kind
 
 CYCLES = int(os.environ.get("PETCD_FAULT_CYCLES", len(FAULTS)))
 SEED = int(os.environ.get("PETCD_FAULT_SEED", "2379"))

@@ -19,10 +19,10 @@ import pytest
 from petcd.core.cluster.ids import member_id
 from testkit.clusters import Cluster
 from testkit.go_programs import GoUnavailable, build_go_program
-from tests.support.certificates import Authority
-from tests.support.external_tools import missing_tool
-from tests.support.released import extract_release
-from tests.support.secure_members import SecureMember
+from tests.support.harness.external_tools import missing_tool
+from tests.support.harness.released import extract_release
+from tests.support.tls.certificates import Authority
+from tests.support.tls.secure_members import SecureMember
 
 SECONDS = float(os.environ.get("PETCD_COLLISION_SECONDS", 20))
 TIMEOUT_S = 90.0

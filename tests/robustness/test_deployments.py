@@ -10,8 +10,8 @@ import pytest
 
 import petcd
 from testkit.polling import wait_until
-from tests.support.deployment_files import PASSWORD, Container, Engine, compose
-from tests.support.released import extract_release
+from tests.support.harness.released import extract_release
+from tests.support.tools.deployment_files import PASSWORD, Container, Engine, compose
 
 # A member logs this line after a round in which no --join URL has responded.
 WAITING = "waiting to join"

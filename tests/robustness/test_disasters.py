@@ -8,7 +8,7 @@ import pytest
 
 from faults.disasters.programs import Program, run_trial
 from faults.disasters.steps import FIXED
-from tests.support.external_tools import require_tool
+from tests.support.harness.external_tools import require_tool
 
 EXPECTED = {
     "forgotten-flag": "served by m1, m4, m5",

@@ -1,4 +1,4 @@
-"""Generated shortages of disk space, which `tests/support/disk_shortages.py` describes.
+"""Generated shortages of disk space, which `tests/support/members/disk_shortages.py` describes.
 
 PETCD_DISK_SEEDS=1-60 ./dev test tests/robustness/test_disk_shortages.py
 """
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.disk_shortages import check, draw
+from tests.support.members.disk_shortages import check, draw
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -16,7 +16,7 @@ import petcd
 from bench.failover.busy_host import hold
 from testkit.polling import wait_until
 from testkit.ports import free_port, free_ports
-from tests.support.doc_examples import Shell, programs
+from tests.support.docs.examples import Shell, programs
 
 CLUSTER, JOINING, TLS_CLIENT, ASYNCIO = programs("python/embedding.md")
 

@@ -15,7 +15,7 @@ import pytest
 import petcd
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.doc_examples import programs
+from tests.support.docs.examples import programs
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "examples" / "fastapi_service"

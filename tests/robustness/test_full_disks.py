@@ -21,8 +21,8 @@ from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
 from testkit.servers import Server
 from testkit.small_disks import CannotMount, fill, release, small_disk
-from tests.support.backup_histories import Backup, random_history
-from tests.support.external_tools import etcd_kind
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.tools.backup_histories import Backup, random_history
 
 pytestmark = pytest.mark.timeout(400)
 MIB = 1 << 20

@@ -9,7 +9,7 @@ from faults.cycles import run_with_faults
 from faults.go_client import GoClient, build, counts
 from faults.kinds import BY_NAME
 from testkit.go_programs import GoUnavailable
-from tests.support.external_tools import missing_tool
+from tests.support.harness.external_tools import missing_tool
 
 pytestmark = pytest.mark.timeout(600)  # The first build of the Go client takes minutes.
 TIMEOUTS_MIN = 50

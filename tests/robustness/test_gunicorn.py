@@ -17,7 +17,7 @@ import petcd
 from testkit.polling import wait_until
 from testkit.ports import free_port
 from testkit.servers import Server
-from tests.support.external_tools import etcd_kind
+from tests.support.harness.external_tools import etcd_kind
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples" / "gunicorn_scheduler"
 WAIT_S = 60

@@ -10,7 +10,7 @@ import pytest
 
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.external_tools import require_tool
+from tests.support.harness.external_tools import require_tool
 
 DEMO = Path(__file__).resolve().parents[2] / "examples" / "haproxy_discovery" / "demo.py"
 

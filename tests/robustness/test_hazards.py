@@ -35,11 +35,11 @@ from petcd.client.aio import recipes
 from testkit.clusters import Cluster, fresh_members
 from testkit.ports import free_ports
 from testkit.proxied_cluster import ProxiedCluster
-from tests.support.external_tools import etcd_kind
+from tests.support.clients.slow_link import SlowLink
+from tests.support.harness.external_tools import etcd_kind
 from tests.support.hazards import faults
 from tests.support.hazards.faults import FAULTS, TOKEN_TTL_S, Site, endpoints_of
 from tests.support.hazards.scenarios import SCENARIOS
-from tests.support.slow_link import SlowLink
 
 ROOT = Path(__file__).resolve().parents[2]
 RECIPES = os.environ.get("PETCD_HAZARD_RECIPES", "").split() or list(SCENARIOS)

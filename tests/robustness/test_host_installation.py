@@ -11,7 +11,7 @@ from devtools.packaging.development import current_deb, next_deb
 from testkit.hosts.host import Host
 from testkit.hosts.image import package_layer
 from testkit.hosts.network import running_hosts
-from tests.support.real_hosts import require_hosts
+from tests.support.tools.real_hosts import require_hosts
 
 pytestmark = pytest.mark.timeout(1800)  # The first test may have to build the image.
 

@@ -12,7 +12,7 @@ from testkit.polling import async_wait_until
 from testkit.ports import free_ports
 from testkit.proxied_cluster import ProxiedCluster
 from testkit.proxy import Link
-from tests.support.external_tools import etcd_release
+from tests.support.harness.external_tools import etcd_release
 
 pytestmark = pytest.mark.timeout(300)
 VALUE = b"v" * (1 << 20)

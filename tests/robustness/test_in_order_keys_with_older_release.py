@@ -7,8 +7,8 @@ from contextlib import closing
 
 from testkit.clusters import Cluster, fresh_members
 from testkit.servers import Server
-from tests.support.http_calls import HttpCalls
-from tests.support.released import extract_release
+from tests.support.harness.released import extract_release
+from tests.support.protocols.http_calls import HttpCalls
 
 
 def request(member: Server, method: str, path: str = "") -> dict:

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from testkit.servers import ROOT
-from tests.support.external_tools import require_tool
-from tests.support.real_hosts import require_hosts
+from tests.support.harness.external_tools import require_tool
+from tests.support.tools.real_hosts import require_hosts
 
 
 @pytest.mark.timeout(1200)  # The test may have to build the image.

@@ -22,9 +22,9 @@ from testkit.polling import async_wait_until
 from testkit.ports import free_port
 from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
 from testkit.servers import Server, replace_disk
-from tests.support.certificates import Authority
-from tests.support.released import extract_release
-from tests.support.secure_members import AUTH, SecureMember
+from tests.support.harness.released import extract_release
+from tests.support.tls.certificates import Authority
+from tests.support.tls.secure_members import AUTH, SecureMember
 
 TIMEOUT_S = 90.0
 MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"

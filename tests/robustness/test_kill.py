@@ -17,7 +17,7 @@ import pytest
 
 from testkit.requests import COMPACT, compact
 from testkit.servers import Server
-from tests.support.written_history import Books, Ledger, within, write_until
+from tests.support.members.written_history import Books, Ledger, within, write_until
 
 ROUNDS = int(os.environ.get("PETCD_KILL_ROUNDS", "20"))
 SEED = int(os.environ.get("PETCD_KILL_SEED", "2379"))

@@ -13,7 +13,7 @@ from petcd.wire.lease import LeaseGrantRequest
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
 from testkit.clusters import Cluster, call, fresh_members
 from testkit.requests import HASH_KV, LEASE_GRANT, PUT
-from tests.support.commands import run
+from tests.support.tools.commands import run
 
 pytestmark = pytest.mark.slow
 

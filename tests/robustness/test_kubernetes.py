@@ -18,8 +18,8 @@ from devtools.generators.manifests import MANIFESTS, RELEASED_SIZE
 from petcd.version import PETCD_VERSION
 from testkit.polling import wait_until
 from testkit.ports import free_ports
-from tests.support.deployment_files import DEPLOY
-from tests.support.external_tools import etcd_release, missing_tool
+from tests.support.harness.external_tools import etcd_release, missing_tool
+from tests.support.harness.released import extract_release
 from tests.support.local_kubernetes.images import petcd_image
 from tests.support.local_kubernetes.node import (
     NODE_IP,
@@ -32,7 +32,7 @@ from tests.support.local_kubernetes.node import (
 )
 from tests.support.local_kubernetes.release import CHART, TEST_VALUES, Release
 from tests.support.local_kubernetes.sequences import Sequence
-from tests.support.released import extract_release
+from tests.support.tools.deployment_files import DEPLOY
 
 pytestmark = pytest.mark.timeout(1800)
 on_request = pytest.mark.skipif(NODE_VARIABLE not in os.environ, reason="run `./dev kubernetes`")

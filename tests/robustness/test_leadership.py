@@ -24,7 +24,7 @@ from testkit.clusters import Cluster, call, member_id, status
 from testkit.polling import async_wait_until
 from testkit.requests import MOVE_LEADER
 from testkit.servers import Server
-from tests.support.released import extract_release
+from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.timeout(180)
 

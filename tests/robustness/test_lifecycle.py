@@ -9,8 +9,8 @@ from devtools.packaging.development import current_deb
 from faults.lifecycle import admin, failures, origins, sequences, verdict
 from faults.lifecycle.site import Layout, Site
 from testkit.hosts import manual
-from tests.support.external_tools import require_tool
-from tests.support.real_hosts import real_hosts, require_hosts
+from tests.support.harness.external_tools import require_tool
+from tests.support.tools.real_hosts import real_hosts, require_hosts
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.
 

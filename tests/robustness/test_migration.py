@@ -24,10 +24,10 @@ from testkit.etcd_releases import SERIES
 from testkit.polling import async_wait_until
 from testkit.requests import HASH_KV, PUT, RANGE, one_range
 from testkit.servers import ServerFailed, binaries_of
-from tests.support.certificates import Authority
-from tests.support.external_tools import etcd_kind
-from tests.support.released import RELEASES, extract_release
-from tests.support.secure_members import (
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.harness.released import RELEASES, extract_release
+from tests.support.tls.certificates import Authority
+from tests.support.tls.secure_members import (
     PASSWORD_CLIENTS,
     SecureMember,
     enable_authentication,

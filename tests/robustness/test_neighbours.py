@@ -8,7 +8,7 @@ from bench.neighbours.combinations import draw_combination
 from bench.neighbours.command import has_failed
 from bench.neighbours.trial import SOURCE, Settings, run_trial
 from testkit.go_programs import GoUnavailable, build_go_program
-from tests.support.external_tools import etcd_kind, missing_tool
+from tests.support.harness.external_tools import etcd_kind, missing_tool
 
 pytestmark = pytest.mark.timeout(600)  # The first build of the Go clients takes minutes.
 # Release 0.2.0 fails each of these. None has a flood or a long round trip, so the ordinary client

@@ -21,8 +21,8 @@ from testkit.polling import wait_until
 from testkit.ports import free_ports
 from testkit.proxied_cluster import ProxiedCluster
 from testkit.servers import Server
-from tests.support.etcdctl_runs import call_etcdctl
-from tests.support.external_tools import etcd_kind
+from tests.support.comparison.etcdctl_runs import call_etcdctl
+from tests.support.harness.external_tools import etcd_kind
 
 DELAY_S = 0.5
 FLAGS = ("--bcrypt-cost=4", "--election-timeout=3000")

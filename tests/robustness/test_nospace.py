@@ -37,9 +37,9 @@ from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server
 from testkit.small_disks import CannotMount, fill, release, small_disk
-from tests.support.certificates import Authority, trusting
-from tests.support.released import extract_release
-from tests.support.secure_members import SecureMember
+from tests.support.harness.released import extract_release
+from tests.support.tls.certificates import Authority, trusting
+from tests.support.tls.secure_members import SecureMember
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -13,10 +13,10 @@ from devtools.packaging.development import current_deb
 from testkit.hosts import manual
 from testkit.hosts.production import ProductionCluster, production_hosts
 from testkit.polling import wait_until
-from tests.support import article
-from tests.support.doc_examples import DOCS, blocks, examples
-from tests.support.production_pages import INIT, TIMEOUTS, WORK, HostShell, ProductionPage
-from tests.support.real_hosts import require_hosts
+from tests.support.comparison import article
+from tests.support.docs.examples import DOCS, blocks, examples
+from tests.support.docs.production_pages import INIT, TIMEOUTS, WORK, HostShell, ProductionPage
+from tests.support.tools.real_hosts import require_hosts
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.
 

@@ -17,8 +17,8 @@ import pytest
 
 import petcd
 from testkit.polling import wait_until
-from tests.support import recipe_worker
-from tests.support.peers import start
+from tests.support.clients import recipe_worker
+from tests.support.comparison.peers import start
 
 JOBS = int(os.environ.get("PETCD_JOBS", "50"))
 PAUSES = int(os.environ.get("PETCD_PAUSES", "1"))

@@ -14,9 +14,9 @@ import pytest
 from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
 from testkit.servers import Server
-from tests.support.external_tools import etcd_kind
-from tests.support.released import extract_release
-from tests.support.v2_calls import Call, Player, put
+from tests.support.comparison.v2_calls import Call, Player, put
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ from faults.leaks.calls import store_data
 from faults.leaks.cluster import enable_authentication, running_members
 from faults.leaks.connections import CONNECTIONS, complete, reset, run_call
 from faults.leaks.protocols import HTTP1
-from tests.support import uncollected_member
+from tests.support.members import uncollected_member
 
 # Classes that have no instance while no client is connected.
 PER_CLIENT = {

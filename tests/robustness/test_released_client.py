@@ -14,8 +14,8 @@ import pytest
 
 import petcd
 from testkit.servers import Server
-from tests.support.external_tools import etcd_kind
-from tests.support.released import RELEASES, extract_release
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.harness.released import RELEASES, extract_release
 
 # Imports the client once, and forks for each test. The child runs the lines of its input.
 INTERPRETER = """

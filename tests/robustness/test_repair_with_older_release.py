@@ -11,8 +11,8 @@ from petcd.wire.kv import PutRequest, RangeRequest, RangeResponse
 from testkit.clusters import Cluster, call, fresh_members
 from testkit.requests import PUT, RANGE
 from testkit.servers import Server
-from tests.support.certificates import Authority
-from tests.support.released import extract_release
+from tests.support.harness.released import extract_release
+from tests.support.tls.certificates import Authority
 
 WAIT_S = 90.0
 VALUE = b"a-value-to-corrupt"

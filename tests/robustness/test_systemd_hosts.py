@@ -13,8 +13,8 @@ import pytest
 from devtools.packaging.development import current_deb, released_deb
 from testkit.hosts.host import Host
 from testkit.hosts.image import DEBIAN_ETCD
-from tests.support.real_hosts import real_hosts
-from tests.support.released import RELEASES, extract_release
+from tests.support.harness.released import RELEASES, extract_release
+from tests.support.tools.real_hosts import real_hosts
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.
 

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from tests.support import transaction_limits
-from tests.support.peers import start
-from tests.support.released import extract_release
+from tests.support.clients import transaction_limits
+from tests.support.comparison.peers import start
+from tests.support.harness.released import extract_release
 
 
 def outcomes(endpoint: str, **env: str) -> dict[str, dict[str, object]]:

@@ -8,8 +8,8 @@ import pytest
 
 from testkit.clusters import running_cluster, status
 from testkit.connection import GrpcError
-from tests.support.external_tools import etcd_kind
-from tests.support.varied_encodings import requests, varied
+from tests.support.harness.external_tools import etcd_kind
+from tests.support.protocols.varied_encodings import requests, varied
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -16,8 +16,8 @@ from testkit.clusters import Cluster, enable_tls, fresh_members, status
 from testkit.go_programs import GoUnavailable, build_go_program
 from testkit.polling import wait_until
 from testkit.servers import Server
-from tests.support.external_tools import etcd_release, missing_tool
-from tests.support.peers import Peer
+from tests.support.comparison.peers import Peer
+from tests.support.harness.external_tools import etcd_release, missing_tool
 
 pytestmark = pytest.mark.timeout(600)  # The first build of the Go client takes minutes.
 TOKEN_TTL_S = 5

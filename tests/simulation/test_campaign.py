@@ -5,8 +5,8 @@ import re
 import pytest
 
 from sim.suites import SUITES
-from tests.support.released import extract_release
-from tests.support.sim_runs import TIMEOUT_S, simulate
+from tests.support.harness.released import extract_release
+from tests.support.harness.sim_runs import TIMEOUT_S, simulate
 
 # test_long_campaign.py runs the suite `cluster`.
 SHORT_SUITES = [name for name, suite in SUITES.items() if suite.ci and name != "cluster"]

@@ -6,7 +6,7 @@ import pytest
 
 from sim.faults import FAULTS, STAGED_FAULTS
 from sim.suites import SUITES
-from tests.support.sim_runs import TIMEOUT_S, simulate
+from tests.support.harness.sim_runs import TIMEOUT_S, simulate
 
 EVIDENCE = (
     r"\(([4-9]|\d\d+) per simulated second\)",

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from sim.suites import SUITES
-from tests.support.sim_runs import JOBS, ROOT, TIMEOUT_S
+from tests.support.harness.sim_runs import JOBS, ROOT, TIMEOUT_S
 
 PATCHES = sorted(ROOT.glob("sim/mutations/*.patch"))
 

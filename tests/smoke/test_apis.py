@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 
 import petcd
-from tests.support.http_calls import HttpCalls
-from tests.support.peers import start
+from tests.support.comparison.peers import start
+from tests.support.protocols.http_calls import HttpCalls
 
 
 @pytest.fixture(scope="module")

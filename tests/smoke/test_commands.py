@@ -22,9 +22,9 @@ from petcd.cli.framework.commands import Group
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from testkit.ports import free_ports
 from testkit.servers import Server
-from tests.support.command_scripts import SCRIPTS, check_script, environment, output_of
-from tests.support.commands import run as run_in_process
-from tests.support.http_calls import HttpCalls
+from tests.support.protocols.http_calls import HttpCalls
+from tests.support.tools.command_scripts import SCRIPTS, check_script, environment, output_of
+from tests.support.tools.commands import run as run_in_process
 
 
 @pytest.fixture(scope="module")

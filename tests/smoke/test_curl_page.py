@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from tests.support.doc_pages import follow
-from tests.support.external_tools import require_tool
+from tests.support.docs.pages import follow
+from tests.support.harness.external_tools import require_tool
 
 
 def test_each_command_prints_what_the_page_shows(tmp_path: Path) -> None:

@@ -15,9 +15,9 @@ import yaml
 from devtools.generators.manifests import CHART, DEPLOY, MANIFESTS, render
 from petcd.server.config.flag_table import FLAGS
 from petcd.version import PETCD_VERSION
-from tests.support.deployment_files import INSTRUCTIONS, ROOT
-from tests.support.external_tools import require_tool
-from tests.support.released import extract_release
+from tests.support.harness.external_tools import require_tool
+from tests.support.harness.released import extract_release
+from tests.support.tools.deployment_files import INSTRUCTIONS, ROOT
 
 EVERYTHING = (
     "tls.peer.issuerRef.name=ca,tls.client.enabled=true,tls.client.issuerRef.name=ca,"

@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from devtools.generators.manifests import CHART
-from tests.support.external_tools import require_tool
+from tests.support.harness.external_tools import require_tool
 
 pytestmark = pytest.mark.slow
 SCHEMA = json.loads((CHART / "values.schema.json").read_text())

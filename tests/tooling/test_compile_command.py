@@ -13,7 +13,7 @@ from petcd.tools.compiling.build import TOOLS, error_message, share_done
 from petcd.tools.compiling.hot_modules import HOT, HOTTEST, hot_paths
 from petcd.tools.compiling.platform_tag import platform_tag
 from petcd.tools.compiling.wheel import pack
-from tests.support.petcd_commands import run_petcd
+from tests.support.tools.petcd_commands import run_petcd
 
 ROOT = Path(__file__).parents[2]
 

@@ -10,7 +10,13 @@ import pytest
 
 from petcd.cli.container import etcd_arguments
 from petcd.server.config.settings import load_config
-from tests.support.deployment_files import CONTAINERFILE, INSTRUCTIONS, PASSWORD, ROOT, compose
+from tests.support.tools.deployment_files import (
+    CONTAINERFILE,
+    INSTRUCTIONS,
+    PASSWORD,
+    ROOT,
+    compose,
+)
 
 
 def config_of(container):

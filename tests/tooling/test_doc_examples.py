@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.doc_examples import DOCS, Shell, blocks, examples, section
-from tests.support.doc_pages import follow
+from tests.support.docs.examples import DOCS, Shell, blocks, examples, section
+from tests.support.docs.pages import follow
 
 
 def block(text: str) -> str:
@@ -66,7 +66,7 @@ def untested(name: str, markdown: str, tests: str) -> list[str]:
 
 def test_every_example_runs_or_states_why_it_cannot() -> None:
     sources = (path.read_text() for path in (DOCS.parent / "tests").rglob("test_*.py"))
-    tests = "".join(source for source in sources if "from tests.support.doc_" in source)
+    tests = "".join(source for source in sources if "from tests.support.docs." in source)
     names = {"../README.md", *(str(path.relative_to(DOCS)) for path in DOCS.rglob("*.md"))}
     names.remove("reference/performance.md")  # Its commands are the full benchmarks.
     assert not [each for name in names for each in untested(name, (DOCS / name).read_text(), tests)]

@@ -10,7 +10,7 @@ import pytest
 
 from testkit.hosts.network import ROOT
 from testkit.polling import wait_until
-from tests.support.real_hosts import real_hosts, require_hosts
+from tests.support.tools.real_hosts import real_hosts, require_hosts
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]  # A test may have to build the image.
 

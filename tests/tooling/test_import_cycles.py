@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.syntax_trees import statements
+from tests.support.harness.syntax_trees import statements
 
 ROOT = Path(__file__).resolve().parents[2]
 # Each of these packages may import only those before it.

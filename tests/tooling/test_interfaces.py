@@ -4,7 +4,7 @@ import pytest
 
 from devtools.interfaces import ROOT, STORED, incompatibilities, list_interfaces
 from devtools.interfaces.names import Names
-from tests.support.released import RELEASES
+from tests.support.harness.released import RELEASES
 
 LISTS = {file.stem: file.read_text().splitlines() for file in STORED.glob("*.txt")}
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import skips
+from tests.support.harness import skips
 
 SKIPS = {
     "call": "def test(): pytest.skip(REASON)",

@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 from petcd.tools.compiling.hot_modules import hot_paths
-from tests.support.syntax_trees import statements
+from tests.support.harness.syntax_trees import statements
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("src", "bench", "sim", "faults", "testkit", "devtools")

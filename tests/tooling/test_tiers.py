@@ -10,7 +10,8 @@ import pytest
 
 from devtools import commands, testing
 from testkit import etcd_releases
-from tests.support import etcd_versions, external_tools, tiers
+from tests.support.comparison import etcd_versions
+from tests.support.harness import external_tools, tiers
 
 TESTS = Path(__file__).resolve().parents[1]
 FILES = [path.relative_to(TESTS).as_posix() for path in TESTS.rglob("test_*.py")]

@@ -5,7 +5,7 @@ import functools
 import re
 
 from petcd.base import reasons
-from tests.support.doc_examples import DOCS
+from tests.support.docs.examples import DOCS
 
 PAGE = DOCS / "operating/troubleshooting.md"
 SOURCE = DOCS.parent / "src/petcd"

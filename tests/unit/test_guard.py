@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from tests.support.skipping_loop import run_skipping
+from tests.support.harness.skipping_loop import run_skipping
 
 
 def bind() -> None:

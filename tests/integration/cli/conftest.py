@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.fake_servers import serving
+from tests.support.clients.fake_servers import serving
 from tests.unit.cli.conftest import etcdctl  # noqa: F401
 
 serve = pytest.fixture(serving, name="serve")

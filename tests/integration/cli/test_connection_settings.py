@@ -11,8 +11,8 @@ import petcd
 from petcd.cli import etcdctl, installed_connection, installed_member, petcd_runner
 from petcd.cli.ctl.table import GLOBAL_FLAGS
 from testkit.ports import free_port
-from tests.support.certificate_users import SecuredMember, secured_member
-from tests.support.commands import run
+from tests.support.tls.certificate_users import SecuredMember, secured_member
+from tests.support.tools.commands import run
 
 NOTICE = "installed member"
 SOON = "--command-timeout=300ms", "--dial-timeout=300ms"

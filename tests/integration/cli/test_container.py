@@ -7,7 +7,7 @@ import pytest
 from petcd.cli import bitnami
 from petcd.cli.container import check_bitnami_settings, etcd_arguments
 from petcd.server.config.settings import load_config
-from tests.support.deployment_files import CMD, LOCAL_ENTRYPOINT
+from tests.support.tools.deployment_files import CMD, LOCAL_ENTRYPOINT
 
 
 def run_image(*words: str) -> subprocess.CompletedProcess[str]:

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from testkit.ports import free_port
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
 
 NAME = "m\x1b[2J\x9b\u202e\nforged"
 ESCAPED = rb"m\x1b[2J\u009b\u202e"

@@ -13,8 +13,8 @@ from petcd.cli.ctl2.table import ROOT as SET_2
 from petcd.cli.etcdctl import ONLY_IN_SET_2, READ_FLAGS_ONLY_IN_SET_2, _means_set_2
 from petcd.cli.framework.flags import BOOL, INT, STRING, Flag, FlagError, FlagSet
 from petcd.client import srv
-from tests.support.fake_http import Answers, Asked, FakeHttp, answer, answering
-from tests.support.saved_files import every_way
+from tests.support.protocols.fake_http import Answers, Asked, FakeHttp, answer, answering
+from tests.support.tools.saved_files import every_way
 
 http = pytest.fixture(answering, name="http")
 Http = Callable[[Answers], FakeHttp]

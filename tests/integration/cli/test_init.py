@@ -18,7 +18,7 @@ from petcd.tools.cluster_files import folder as folder_module
 from petcd.tools.cluster_files.members import members_from
 from petcd.transport.tls.contexts import TlsSettings
 from petcd.transport.tls.self_check import handshake_failure
-from tests.support.petcd_commands import run_init as run
+from tests.support.tools.petcd_commands import run_init as run
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 THREE = ["--member=m1=10.0.0.1,node1.example", "--member=m2=10.0.0.2", "--member=m3=fd00::3"]

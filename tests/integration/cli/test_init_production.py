@@ -11,8 +11,8 @@ import yaml
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.storage.backup.encryption import create_key_file
 from petcd.tools.cluster_files.authority import SERVER, Authority
-from tests.support.external_tools import require_tool
-from tests.support.petcd_commands import run_init
+from tests.support.harness.external_tools import require_tool
+from tests.support.tools.petcd_commands import run_init
 
 THREE = "--member=m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3"
 URLS = tuple(f"https://10.0.0.{number}:2379" for number in (1, 2, 3))

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from petcd.tools.cluster_files.folder import Folder
-from tests.support.petcd_commands import run_init
+from tests.support.tools.petcd_commands import run_init
 
 NOW = datetime.datetime.now(datetime.UTC)
 ALL_LOST = "--retire m1,m2 --retire m3 --lost"

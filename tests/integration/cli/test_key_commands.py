@@ -19,7 +19,7 @@ from petcd.cli.keys.connection import open_cluster
 from petcd.cli.petcd_commands import ROOT
 from petcd.client.v2.keys import Keys
 from petcd.tools.keys import loader
-from tests.support.commands import run
+from tests.support.tools.commands import run
 
 Run = Callable[..., tuple[int, str, str]]
 

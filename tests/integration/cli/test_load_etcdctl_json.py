@@ -9,7 +9,7 @@ import pytest
 import petcd
 from petcd.cli import etcdctl
 from petcd.cli import petcd_runner as program
-from tests.support.commands import Ran, run
+from tests.support.tools.commands import Ran, run
 
 HEADER = '"header":{"cluster_id":14841639068965178418,"member_id":1,"revision":9,"raft_term":2}'
 A = '{"key":"L2E=","create_revision":2,"mod_revision":2,"version":1,"value":"w7w="}'

@@ -18,7 +18,7 @@ from petcd.server.config.flag import Kind
 from petcd.server.config.flag_table import FLAGS
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.command_scripts import BIN
+from tests.support.tools.command_scripts import BIN
 
 pytestmark = pytest.mark.wheel_only
 

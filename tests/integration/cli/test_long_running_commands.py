@@ -15,8 +15,8 @@ import petcd
 from petcd.cli import etcdctl
 from petcd.storage.backup.hook import run_command
 from testkit.polling import wait_until
-from tests.support.commands import run
-from tests.support.confd_site import Site
+from tests.support.tools.commands import run
+from tests.support.tools.confd_site import Site
 
 linux_only = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 

@@ -14,7 +14,7 @@ from petcd.cli.keys import load
 from petcd.client.v2.keys import Node as Found
 from petcd.tools.keys import v2_tree
 from petcd.tools.keys.lines import Node
-from tests.support.commands import Ran, run
+from tests.support.tools.commands import Ran, run
 
 Run = Callable[..., Ran]
 

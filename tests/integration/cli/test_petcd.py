@@ -21,7 +21,7 @@ from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_commands import ALIASES, ROOT
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from testkit.ports import free_port
-from tests.support.commands import run
+from tests.support.tools.commands import run
 
 PETCD = [sys.executable, "-m", "petcd.cli.petcd"]
 SECTIONS = ["NAME", "USAGE", "DESCRIPTION", "EXAMPLES", "OPTIONS"]

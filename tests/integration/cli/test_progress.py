@@ -15,7 +15,7 @@ from petcd.cli.ctl.output.progress import BYTES, KEYS, Progress
 from petcd.cli.keys import bar
 from petcd.client.snapshot_file import SnapshotFile
 from petcd.wire.maintenance import SnapshotResponse
-from tests.support.commands import run
+from tests.support.tools.commands import run
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.settings import load_config
 from petcd.tools.cluster_files.addresses import MemberAddress
 from petcd.tools.cluster_files.systemd_files import environment_file, unit
-from tests.support.petcd_commands import run_petcd
+from tests.support.tools.petcd_commands import run_petcd
 
 
 def variables(text):

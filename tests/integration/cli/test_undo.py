@@ -19,7 +19,7 @@ from petcd.tools.backup_agent.snapshots import download, store
 from petcd.tools.backup_agent.source import Source
 from petcd.tools.keys.cluster import Cluster
 from testkit.polling import wait_until
-from tests.support.commands import Ran, run
+from tests.support.tools.commands import Ran, run
 
 
 class Terminal(io.BytesIO):

@@ -12,7 +12,7 @@ from petcd.client import methods
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, KeyValue
 from petcd.wire.watch import WatchResponse
-from tests.support.commands import Ran
+from tests.support.tools.commands import Ran
 
 FIRST_EVENT = ("--rev=1", "--", "false")  # The failing command ends the watch.
 

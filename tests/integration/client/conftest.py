@@ -7,7 +7,7 @@ import pytest
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.credentials import Credentials
 from petcd.client.endpoint import Endpoint, parse_endpoint
-from tests.support.fake_servers import FakeServer, serving
+from tests.support.clients.fake_servers import FakeServer, serving
 
 serve = pytest.fixture(serving, name="serve")
 

@@ -24,7 +24,7 @@ from petcd.client.dialing import DialError
 from petcd.client.errors import AUTH_NOT_ENABLED
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
 from testkit.polling import wait_until
-from tests.support.certificates import Authority
+from tests.support.tls.certificates import Authority
 
 WAIT_S = 30
 NAMESPACES = (f"{number}/" for number in itertools.count())

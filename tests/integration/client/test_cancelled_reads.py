@@ -14,8 +14,8 @@ import pytest
 import petcd
 from petcd.client import methods
 from petcd.wire.kv import TxnRequest
-from tests.support.peers import Peer, start
-from tests.support.watched_client import WatchedClient
+from tests.support.clients.watched_client import WatchedClient
+from tests.support.comparison.peers import Peer, start
 
 
 async def listed(jobs) -> list:

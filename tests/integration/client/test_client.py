@@ -24,7 +24,7 @@ from petcd.wire.kv import (
     RangeRequest,
     RangeResponse,
 )
-from tests.support.virtual_io import VirtualIo
+from tests.support.clients.virtual_io import VirtualIo
 
 HEADER = ResponseHeader(revision=3)
 

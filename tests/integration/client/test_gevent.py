@@ -9,7 +9,7 @@ import pytest
 from petcd.client import methods
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
-from tests.support.certificates import Authority
+from tests.support.tls.certificates import Authority
 
 PROGRAM = """
 from gevent import monkey

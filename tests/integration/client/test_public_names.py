@@ -16,12 +16,12 @@ import pytest
 import petcd
 from petcd.client.blocking import administration
 from petcd.client.blocking.client import Client
-from tests.support.doc_examples import section
+from tests.support.docs.examples import section
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = (ROOT / "docs" / "python/api.md").read_text()
 PAGES = "\n".join(path.read_text() for path in (ROOT / "docs").rglob("*.md"))
-SCRIPTS = [ROOT / "tests" / "support" / f"{name}_script.py" for name in ("client", "recipes")]
+SCRIPTS = [ROOT / "tests/support/clients" / f"{name}_script.py" for name in ("client", "recipes")]
 SCRIPT = "\n".join(path.read_text() for path in SCRIPTS)
 
 GROUPS = {

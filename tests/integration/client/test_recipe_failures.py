@@ -12,7 +12,13 @@ import petcd
 from petcd import errors
 from petcd.client.requests.call import Call
 from testkit.ports import free_port
-from tests.support.watched_client import Send, WatchedClient, as_it_is, clean_up, pull_and_cancel
+from tests.support.clients.watched_client import (
+    Send,
+    WatchedClient,
+    as_it_is,
+    clean_up,
+    pull_and_cancel,
+)
 
 WAITS: dict[str, tuple[Callable[[petcd.Client], object], object]] = {
     "lock": (lambda client: client.lock("l").acquire(timeout=0.2), False),

@@ -12,7 +12,7 @@ import pytest
 
 from petcd import errors
 from testkit.polling import wait_until
-from tests.support.released import extract_release
+from tests.support.harness.released import extract_release
 
 WAIT_S = 60
 UNUSED = """import petcd

@@ -7,7 +7,13 @@ import pytest
 import petcd
 from petcd import errors
 from petcd.client.requests.call import Call
-from tests.support.watched_client import Send, WatchedClient, as_it_is, clean_up, pull_and_cancel
+from tests.support.clients.watched_client import (
+    Send,
+    WatchedClient,
+    as_it_is,
+    clean_up,
+    pull_and_cancel,
+)
 
 
 @pytest.mark.parametrize("limits", [{"attempts": 0}, {"max_jobs": 0}, {"max_age": 0}])

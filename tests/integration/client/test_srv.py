@@ -10,7 +10,7 @@ from petcd.client import srv
 from petcd.client.errors import DeadlineExceeded
 from petcd.client.settings import endpoints_of
 from petcd.client.srv import LookupFailed, Target, client_endpoints, in_order, resolver, service_of
-from tests.support.fake_dns import name_server
+from tests.support.dns.fake_dns import name_server
 
 ZONE = {
     "_etcd-client-ssl._tcp.example.com": ["10 5 2379 safe.example.com."],

@@ -14,8 +14,8 @@ from petcd.client.endpoint import Endpoint, parse_endpoint
 from petcd.client.errors import Unavailable
 from petcd.client.tls import ClientTls, TlsError
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
-from tests.support.certificates import Authority, Pair
-from tests.support.fake_servers import FakeServer
+from tests.support.clients.fake_servers import FakeServer
+from tests.support.tls.certificates import Authority, Pair
 
 ECHO = b"/t.T/Echo"
 

@@ -21,7 +21,7 @@ from petcd.client.v2.errors import (
 from petcd.client.v2.keys import Keys
 from petcd.client.v2.members import checked_urls, member_list, sync_endpoints
 from petcd.client.v2.url import Url, clean_path, escape_form, escape_path
-from tests.support.fake_http import Answers, FakeHttp, answer, answering
+from tests.support.protocols.fake_http import Answers, FakeHttp, answer, answering
 
 http = pytest.fixture(answering, name="http")
 NOWHERE = "http://127.0.0.1:1"

@@ -9,7 +9,7 @@ import petcd
 import petcd.compat.etcd3 as etcd3
 from petcd.client import methods
 from petcd.client.errors import NO_LEADER
-from tests.support.fake_servers import serving
+from tests.support.clients.fake_servers import serving
 
 serve = pytest.fixture(serving, name="serve")
 

@@ -11,7 +11,7 @@ import pytest
 from petcd.doctor import hosts
 from petcd.doctor.hosts import describe_unit, differences, read_script
 from testkit.polling import wait_until
-from tests.support.local_ssh import Programs
+from tests.support.tools.local_ssh import Programs
 
 SETUP_SCRIPT = read_script("host_setup.sh")
 

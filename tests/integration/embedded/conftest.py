@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 import petcd
-from tests.support.embedded_calls import Calls
+from tests.support.members.embedded_calls import Calls
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from petcd.client import methods as m
 from petcd.client.errors import ClientError
 from petcd.wire import auth
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmResponse, AlarmType
-from tests.support.embedded_calls import v2
+from tests.support.members.embedded_calls import v2
 
 
 def test_advancing_the_clock_expires_leases_and_their_keys(server, connect):

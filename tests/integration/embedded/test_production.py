@@ -18,7 +18,7 @@ from petcd.errors import ClientError, MemberRemoved, ServerError
 from petcd.server.config.settings import load_config
 from testkit.polling import wait_until
 from testkit.ports import free_port, free_ports
-from tests.support.doc_examples import Shell
+from tests.support.docs.examples import Shell
 
 BOTH_MODES = pytest.mark.parametrize("process", [True, False])
 slow = pytest.mark.slow

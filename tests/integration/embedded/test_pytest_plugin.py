@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.doc_examples import programs
+from tests.support.docs.examples import programs
 
 pytestmark = pytest.mark.wheel_only
 

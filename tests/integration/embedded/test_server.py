@@ -27,7 +27,7 @@ def test_any_client_can_connect_to_the_server(server, connect):
 
 USE_AND_LOOK = """
 import os, sys, threading
-from tests.support.open_files import open_files
+from tests.support.harness.open_files import open_files
 import petcd
 
 with petcd.Server():  # what is imported and made once

@@ -7,8 +7,8 @@ import pytest
 from petcd.client.srv import LookupFailed, Target
 from petcd.proxy.srv_endpoints import discover_remotes
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
-from tests.support.certificates import Authority
-from tests.support.fake_servers import FakeServer, serving
+from tests.support.clients.fake_servers import FakeServer, serving
+from tests.support.tls.certificates import Authority
 
 serve = pytest.fixture(serving, name="serve")
 

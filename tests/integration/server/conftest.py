@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.running_member import starting
+from tests.support.members.running_member import starting
 from tests.unit.server.conftest import in_memory_cluster  # noqa: F401
 
 start = pytest.fixture(starting, name="start")

@@ -24,8 +24,9 @@ from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveResponse, LeaseRevokeRequest
 from petcd.wire.rpcs import json_routes
 from petcd.wire.watch import WatchResponse
-from tests.support import access_table as table
-from tests.support.access_table import (
+from tests.support.members.running_member import FREE_PORT, Running
+from tests.support.protocols import access_table as table
+from tests.support.protocols.access_table import (
     CERTIFICATE,
     EXPIRED,
     FORGED,
@@ -36,8 +37,7 @@ from tests.support.access_table import (
     HttpRow,
     Row,
 )
-from tests.support.certificates import Authority, trusting
-from tests.support.running_member import FREE_PORT, Running
+from tests.support.tls.certificates import Authority, trusting
 
 INVALID_TOKEN = "etcdserver: invalid auth token"
 WHY_NOT = {
@@ -231,7 +231,7 @@ def world(tmp_path_factory) -> Iterator[World]:
 
 
 def test_every_method_and_every_json_route_has_a_row(world) -> None:
-    """What is new belongs into tests/support/access_table.py."""
+    """What is new belongs into tests/support/protocols/access_table.py."""
     methods = world.running.server._resources.client_ports.listener.router.methods()
     rows = {row.method for row in table.RPCS}
     assert {f"{one.service.rpartition('.')[2]}/{one.name}" for one in methods} == {

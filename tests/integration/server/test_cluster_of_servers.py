@@ -22,7 +22,7 @@ from petcd.storage.snapshots.stream import SnapshotStream
 from petcd.wire import cluster as wire
 from petcd.wire import kv, lease, maintenance
 from testkit.polling import wait_until
-from tests.support.server_cluster import ServerCluster
+from tests.support.members.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow
 

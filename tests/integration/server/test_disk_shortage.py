@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.disk_shortages import ALL, DOWNLOAD, KILL, PROGRAM, SHARED, Case, check
+from tests.support.members.disk_shortages import ALL, DOWNLOAD, KILL, PROGRAM, SHARED, Case, check
 
 pytestmark = [pytest.mark.wheel_only, pytest.mark.timeout(300)]
 

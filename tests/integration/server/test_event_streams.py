@@ -9,8 +9,8 @@ import pytest
 from petcd.api.json_gateway.event_streams import RETRY
 from petcd.api.json_gateway.plain_mode import WATCH
 from petcd.server.config.settings import default_config
-from tests.support.http_calls import EventSource, HttpCalls
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
+from tests.support.protocols.http_calls import EventSource, HttpCalls
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from petcd.storage.lmdb import backend, database_file
 from petcd.wire import cluster as wire
 from petcd.wire import kv, maintenance
 from testkit.polling import wait_until
-from tests.support.server_cluster import ServerCluster
+from tests.support.members.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow
 

@@ -27,8 +27,8 @@ from testkit.connection import (
 )
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.certificates import Authority, trusting
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
+from tests.support.tls.certificates import Authority, trusting
 
 PORTS = ("client", "metrics", "peer", "v2 proxy", "grpc proxy", "console")
 ODD_PARTS = (

@@ -12,8 +12,8 @@ from petcd.server.start.opening import wal_start
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.wal.log import Wal
 from petcd.wire import raftpb
-from tests.support.commands import run
-from tests.support.server_cluster import ServerCluster
+from tests.support.members.server_cluster import ServerCluster
+from tests.support.tools.commands import run
 
 pytestmark = pytest.mark.slow
 

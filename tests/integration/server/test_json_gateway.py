@@ -8,7 +8,7 @@ import pytest
 
 from petcd.base.steps import STEP_BYTES
 from petcd.transport.http1.web_socket import CLOSE, PING, PONG, TEXT
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
 from tests.unit.transport.test_web_socket import sent
 
 FOO, BAR = "Zm9v", "YmFy"

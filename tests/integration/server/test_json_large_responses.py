@@ -12,8 +12,17 @@ import pytest
 
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse
 from testkit.polling import wait_until
-from tests.support.json_units import CLOSE, PING, PONG, TEXT, Chunks, Frames, result, watch_of
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
+from tests.support.protocols.json_units import (
+    CLOSE,
+    PING,
+    PONG,
+    TEXT,
+    Chunks,
+    Frames,
+    result,
+    watch_of,
+)
 
 # Together, the values are far larger than the buffers of a socket.
 VALUES, VALUE_BYTES = 400, 60_000

@@ -14,8 +14,8 @@ from petcd.transport.http import HttpRequest
 from petcd.transport.http1.web_socket import TEXT, WebSocketReader
 from petcd.wire import auth as a
 from petcd.wire import kv, lease
-from tests.support.large_requests import nested_txn
-from tests.support.server_cluster import ServerCluster
+from tests.support.members.server_cluster import ServerCluster
+from tests.support.protocols.large_requests import nested_txn
 from tests.unit.transport.test_web_socket import sent
 
 KV, AUTH = b"/etcdserverpb.KV/", b"/etcdserverpb.Auth/"

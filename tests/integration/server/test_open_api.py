@@ -9,9 +9,9 @@ import pytest
 from petcd.api.json_gateway.key_requests import PARAMETERS
 from petcd.api.json_gateway.routes import PREFIX
 from petcd.wire.rpcs import json_routes
-from tests.support.http_calls import HttpCalls
-from tests.support.open_api import misfit
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
+from tests.support.protocols.http_calls import HttpCalls
+from tests.support.protocols.open_api import misfit
 
 
 @pytest.fixture(scope="module")

@@ -17,8 +17,8 @@ from petcd.wire import auth, lease
 from petcd.wire.doctor import MemberFacts
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.petcd_commands import run_init
-from tests.support.server_cluster import ServerCluster
+from tests.support.members.server_cluster import ServerCluster
+from tests.support.tools.petcd_commands import run_init
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 import pytest
 
 from petcd.base.steps import STEP_BYTES
-from tests.support.http_calls import HttpCalls
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
+from tests.support.protocols.http_calls import HttpCalls
 
 
 @pytest.fixture(scope="module")

@@ -39,11 +39,17 @@ from petcd.wire import kv, maintenance
 from petcd.wire.cluster import MemberListRequest, MemberListResponse
 from petcd.wire.fast.hot import internal_request
 from testkit.polling import wait_until
-from tests.support.member_content import ask, describe, fill
-from tests.support.petcd_commands import run_petcd
-from tests.support.server_cluster import ServerCluster
-from tests.support.shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
-from tests.support.startup_fakes import Peers, infos, url
+from tests.support.harness.shared_group import (
+    USER,
+    as_user,
+    assert_both_can_write,
+    needs_root,
+    shared_copy,
+)
+from tests.support.members.member_content import ask, describe, fill
+from tests.support.members.server_cluster import ServerCluster
+from tests.support.members.startup_fakes import Peers, infos, url
+from tests.support.tools.petcd_commands import run_petcd
 
 pytestmark = pytest.mark.slow
 

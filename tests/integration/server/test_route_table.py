@@ -21,8 +21,8 @@ from petcd.wire import routes
 from petcd.wire.routes import ROUTES, Port, Route
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.certificates import Authority, trusting
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
+from tests.support.tls.certificates import Authority, trusting
 
 ANONYMOUS, BAD_TOKEN, STRANGER, USER, ROOT, CERTIFICATE, LIMITED, PEER = (
     *("anonymous", "bad-token", "stranger", "user", "root", "certificate", "limited", "peer"),

@@ -19,7 +19,7 @@ from petcd.server.server import Server
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.storage.wal.log import Wal
 from testkit.polling import async_wait_until
-from tests.support.running_member import FREE_PORT
+from tests.support.members.running_member import FREE_PORT
 
 STEPS = {
     "peers": (PeerPort, "stop"),

@@ -1,9 +1,10 @@
 """No request makes one event-loop callback of a member long, and no error grows with its request.
 
 Each RPC and HTTP route gets the largest legal and illegal requests of every shape, on a store with
-many keys, leases, users and roles. `tests.support.step_meter` counts the work of each callback. The
-request limit is lowered to keep the test short, but stays so high that handling one such request
-in a single callback exceeds LINES_MAX. `PETCD_STEP_SEED` selects other random requests.
+many keys, leases, users and roles. `tests.support.members.step_meter` counts the work of each
+callback. The request limit is lowered to keep the test short, but stays so high that handling one
+such request in a single callback exceeds LINES_MAX. `PETCD_STEP_SEED` selects other random
+requests.
 """
 
 import gc
@@ -42,9 +43,9 @@ from petcd.wire.take import TakeRequest
 from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 from testkit.polling import wait_until
-from tests.support.large_requests import Case, json_cases, nested_txn, protobuf_cases
-from tests.support.running_member import Running
-from tests.support.step_meter import StepMeter
+from tests.support.members.running_member import Running
+from tests.support.members.step_meter import StepMeter
+from tests.support.protocols.large_requests import Case, json_cases, nested_txn, protobuf_cases
 from tests.unit.transport.test_web_socket import sent
 
 pytestmark = pytest.mark.timeout(1200)

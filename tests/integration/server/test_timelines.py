@@ -17,7 +17,7 @@ from petcd.wire import cluster as wire
 from petcd.wire.kv import PutRequest, PutResponse
 from testkit.polling import wait_until
 from testkit.requests import PUT
-from tests.support.server_cluster import ServerCluster
+from tests.support.members.server_cluster import ServerCluster
 
 pytestmark = pytest.mark.slow
 

@@ -22,8 +22,8 @@ from petcd.transport.grpc_status import CANCELLED, DEADLINE_EXCEEDED, INTERNAL, 
 from petcd.transport.listener import Listener
 from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
-from tests.support.certificates import Authority
-from tests.support.peer_endpoints import Lines
+from tests.support.raft.peer_endpoints import Lines
+from tests.support.tls.certificates import Authority
 
 pytestmark = pytest.mark.wheel_only
 

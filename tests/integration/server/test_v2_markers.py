@@ -9,7 +9,7 @@ import pytest
 from petcd.wire import kv, lease
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from tests.integration.server.test_v2_server import KV, ask
-from tests.support.running_member import Running
+from tests.support.members.running_member import Running
 
 OLD_DATA = Path(__file__).parents[2] / "support/data/directories_of_api_2.tar.xz"
 WEB, OWN = b"/skydns/local/test/web", b"/skydns/local/test/own/"

@@ -11,8 +11,8 @@ from petcd.storage import anchors
 from petcd.storage.datadir import DataDir, remove_unused_member
 from petcd.storage.errors import DirectoryLost, StorageError
 from petcd.storage.old_data import begin_setting_aside
-from tests.support.member_files import PLACES, Files, replace_with_copy
-from tests.support.open_files import lists_open_files
+from tests.support.harness.open_files import lists_open_files
+from tests.support.members.member_files import PLACES, Files, replace_with_copy
 
 
 @pytest.fixture

@@ -31,9 +31,9 @@ from petcd.storage.snapshots.file import save_buckets
 from petcd.tools import ToolError
 from petcd.tools.replaced_data import plan_moves
 from testkit.ports import free_port
-from tests.support.commands import run
-from tests.support.petcd_commands import run_petcd
-from tests.support.stored_data import unpack
+from tests.support.members.stored_data import unpack
+from tests.support.tools.commands import run
+from tests.support.tools.petcd_commands import run_petcd
 
 LOG = Logger(level="fatal", style="json", outputs=())
 

@@ -14,8 +14,8 @@ from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirLocked
 from petcd.storage.lmdb.reader import LmdbReader, ReadInterrupted
 from testkit.polling import wait_until
-from tests.support.external_tools import require_tool
-from tests.support.member_files import PLACES, Files, replace_with_copy
+from tests.support.harness.external_tools import require_tool
+from tests.support.members.member_files import PLACES, Files, replace_with_copy
 
 pytestmark = pytest.mark.slow
 FILES = ("data/member/snap/db", "data/member/wal/*.wal")

@@ -8,7 +8,7 @@ from petcd.server.config.log_flags import Rotation
 from petcd.server.observability.log_rotation import RotatedFile
 from petcd.storage.files import replace_file
 from petcd.storage.ownership import hand_over
-from tests.support.shared_group import (
+from tests.support.harness.shared_group import (
     GROUP,
     OWNER,
     USER,

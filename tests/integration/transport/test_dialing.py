@@ -9,8 +9,8 @@ import pytest
 from petcd.transport.dialing import STAGGER_S, Dialer
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import STALE_FALLBACK_S, HostAddress, NameLookups
-from tests.support.fake_names import FakeNames
-from tests.support.skipping_loop import run_skipping
+from tests.support.dns.fake_names import FakeNames
+from tests.support.harness.skipping_loop import run_skipping
 
 
 class FakeNetwork:

@@ -9,7 +9,7 @@ import pytest
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tls.contexts import ServerTls, TlsSettings, client_context
-from tests.support.certificates import Authority
+from tests.support.tls.certificates import Authority
 
 GET = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
 

@@ -13,7 +13,7 @@ from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
-from tests.support.certificates import Authority, Pair
+from tests.support.tls.certificates import Authority, Pair
 
 
 class Peers:

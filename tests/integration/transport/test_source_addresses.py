@@ -16,7 +16,7 @@ from petcd.transport.tls import source_addresses
 from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
 from petcd.transport.tls.identity import Identity
 from petcd.transport.tls.source_addresses import SourceAddresses, hosts_to_resolve, is_one_of
-from tests.support.certificates import Authority
+from tests.support.tls.certificates import Authority
 
 LOCAL = "127.0.0.1"
 

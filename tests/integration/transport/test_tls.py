@@ -28,8 +28,8 @@ from petcd.transport.tls.handshakes import STEPS_MAX
 from petcd.transport.tls.self_check import handshake_failure
 from petcd.transport.tls.server_session import ServerSession
 from testkit.polling import wait_until
-from tests.support.certificate_chains import LEAF, chain
-from tests.support.certificates import Authority, Pair
+from tests.support.tls.certificate_chains import LEAF, chain
+from tests.support.tls.certificates import Authority, Pair
 
 GET = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 

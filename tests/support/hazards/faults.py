@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 import petcd
+from tests.support.clients.slow_link import SlowLink
 from tests.support.hazards.scenario import TTLS
-from tests.support.slow_link import SlowLink
 
 TOKEN_TTL_S = 3
 QUOTA_BYTES = 8 << 20

@@ -10,13 +10,13 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.support.deployment_files import ROOT
 from tests.support.local_kubernetes.node import (
     NODE_VARIABLE,
     machine_obstacle,
     missing_tools,
     running_node,
 )
+from tests.support.tools.deployment_files import ROOT
 
 # Where .ci/run puts the tools.
 TOOL_DIRECTORIES = ("kubernetes/bin", "debian/usr/bin", "debian/usr/sbin")

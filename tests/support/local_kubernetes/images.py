@@ -19,7 +19,7 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
-from tests.support.deployment_files import CMD, ENTRYPOINT, INSTRUCTIONS
+from tests.support.tools.deployment_files import CMD, ENTRYPOINT, INSTRUCTIONS
 
 _PAUSE = "#include <unistd.h>\nint main(void) { for (;;) pause(); }"
 _LIBRARY = f"usr/local/lib/python{sysconfig.get_python_version()}"

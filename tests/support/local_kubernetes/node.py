@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from testkit.polling import wait_until
-from tests.support.external_tools import etcd_release
+from tests.support.harness.external_tools import etcd_release
 from tests.support.local_kubernetes.images import pause_image
 
 # With this variable, the tests share the node that `./dev kubernetes` runs in that directory.

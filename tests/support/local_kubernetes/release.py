@@ -23,9 +23,9 @@ from typing import Any
 
 from petcd.client import errors
 from testkit.polling import wait_until
-from tests.support.deployment_files import DEPLOY
 from tests.support.local_kubernetes.node import FAILURES, Node, Rejected
 from tests.support.local_kubernetes.pods import Pod
+from tests.support.tools.deployment_files import DEPLOY
 
 CHART = DEPLOY / "helm" / "petcd"
 STOP_MAX_S = 120.0

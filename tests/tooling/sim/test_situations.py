@@ -19,7 +19,7 @@ from sim.check.durable import Durable
 from sim.options import Options
 from sim.situations.raft import RaftObserver
 from sim.situations.table import take_counts
-from tests.support.raft_nodes import restarted_node
+from tests.support.raft.nodes import restarted_node
 
 VOTERS = ConfState([1, 2, 3])
 

@@ -10,7 +10,7 @@ from petcd.cli.ctl.txn import read_block
 from petcd.cli.ctl.txn_input import parse_compare, parse_request
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
-from tests.support.saved_files import every_way
+from tests.support.tools.saved_files import every_way
 
 CONFIG = """\
 # Knoten für Zürich

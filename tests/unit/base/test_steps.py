@@ -69,7 +69,7 @@ from petcd.wire.v2request import Request
 from petcd.wire.watch import FilterType, WatchCreateRequest
 from sim.bounds import applied_bounds
 from sim.options import Options
-from tests.support.large_entries import ENTRIES, entry_steps
+from tests.support.members.large_entries import ENTRIES, entry_steps
 
 SOURCE = Path(petcd.__file__).parent
 # tests/integration/server/test_step_bounds.py measures these modules with real requests.

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from petcd.cli import etcdctl as program
-from tests.support.commands import Ran, run
+from tests.support.tools.commands import Ran, run
 
 
 @pytest.fixture

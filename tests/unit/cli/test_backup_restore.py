@@ -17,8 +17,8 @@ from petcd.storage.backup.replay import State
 from petcd.storage.snapshots.file import check_digest
 from petcd.storage.wal.log import Wal
 from petcd.wire.internal import Metadata
-from tests.support.backup_histories import Backup, random_history
-from tests.support.commands import Ran, run
+from tests.support.tools.backup_histories import Backup, random_history
+from tests.support.tools.commands import Ran, run
 
 HISTORY = random_history(5, 60)
 NOW_MS = 1_700_000_000_000  # 2023-11-14T22:13:20Z

@@ -19,7 +19,7 @@ from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, EventType, KeyValue
 from petcd.wire.retention import BACKUP_HEADER
 from petcd.wire.watch import WatchResponse
-from tests.support.commands import run
+from tests.support.tools.commands import run
 
 
 def test_a_watch_that_lags_gets_the_times_of_the_samples() -> None:

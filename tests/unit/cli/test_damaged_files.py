@@ -9,7 +9,7 @@ from petcd.cli.ctl.console import Console
 from petcd.cli.etcdutl import run
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.lmdb.backend import LmdbBackend
-from tests.support.stored_data import unpack
+from tests.support.members.stored_data import unpack
 
 ROW = bytes(7) + b"\2_" + bytes(8)
 

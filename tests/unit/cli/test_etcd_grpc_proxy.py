@@ -11,7 +11,7 @@ from petcd.cli.etcd_gateway import StartupError
 from petcd.cli.framework.flags import FlagSet
 from petcd.proxy.srv_endpoints import remote_of
 from petcd.server.observability.log import Logger
-from tests.support.certificates import Authority
+from tests.support.tls.certificates import Authority
 
 
 def test_without_start_it_explains_itself(capsys):

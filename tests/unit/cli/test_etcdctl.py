@@ -11,7 +11,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.table import ROOT
 from petcd.cli.framework.flags import FlagSet
 from petcd.version import ETCD_VERSION, PETCD_VERSION
-from tests.support.commands import run
+from tests.support.tools.commands import run
 
 
 def test_version_names_etcd_and_petcd(etcdctl) -> None:

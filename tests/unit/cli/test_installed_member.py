@@ -10,8 +10,8 @@ from petcd.cli import etcdutl, installed_member, petcd_runner
 from petcd.storage import volumes
 from petcd.storage.datadir import DataDir
 from petcd.tools.cluster_files.installed import member_with
-from tests.support.backup_histories import Backup, random_history
-from tests.support.commands import run
+from tests.support.tools.backup_histories import Backup, random_history
+from tests.support.tools.commands import run
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from petcd.storage.backup.encryption import load_keys
 from petcd.storage.backup.errors import KeyRejected
 from petcd.transport.tls.pem_files import read_certificates
 from petcd.transport.tls.settings import TlsError
-from tests.support.commands import run
+from tests.support.tools.commands import run
 
 SECRET = "Xq7vTm2Lp9"
 # An invalid output format or endpoint ends a command after its checks, and before it connects.

@@ -12,7 +12,7 @@ from petcd.wire.lease import (
     LeaseKeepAliveRequest,
     LeaseKeepAliveResponse,
 )
-from tests.support.virtual_io import VirtualIo
+from tests.support.clients.virtual_io import VirtualIo
 
 SILENT = None
 

@@ -8,7 +8,7 @@ from petcd.doctor.findings import Options
 from petcd.doctor.report import report_of
 from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire import doctor as d
-from tests.support.doctor_surveys import (
+from tests.support.tools.doctor_surveys import (
     down,
     empty,
     frozen,

@@ -15,7 +15,7 @@ from petcd.doctor.texts import FINDINGS
 from petcd.server.health.disks import Trend
 from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire import doctor as d
-from tests.support.doctor_surveys import (
+from tests.support.tools.doctor_surveys import (
     NOW_S,
     down,
     empty,

@@ -28,7 +28,7 @@ from petcd.wire.doctor import (
 )
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
-from tests.support.petcd_commands import run_petcd
+from tests.support.tools.petcd_commands import run_petcd
 
 ROOT = Path(__file__).resolve().parents[3]
 Hashes = Callable[[int, int], KeyHash | None]

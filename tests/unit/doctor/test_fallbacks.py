@@ -6,7 +6,7 @@ from petcd.doctor import pages
 from petcd.doctor.survey import Surveyed
 from petcd.storage.errors import WalSnapshotNotFound
 from petcd.wire import doctor as d
-from tests.support.doctor_surveys import (
+from tests.support.tools.doctor_surveys import (
     NEW,
     REAL,
     down,

@@ -7,7 +7,7 @@ import pytest
 
 from petcd.doctor.report import report_of
 from petcd.wire.doctor import DoctorResponse, Step
-from tests.support.generated_surveys import Drawn, draw
+from tests.support.tools.generated_surveys import Drawn, draw
 
 Cases = list[tuple[int, Drawn, DoctorResponse]]
 SEEDS = range(1000)

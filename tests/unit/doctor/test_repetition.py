@@ -6,7 +6,15 @@ from petcd.doctor.findings import Options
 from petcd.doctor.report import report_of
 from petcd.doctor.survey import Survey
 from petcd.wire import doctor as d
-from tests.support.doctor_surveys import NOW_S, down, hosts, incidents, outline, up, with_backup
+from tests.support.tools.doctor_surveys import (
+    NOW_S,
+    down,
+    hosts,
+    incidents,
+    outline,
+    up,
+    with_backup,
+)
 
 
 def test_a_full_quota_is_one_incident() -> None:

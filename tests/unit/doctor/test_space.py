@@ -3,7 +3,7 @@
 import pytest
 
 from petcd.wire import doctor as d
-from tests.support.doctor_surveys import incidents, up
+from tests.support.tools.doctor_surveys import incidents, up
 
 GB = 10**9
 

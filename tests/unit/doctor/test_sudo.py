@@ -6,7 +6,7 @@ from petcd.doctor import sudo
 from petcd.doctor.findings import Options
 from petcd.doctor.report import report_of
 from petcd.doctor.survey import Survey
-from tests.support.doctor_surveys import down, installed, up
+from tests.support.tools.doctor_surveys import down, installed, up
 
 
 @pytest.mark.parametrize(

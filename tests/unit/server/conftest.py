@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.support.in_memory_cluster import Cluster
+from tests.support.members.in_memory_cluster import Cluster
 
 
 @pytest.fixture

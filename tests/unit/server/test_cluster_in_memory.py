@@ -8,7 +8,7 @@ from petcd.core.member.errors import TimedOut
 from petcd.core.raft.types import MessageType
 from petcd.server.cycle.proposal_queue import BATCH_BYTES_MAX
 from petcd.server.space_quota import ALARM_PAUSE_S
-from tests.support.operations import change
+from tests.support.members.operations import change
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from petcd.server.peers.renewal_batches import BATCH, RENEW_PATH
 from petcd.transport.http1.client import IDLE_CONNECTIONS_MAX
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
 from petcd.wire.v2request import Request
-from tests.support.raft_nodes import follow_in_next_term
+from tests.support.raft.nodes import follow_in_next_term
 from tests.unit.server.cycle.test_apply_queue import LongEntry, propose, renew
 
 TTL_S = 3

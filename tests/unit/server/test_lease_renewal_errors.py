@@ -7,7 +7,7 @@ import pytest
 from petcd.base.steps import finish
 from petcd.core.member.errors import Stopped
 from petcd.server.lease_renewal import Leases, _time_to_live_steps, parse_renewal, renewal_response
-from tests.support.isolated import isolated
+from tests.support.harness.isolated import isolated
 
 
 def test_a_stopped_member_fails_a_renewal_immediately():

@@ -6,7 +6,7 @@ from petcd.core.lease import LeaseNotFound
 from petcd.core.member.errors import NoLeader
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
-from tests.support.operations import change
+from tests.support.members.operations import change
 
 LEASE_GRANT = 8
 LEASE_REVOKE = 9

@@ -8,8 +8,8 @@ from typing import Any
 import lmdb
 import pytest
 
-from tests.support.lagging import lose_one
-from tests.support.operations import start
+from tests.support.members.lagging import lose_one
+from tests.support.members.operations import start
 
 
 class Full:

@@ -10,7 +10,7 @@ from petcd.server.observability.rejected_callers import SERIES_MAX, RejectedCall
 from petcd.server.observability.slow_callers import report_slow_callers
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, PERMISSION_DENIED, UNAVAILABLE
 from petcd.transport.tls.handshake_errors import LEFT, TOO_SLOW
-from tests.support.peer_endpoints import Lines
+from tests.support.raft.peer_endpoints import Lines
 
 
 class Port:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
-from tests.support.operations import start
+from tests.support.members.operations import start
 
 
 def test_a_file_is_read_and_closed_while_another_is_being_created(

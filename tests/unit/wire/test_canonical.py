@@ -8,7 +8,7 @@ from petcd.wire.canonical import canonical, is_canonical
 from petcd.wire.codec import MESSAGE_DEPTH_MAX, DecodeError
 from petcd.wire.kv import Compare, PutRequest, RequestOp, TxnRequest
 from petcd.wire.raftpb import HardState
-from tests.support.varied_encodings import requests, varied
+from tests.support.protocols.varied_encodings import requests, varied
 
 
 @pytest.mark.parametrize("seed", range(4))

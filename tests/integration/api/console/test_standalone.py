@@ -18,8 +18,8 @@ from petcd.cli.ctl.console import Console
 from petcd.cli.framework.flags import FlagSet
 from petcd.cli.petcd_commands import ROOT
 from petcd.cli.petcd_runner import PetcdSession
-from tests.support.certificate_users import secured_member
-from tests.support.petcd_commands import run_petcd
+from tests.support.tls.certificate_users import secured_member
+from tests.support.tools.petcd_commands import run_petcd
 
 MEMBER_LIST = "/v3/cluster/member/list"
 WHOLE = {"range_end": "AA==", "separator": "Lw==", "text": "YQ=="}

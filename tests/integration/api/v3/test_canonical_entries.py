@@ -9,8 +9,8 @@ from petcd.client.errors import ClientError
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.internal import InternalRaftRequest
 from petcd.wire.stamp import stamp_field
-from tests.support.running_member import starting
-from tests.support.varied_encodings import requests, varied
+from tests.support.members.running_member import starting
+from tests.support.protocols.varied_encodings import requests, varied
 
 start = pytest.fixture(starting)
 

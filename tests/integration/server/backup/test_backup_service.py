@@ -32,8 +32,8 @@ from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.views import LmdbView
 from petcd.wire.kv import KeyValue
 from testkit.polling import wait_until
-from tests.support.commands import run
-from tests.support.server_cluster import ServerCluster
+from tests.support.members.server_cluster import ServerCluster
+from tests.support.tools.commands import run
 
 pytestmark = pytest.mark.slow
 

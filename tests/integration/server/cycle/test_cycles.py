@@ -14,7 +14,7 @@ from petcd.server.cycle.slow_requests import SlowRequests
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest, PutResponse
 from petcd.wire.lease import LeaseGrantRequest
-from tests.support.in_memory_cluster import PUT
+from tests.support.members.in_memory_cluster import PUT
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import pytest
 
 from petcd.core.raft.kinds import MessageType
 from petcd.server.cycle.linear_reads import SPACING_S
-from tests.support.raft_nodes import follow_in_next_term
+from tests.support.raft.nodes import follow_in_next_term
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from petcd.wire.election import LeaderRequest, LeaderResponse
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 from testkit.polling import wait_until
-from tests.support.peers import Stream
+from tests.support.comparison.peers import Stream
 
 CREATE = WatchRequest(create_request=WatchCreateRequest(key=b"k"))
 WATCH = ("/etcdserverpb.Watch/Watch", CREATE, WatchResponse)

@@ -25,7 +25,7 @@ from petcd.wire.maintenance import (
     SnapshotRequest,
     SnapshotResponse,
 )
-from tests.support.open_files import lists_open_files, open_files
+from tests.support.harness.open_files import lists_open_files, open_files
 
 PUT = b"/etcdserverpb.KV/Put"
 SNAPSHOT = b"/etcdserverpb.Maintenance/Snapshot"

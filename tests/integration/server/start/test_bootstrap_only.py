@@ -23,7 +23,7 @@ from petcd.storage.wal.memory import MemoryWal
 from petcd.transport import name_lookups
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.released import RELEASES, extract_release
+from tests.support.harness.released import RELEASES, extract_release
 
 LOG = Logger(level="fatal", style="json", outputs=())
 

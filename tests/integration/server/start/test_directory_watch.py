@@ -27,7 +27,7 @@ from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
 from testkit.ports import free_port
 from testkit.servers import Server, command_of
-from tests.support.petcd_commands import run_petcd
+from tests.support.tools.petcd_commands import run_petcd
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 

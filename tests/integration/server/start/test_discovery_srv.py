@@ -9,7 +9,7 @@ from petcd.server.config.settings import load_config
 from petcd.server.start import host_lookup
 from petcd.server.start.discovery.methods import _from_dns
 from petcd.server.start.discovery.registry import DiscoveryFailed
-from tests.support.fake_dns import name_server
+from tests.support.dns.fake_dns import name_server
 
 
 class Notes:

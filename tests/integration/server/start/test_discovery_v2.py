@@ -11,7 +11,7 @@ from petcd.server.start.discovery.v2 import V2Registry
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tls.contexts import ServerTls, TlsSettings
-from tests.support.certificates import Authority
+from tests.support.tls.certificates import Authority
 
 
 @asynccontextmanager

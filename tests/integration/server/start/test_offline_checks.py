@@ -13,7 +13,7 @@ import petcd.cli.etcdutl
 from petcd.wire.kv import CompactionRequest, CompactionResponse, PutRequest, PutResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
 from tests.integration.server.start.test_restore import etcdctl, run
-from tests.support.stored_data import unpack
+from tests.support.members.stored_data import unpack
 
 KV = b"/etcdserverpb.KV/"
 NO_V2 = "No custom content found in both v2store and WAL records.\n"

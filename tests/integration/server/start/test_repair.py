@@ -41,8 +41,8 @@ from petcd.transport.http import HttpRequest
 from petcd.transport.http1.client import Unreachable
 from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType
-from tests.support.peer_endpoints import Lines
-from tests.support.peer_fakes import FakeClient, FakeResponder, response
+from tests.support.raft.peer_endpoints import Lines
+from tests.support.raft.peer_fakes import FakeClient, FakeResponder, response
 
 OWN = Metadata(NodeID=1, ClusterID=9)
 VOTERS = ConfState(voters=[1, 2, 3])

@@ -16,9 +16,9 @@ from petcd.storage.errors import BackendCorrupt
 from petcd.wire import cluster as members
 from petcd.wire import kv
 from testkit.polling import wait_until
-from tests.support.member_content import ask, describe, fill
-from tests.support.petcd_commands import run_petcd
-from tests.support.server_cluster import ServerCluster
+from tests.support.members.member_content import ask, describe, fill
+from tests.support.members.server_cluster import ServerCluster
+from tests.support.tools.petcd_commands import run_petcd
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 

@@ -28,7 +28,7 @@ from petcd.wire.internal import Metadata
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse, SnapshotResponse
 from testkit.ports import free_port
-from tests.support.commands import Ran, run
+from tests.support.tools.commands import Ran, run
 
 PUT = b"/etcdserverpb.KV/Put"
 RANGE = b"/etcdserverpb.KV/Range"

@@ -13,7 +13,7 @@ import petcd.cli.etcdctl
 import petcd.cli.etcdutl
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
-from tests.support.commands import run
+from tests.support.tools.commands import run
 
 PUT = b"/etcdserverpb.KV/Put"
 RANGE = b"/etcdserverpb.KV/Range"

@@ -11,8 +11,8 @@ from petcd.storage.data_format import FORMAT
 from petcd.storage.files import OsFiles
 from petcd.storage.wal.segment import list_segments
 from petcd.wire.kv import PutRequest, PutResponse
-from tests.support.member_content import describe
-from tests.support.stored_data import unpack, v2_keys
+from tests.support.members.member_content import describe
+from tests.support.members.stored_data import unpack, v2_keys
 
 
 @pytest.mark.parametrize("number", range(1, FORMAT + 1))

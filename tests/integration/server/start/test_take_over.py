@@ -25,10 +25,16 @@ from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError, DataDirForeign
 from petcd.storage.lmdb.reader import LmdbReader
-from tests.support.commands import run
-from tests.support.member_content import describe
-from tests.support.shared_group import USER, as_user, assert_both_can_write, needs_root, shared_copy
-from tests.support.stored_data import unpack, v2_keys
+from tests.support.harness.shared_group import (
+    USER,
+    as_user,
+    assert_both_can_write,
+    needs_root,
+    shared_copy,
+)
+from tests.support.members.member_content import describe
+from tests.support.members.stored_data import unpack, v2_keys
+from tests.support.tools.commands import run
 
 ETCDS = ("etcd-3.4.13", "etcd-3.5.1")
 API_2 = {"ETCDCTL_API": "2"}

@@ -12,8 +12,8 @@ from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.retention import expire
 from petcd.storage.backup.verification import verify
 from testkit.polling import wait_until
-from tests.support.backup_histories import Backup, random_history
-from tests.support.external_tools import require_tool
+from tests.support.harness.external_tools import require_tool
+from tests.support.tools.backup_histories import Backup, random_history
 
 MANUAL = Path(__file__).parents[4] / "docs/operating/backup.md"
 HISTORY = random_history(3, 60)

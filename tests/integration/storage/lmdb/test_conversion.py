@@ -13,7 +13,7 @@ from petcd.storage.datadir import DataDir
 from petcd.storage.errors import CopyFailed
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.conversion import add_checksums, remove_checksums
-from tests.support.stored_data import unpack
+from tests.support.members.stored_data import unpack
 
 Convert = Callable[[DataDir, LmdbBackend], None]
 

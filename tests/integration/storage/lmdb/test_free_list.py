@@ -19,8 +19,8 @@ from petcd.storage.lmdb import pages
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database
 from petcd.storage.lmdb.pages import check_pages
-from tests.support.commands import run
-from tests.support.stored_data import unpack
+from tests.support.members.stored_data import unpack
+from tests.support.tools.commands import run
 
 PAGE = os.sysconf("SC_PAGE_SIZE")
 FLIPS = int(os.environ.get("PETCD_FLIPS", "6"))

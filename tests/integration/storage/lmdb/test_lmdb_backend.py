@@ -28,7 +28,7 @@ from petcd.storage.errors import (
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import open_environment, write_database
 from petcd.storage.lmdb.pages import check_pages
-from tests.support.open_files import lists_open_files, open_files
+from tests.support.harness.open_files import lists_open_files, open_files
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from petcd.tools.apply.remote import Files, Preview, Status
 from petcd.tools.apply.ssh import Login, Unreachable
 from petcd.tools.cluster_files.settings_file import SettingsFile
 from petcd.tools.cluster_files.stamp import STAMP, Stamp
-from tests.support.petcd_commands import run_petcd
+from tests.support.tools.petcd_commands import run_petcd
 
 
 class Hosts:

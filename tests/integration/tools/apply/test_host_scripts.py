@@ -10,8 +10,8 @@ import pytest
 from petcd.tools.apply import preflight
 from petcd.tools.apply.ssh import Login
 from testkit.ports import free_ports
-from tests.support.external_tools import require_tool
-from tests.support.local_ssh import Programs
+from tests.support.harness.external_tools import require_tool
+from tests.support.tools.local_ssh import Programs
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 LOGIN = Login("h")

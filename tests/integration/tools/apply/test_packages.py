@@ -8,9 +8,9 @@ import pytest
 from petcd.tools import ToolError
 from petcd.tools.apply.packages import Package, installed_version
 from petcd.tools.apply.ssh import Login
-from tests.support.external_tools import require_tool
-from tests.support.local_ssh import Programs
-from tests.support.petcd_commands import run_petcd
+from tests.support.harness.external_tools import require_tool
+from tests.support.tools.local_ssh import Programs
+from tests.support.tools.petcd_commands import run_petcd
 
 LOGIN = Login("h")
 INSTALLED = "install ok installed"

@@ -9,8 +9,8 @@ from petcd.tools import ToolError
 from petcd.tools.apply import ssh
 from petcd.tools.apply.ssh import CommandDenied, Login, LoginDenied, SudoDenied, Unreachable
 from testkit.polling import wait_until
-from tests.support.external_tools import require_tool
-from tests.support.local_ssh import Programs
+from tests.support.harness.external_tools import require_tool
+from tests.support.tools.local_ssh import Programs
 
 
 @pytest.fixture(autouse=True)

@@ -7,8 +7,8 @@ import pytest
 from petcd.doctor import hosts
 from petcd.tools import ToolError
 from petcd.tools.apply.ssh import Login, can_prompt
-from tests.support.external_tools import require_tool
-from tests.support.local_ssh import Programs
+from tests.support.harness.external_tools import require_tool
+from tests.support.tools.local_ssh import Programs
 
 CONFIG = """Host h
 HostName 127.0.0.1

@@ -15,7 +15,7 @@ from petcd.tools.cluster_files.installed import Owner
 from petcd.tools.cluster_files.stamp import STAMP
 from petcd.tools.cluster_files.systemd_files import environment_file
 from petcd.wire.doctor import ConditionFacts, MemberFacts, Setting, StateFacts
-from tests.support.petcd_commands import run_init
+from tests.support.tools.petcd_commands import run_init
 
 BACKUP = "--backup-dir=/b/etcd"
 

@@ -15,7 +15,7 @@ from petcd.tools.cluster_files.installation import InstallError
 from petcd.tools.cluster_files.live_cluster import LiveCluster
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.petcd_commands import run_init
+from tests.support.tools.petcd_commands import run_init
 
 
 @contextlib.contextmanager

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import petcd
-from tests.support.confd_site import KEYS, Site
+from tests.support.tools.confd_site import KEYS, Site
 
 
 @pytest.fixture

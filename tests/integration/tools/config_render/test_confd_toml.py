@@ -9,8 +9,8 @@ from petcd.cli import petcd_runner as program
 from petcd.client.srv import Target
 from petcd.tools.config_render import settings
 from petcd.tools.config_render.resources import BadResource
-from tests.support.commands import run
-from tests.support.confd_site import WANTED, Site
+from tests.support.tools.commands import run
+from tests.support.tools.confd_site import WANTED, Site
 
 
 def flags_of(folder: Path, text: str, *given: str) -> tuple[dict[str, str], list[str]]:

@@ -9,7 +9,7 @@ from petcd.tools.config_render.dates import go_time
 from petcd.tools.config_render.functions import FUNCTIONS, Keys
 from petcd.tools.go_template.execution import Template
 from petcd.tools.go_template.values import Source, TemplateError
-from tests.support.fake_dns import name_server
+from tests.support.dns.fake_dns import name_server
 
 VALUES = {
     "/app/upstream/app1": "10.0.1.100:80",

@@ -28,7 +28,7 @@ from petcd.tools.config_render import readers
 from petcd.tools.config_render import renderer as renderer_module
 from petcd.tools.config_render.readers import Outage, Unreachable, V2Reader, V3Reader
 from petcd.tools.config_render.resources import resources
-from tests.support.confd_site import KEYS, TEMPLATE, WANTED, Site
+from tests.support.tools.confd_site import KEYS, TEMPLATE, WANTED, Site
 
 
 def test_a_file_is_written_once_and_then_left_alone(site: Site) -> None:

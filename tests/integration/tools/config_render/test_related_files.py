@@ -10,7 +10,7 @@ import petcd
 from petcd.cli.ctl.console import Console
 from petcd.tools.config_render import renderer
 from petcd.tools.config_render.resources import resources
-from tests.support.confd_site import Site
+from tests.support.tools.confd_site import Site
 
 RELOAD = "echo $(cat cert) $(cat key) >> reloads"
 

@@ -24,8 +24,8 @@ from petcd.tools.dns_server.mirror import Mirror, OutageTracker
 from petcd.tools.dns_server.replies import QUERY_BYTES_MAX, Replies
 from petcd.transport.event_loop import new_event_loop
 from testkit.ports import free_port
-from tests.support.commands import run
-from tests.support.dns_keys import SERVICES, answers_of, registered
+from tests.support.dns.keys import SERVICES, answers_of, registered
+from tests.support.tools.commands import run
 
 FEW = [registered("few", f"10.0.0.{each}:80") for each in range(3)]
 MANY = [registered("many", f"10.0.1.{each}:80") for each in range(100)]

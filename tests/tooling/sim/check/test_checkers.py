@@ -23,7 +23,7 @@ from sim.check.history import (
     Watcher,
 )
 from sim.check.v2_records import V2Node, V2Response, V2Set, V2Watch
-from tests.support.perfect_store import PerfectStore
+from tests.support.harness.perfect_store import PerfectStore
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from petcd.core.raft.types import ConfState, Entry, HardState, Message, MessageT
 from petcd.storage.wal.reader import Replay
 from sim.check.durable import Durable
 from sim.check.invariants import Invariants, InvariantViolation
-from tests.support.raft_nodes import restarted_node
+from tests.support.raft.nodes import restarted_node
 
 pytestmark = pytest.mark.slow
 

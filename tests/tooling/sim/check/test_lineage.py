@@ -22,7 +22,7 @@ from sim.check.history import (
 )
 from sim.check.lineage import Lineage
 from sim.check.v2_records import NOT_FOUND, V2Error, V2Get, V2Node, V2Response, V2Set
-from tests.support.perfect_store import KEYS, PerfectStore
+from tests.support.harness.perfect_store import KEYS, PerfectStore
 
 pytestmark = pytest.mark.slow
 

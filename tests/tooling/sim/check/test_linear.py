@@ -28,7 +28,7 @@ from sim.check.history import (
     Revoke,
 )
 from sim.check.model import has_written
-from tests.support.perfect_store import PerfectStore
+from tests.support.harness.perfect_store import PerfectStore
 
 pytestmark = pytest.mark.slow
 

@@ -24,7 +24,7 @@ from sim.check.history import (
 )
 from sim.check.model import Model
 from sim.check.search import Call, check_registers, is_linearizable
-from tests.support.perfect_store import PerfectStore
+from tests.support.harness.perfect_store import PerfectStore
 
 pytestmark = pytest.mark.slow
 

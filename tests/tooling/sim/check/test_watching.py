@@ -10,7 +10,7 @@ import pytest
 
 from sim.check import linear, watching
 from sim.check.history import Event, KeyValue, Message, Watch, Watcher
-from tests.support.perfect_store import PerfectStore
+from tests.support.harness.perfect_store import PerfectStore
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from petcd.wire.auth import AuthUserAddRequest, AuthUserGetResponse
 from petcd.wire.codec import Message
 from petcd.wire.kv import KeyValue, PutRequest, RangeResponse, TxnRequest
 from petcd.wire.watch import WatchRequest
-from tests.support.random_json import REQUESTS, random_request
+from tests.support.comparison.random_json import REQUESTS, random_request
 
 
 def outcome(shape: Shape, body: bytes, in_steps: bool) -> bytes | str:

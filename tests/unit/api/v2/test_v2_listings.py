@@ -15,7 +15,7 @@ from petcd.core.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.v2request import Request
-from tests.support.v2_listing import Desk, members_of, plain_listing
+from tests.support.protocols.v2_listing import Desk, members_of, plain_listing
 
 SECOND = 1_000_000_000
 NOW = 1_700_000_000 * SECOND

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from petcd.api.v3.kv import KvService
 from petcd.wire.kv import RangeRequest, RangeResponse
-from tests.support.in_memory_cluster import Cluster
+from tests.support.members.in_memory_cluster import Cluster
 
 
 def test_a_queued_range_is_not_failed_by_a_compaction_that_overtakes_it(tmp_path):

@@ -9,9 +9,9 @@ from petcd.cli.ctl.table import ROOT
 from petcd.cli.framework.commands import Command, Entry, Group, UnknownCommand, find
 from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
 from petcd.cli.framework.help_text import Versions, help_of
-from tests.support.etcdctl_auth_script import AUTH_SCRIPT
-from tests.support.etcdctl_runs import HELP
-from tests.support.etcdctl_script import SCRIPT
+from tests.support.comparison.etcdctl_auth_script import AUTH_SCRIPT
+from tests.support.comparison.etcdctl_runs import HELP
+from tests.support.comparison.etcdctl_script import SCRIPT
 
 TREE = Group(
     "prog",
@@ -122,7 +122,7 @@ NOT_COMPARED = (
 
 
 def test_every_command_is_compared_with_the_real_one() -> None:
-    """A new one needs steps in tests/support/etcdctl_script.py."""
+    """A new one needs steps in tests/support/comparison/etcdctl_script.py."""
     compared = set()
     for step in (*SCRIPT, *AUTH_SCRIPT):
         with suppress(UnknownCommand):

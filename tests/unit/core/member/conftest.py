@@ -19,7 +19,7 @@ from petcd.server.start.opening import founding_entries
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.codec import Message
 from petcd.wire.fast.hot import internal_request
-from tests.support.raft_nodes import restarted_node
+from tests.support.raft.nodes import restarted_node
 
 LOCAL = MemberInfo(7, ("http://localhost:2380",), "one")
 

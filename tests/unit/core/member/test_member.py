@@ -45,7 +45,7 @@ from petcd.wire.membership import (
     ClusterVersionSetRequest,
 )
 from petcd.wire.varint import uvarint
-from tests.support.raft_nodes import follow_in_next_term
+from tests.support.raft.nodes import follow_in_next_term
 
 
 def alarm(action: int, kind: int = AlarmType.NOSPACE, member_id: int = 7) -> AlarmRequest:

@@ -17,7 +17,7 @@ from petcd.wire.kv import (
 from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 from petcd.wire.v2request import Request
-from tests.support.v2_listing import listed
+from tests.support.protocols.v2_listing import listed
 
 SECOND = 1_000_000_000
 NOW = 1_700_000_000 * SECOND

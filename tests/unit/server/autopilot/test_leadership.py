@@ -9,8 +9,8 @@ from petcd.core.raft.kinds import MessageType
 from petcd.server.autopilot import leader_choice
 from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
 from petcd.wire.maintenance import AlarmType
-from tests.support.in_memory_cluster import Cluster
-from tests.support.operations import change
+from tests.support.members.in_memory_cluster import Cluster
+from tests.support.members.operations import change
 
 HOLD_DOWN_S = 20.0
 

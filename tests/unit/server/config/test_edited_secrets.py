@@ -4,7 +4,7 @@ import pytest
 
 from petcd.server.config.settings import load_config
 from petcd.server.process.needed_files import UNUSABLE, NeededFiles
-from tests.support.peer_endpoints import Lines
+from tests.support.raft.peer_endpoints import Lines
 
 
 @pytest.mark.parametrize(

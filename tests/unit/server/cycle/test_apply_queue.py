@@ -17,7 +17,7 @@ from petcd.server.cycle import pending_requests
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
-from tests.support.lagging import put_many
+from tests.support.members.lagging import put_many
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from petcd.core.mvcc.revision import LargeRevision
 from petcd.server.cycle import change_listeners
 from petcd.server.cycle.applying import PAUSED_MAX, Applying
 from petcd.server.cycle.watch_catch_up import STEP_S, WatchCatchUp
-from tests.support.isolated import isolated, take_calls
+from tests.support.harness.isolated import isolated, take_calls
 
 
 def applying_with(*, times_s=(10, 10), outcomes=1, catch_up=None):

@@ -1,7 +1,7 @@
 """The trigger of Raft cycles after the member has stopped."""
 
 from petcd.server.cycle.cycle_trigger import CycleTrigger
-from tests.support.isolated import isolated
+from tests.support.harness.isolated import isolated
 
 
 def test_a_trigger_that_is_stopped_twice_schedules_no_cycle():

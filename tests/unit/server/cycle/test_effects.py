@@ -19,8 +19,8 @@ from petcd.core.raft.types import (
 )
 from petcd.core.raft.voting import TRANSFER
 from petcd.server.cycle.effects import Effects
-from tests.support.isolated import isolated, take_calls
-from tests.support.raft_nodes import restarted_node
+from tests.support.harness.isolated import isolated, take_calls
+from tests.support.raft.nodes import restarted_node
 
 APP, APP_RESP, HEARTBEAT = MessageType.APP, MessageType.APP_RESP, MessageType.HEARTBEAT
 VOTERS = ConfState([1, 2, 3])

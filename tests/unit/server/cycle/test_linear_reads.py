@@ -10,7 +10,7 @@ from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member.errors import TimedOut
 from petcd.server.cycle.linear_reads import ASKING_MAX, RETRY_S, SPACING_S, LinearReads
 from petcd.server.cycle.read_serving import ReadServing
-from tests.support.in_memory_cluster import Loop
+from tests.support.members.in_memory_cluster import Loop
 
 
 class FakeNode:

@@ -8,7 +8,7 @@ from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.errors import OtherHistory
 from petcd.core.raft.types import ConfChange, Entry, EntryType, Message, MessageType
 from petcd.server.cycle.mailbox import Mailbox
-from tests.support.isolated import isolated
+from tests.support.harness.isolated import isolated
 
 REMOVED = 9
 

@@ -22,7 +22,7 @@ from petcd.server.cycle.proposal_queue import (
 )
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
-from tests.support.in_memory_cluster import Loop
+from tests.support.members.in_memory_cluster import Loop
 
 A_PUT = internal_request(1, PUT, PutRequest(key=b"k").encode())
 

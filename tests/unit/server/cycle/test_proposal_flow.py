@@ -27,7 +27,7 @@ from petcd.server.cycle.proposal_queue import (
 from petcd.server.cycle.proposals import Proposals
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Request
-from tests.support.isolated import isolated
+from tests.support.harness.isolated import isolated
 
 A_PUT = internal_request(1, PUT, b"")
 WAYS = ("propose", "propose_change", "decide_as_leader")

@@ -6,7 +6,7 @@ import pytest
 
 from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.raft_cycles import RaftCycles
-from tests.support.isolated import isolated, take_calls
+from tests.support.harness.isolated import isolated, take_calls
 
 
 def idle_cycles():

@@ -9,7 +9,7 @@ from petcd.base.steps import STEP_REQUESTS
 from petcd.core.member.errors import Stopped, TimedOut
 from petcd.server.cycle.linear_reads import RETRY_S, SPACING_S, LinearReads
 from petcd.server.cycle.read_serving import Read, ReadServing
-from tests.support.isolated import isolated
+from tests.support.harness.isolated import isolated
 
 
 @pytest.fixture

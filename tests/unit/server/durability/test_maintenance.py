@@ -18,7 +18,7 @@ from petcd.transport.router import Router
 from petcd.wire import rpcs
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest
-from tests.support.operations import start
+from tests.support.members.operations import start
 
 
 @pytest.fixture

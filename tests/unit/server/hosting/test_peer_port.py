@@ -16,8 +16,8 @@ from petcd.server.lease_renewal import parse_renewal, parse_time_to_live
 from petcd.server.membership.conf_changes import parse_promotion
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.transport.http1.client import HttpClient
-from tests.support.peer_endpoints import Lines
-from tests.support.peer_fakes import FakeClient, response
+from tests.support.raft.peer_endpoints import Lines
+from tests.support.raft.peer_fakes import FakeClient, response
 
 OURS = (b"x-etcd-cluster-id", b"9")
 OTHER = (b"x-etcd-cluster-id", b"a")

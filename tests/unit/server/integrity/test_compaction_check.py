@@ -13,8 +13,8 @@ from petcd.server.integrity.corruption_check import WHOLE_CLUSTER, majority_verd
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, PeerHash
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.maintenance import AlarmRequest, AlarmType
-from tests.support.peer_endpoints import Lines
-from tests.support.peer_fakes import FakeClient, response
+from tests.support.raft.peer_endpoints import Lines
+from tests.support.raft.peer_fakes import FakeClient, response
 
 OWN, TWO, THREE = 1, 2, 3
 HASH = HashKV(77, 4, 9)

@@ -24,8 +24,8 @@ from petcd.transport.http1.client import Unreachable
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.maintenance import AlarmMember, AlarmRequest, AlarmType
-from tests.support.peer_endpoints import Lines
-from tests.support.peer_fakes import FakeClient, response
+from tests.support.raft.peer_endpoints import Lines
+from tests.support.raft.peer_fakes import FakeClient, response
 
 OWN, TWO, THREE = 1, 2, 3
 SAME = PeerHash(9, 77, 4)

@@ -8,7 +8,7 @@ from petcd.server.login.batching import (
     BATCH_SIZE_MAX,
     LoginBatcher,
 )
-from tests.support.peer_fakes import FakeClock
+from tests.support.raft.peer_fakes import FakeClock
 
 
 class Rig:

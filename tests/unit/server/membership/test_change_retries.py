@@ -5,7 +5,7 @@ from unittest.mock import Mock
 from petcd.api.tasks import Tasks
 from petcd.core.member.errors import TimedOut
 from petcd.server.membership.conf_changes import ConfChanges
-from tests.support.isolated import isolated
+from tests.support.harness.isolated import isolated
 
 
 def test_a_removal_that_has_timed_out_is_withdrawn_and_never_proposed_again():

@@ -6,7 +6,7 @@ from petcd.core.cluster import MemberInfo, TooManyLearners
 from petcd.core.cluster.join_rules import are_others_a_quorum, is_meant_to_vote
 from petcd.server.autopilot.reconciler import REPLACE_PATH
 from petcd.wire.join_request import JoinRequest
-from tests.support.operations import change
+from tests.support.members.operations import change
 
 FIVE = ("a", "b", "c", "d", "e")
 

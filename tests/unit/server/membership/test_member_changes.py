@@ -23,7 +23,7 @@ from petcd.core.raft.kinds import MessageType
 from petcd.server.peers.v2_entries import last_v2_entry
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.v2request import Request
-from tests.support.operations import change
+from tests.support.members.operations import change
 
 V2 = 2
 

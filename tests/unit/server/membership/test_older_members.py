@@ -4,7 +4,7 @@ import pytest
 
 from petcd.core.cluster import kinds
 from petcd.server.membership import publication
-from tests.support.operations import change
+from tests.support.members.operations import change
 
 
 def restart(cluster, name):

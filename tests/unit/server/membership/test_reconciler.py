@@ -11,7 +11,7 @@ from petcd.core.cluster.reconciling import EXEMPT_LEARNERS_MAX
 from petcd.server.autopilot import cluster_view
 from petcd.server.peers.links import LINKS_PATH
 from petcd.wire.join_request import JoinRequest
-from tests.support.operations import change
+from tests.support.members.operations import change
 
 
 def outcome_of(cluster, engine, method, argument):

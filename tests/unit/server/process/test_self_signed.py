@@ -11,7 +11,7 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.process.certificates import peer_tls_for, tls_for
 from petcd.server.process.self_signed import self_signed
-from tests.support.certificates import Authority
+from tests.support.tls.certificates import Authority
 
 
 class Lines:

@@ -5,7 +5,7 @@ from petcd.core.member.apply import LEASE_GRANT, PUT
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import PutRequest
 from petcd.wire.lease import LeaseGrantRequest
-from tests.support.lagging import put_many
+from tests.support.members.lagging import put_many
 
 
 def write(cluster, field_number, request):

@@ -17,7 +17,7 @@ from petcd.wire.fast.hot import decode_kv, internal_request
 from petcd.wire.lease import LeaseGrantRequest
 from petcd.wire.v2request import Request
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
-from tests.support.lagging import is_retained, lose_one, put_many
+from tests.support.members.lagging import is_retained, lose_one, put_many
 
 pytestmark = pytest.mark.slow
 

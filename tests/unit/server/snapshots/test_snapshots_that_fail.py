@@ -19,7 +19,7 @@ from petcd.server.snapshots.sender import (
     TRIES_OF_A_BODY_MAX,
 )
 from petcd.storage.errors import CopyFailed, StorageFailed
-from tests.support.lagging import is_retained, lose_one, put_many
+from tests.support.members.lagging import is_retained, lose_one, put_many
 
 # As long as it takes a body to get there, in the cluster of these tests.
 TRAVEL_S = 1.0

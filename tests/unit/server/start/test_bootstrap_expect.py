@@ -16,8 +16,15 @@ from petcd.server.start.bootstrap_expect import (
     with_members,
 )
 from petcd.storage.datadir import DataDir
-from tests.support.skipping_loop import run_skipping
-from tests.support.startup_fakes import JOIN_URL, Peers, config_of, initial_cluster, report, url
+from tests.support.harness.skipping_loop import run_skipping
+from tests.support.members.startup_fakes import (
+    JOIN_URL,
+    Peers,
+    config_of,
+    initial_cluster,
+    report,
+    url,
+)
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from petcd.storage.errors import WalCorrupt
 from petcd.storage.wal.reader import valid_snapshots
 from petcd.storage.wal.segment import SegmentWalk
 from petcd.wire.v2request import Request
-from tests.support.stored_data import unpack
+from tests.support.members.stored_data import unpack
 
 ETCDS = (
     *("etcd-2.3.8-v2", "etcd-3.1.20-v2", "etcd-3.2.32-v2", "etcd-3.3.27-v2"),

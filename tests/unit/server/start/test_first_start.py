@@ -26,8 +26,8 @@ from petcd.server.start.initial_cluster import (
     parse_initial_cluster,
 )
 from petcd.transport.name_lookups import NameLookups
-from tests.support.peer_endpoints import Lines
-from tests.support.peer_fakes import FakeClient, response
+from tests.support.raft.peer_endpoints import Lines
+from tests.support.raft.peer_fakes import FakeClient, response
 
 TWO = RemoteCluster(
     9, (MemberInfo(1, ("http://127.0.0.1:1",), "a"), MemberInfo(2, ("http://127.0.0.1:2",)))

@@ -9,7 +9,7 @@ from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 from petcd.server.start import force_check
 from petcd.server.start.force_check import StoredMembers
-from tests.support.startup_fakes import (
+from tests.support.members.startup_fakes import (
     JOIN_URL,
     Peers,
     StoredMember,

@@ -6,9 +6,9 @@ import pytest
 
 from petcd.server.start.host_lookup import RESOLVE_TIMEOUT_S, are_same_urls, look_up_urls
 from petcd.transport.name_lookups import NameLookups
-from tests.support.fake_names import KnownNames
-from tests.support.peer_endpoints import Lines
-from tests.support.skipping_loop import run_skipping
+from tests.support.dns.fake_names import KnownNames
+from tests.support.harness.skipping_loop import run_skipping
+from tests.support.raft.peer_endpoints import Lines
 
 NAMES = {"a": ("10.0.0.1", 0.0), "late": ("10.0.0.2", 7.5)}
 

@@ -11,8 +11,16 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.observability.member_state import MemberState
 from petcd.server.start import identity
 from petcd.server.start.opening import DataUnusable
-from tests.support.skipping_loop import run_skipping
-from tests.support.startup_fakes import JOIN_URL, Peers, StoredMember, config_of, infos, report, url
+from tests.support.harness.skipping_loop import run_skipping
+from tests.support.members.startup_fakes import (
+    JOIN_URL,
+    Peers,
+    StoredMember,
+    config_of,
+    infos,
+    report,
+    url,
+)
 
 
 @pytest.fixture

@@ -15,8 +15,15 @@ from petcd.server.start import identity, identity_review, recovery
 from petcd.server.start.identity import MemberRemoved, MustRejoin
 from petcd.server.start.identity_review import IdentityReview
 from petcd.server.start.opening import DataUnusable
-from tests.support.skipping_loop import run_skipping
-from tests.support.startup_fakes import JOIN_URL, Peers, StoredMember, config_of, report, url
+from tests.support.harness.skipping_loop import run_skipping
+from tests.support.members.startup_fakes import (
+    JOIN_URL,
+    Peers,
+    StoredMember,
+    config_of,
+    report,
+    url,
+)
 
 
 @pytest.fixture

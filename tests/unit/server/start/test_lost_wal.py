@@ -8,7 +8,14 @@ import pytest
 from petcd.client.errors import Unavailable
 from petcd.core.cluster.startup import Silence, Standing
 from petcd.server.start import lost_wal
-from tests.support.startup_fakes import JOIN_URL, OWN, Peers, StoredMember, config_of, report
+from tests.support.members.startup_fakes import (
+    JOIN_URL,
+    OWN,
+    Peers,
+    StoredMember,
+    config_of,
+    report,
+)
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from petcd.server.start import first_start, join_steps
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 from petcd.wire.cluster import Member, MemberListResponse
 from petcd.wire.header import ResponseHeader
-from tests.support.startup_fakes import (
+from tests.support.members.startup_fakes import (
     OWN,
     Peers,
     StoredMember,

@@ -11,7 +11,7 @@ from petcd.server.start import removed_id
 from petcd.server.start.first_start import first_start_in
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 from petcd.server.start.removed_id import IdRemoved, check_not_removed
-from tests.support.startup_fakes import Peers, config_of, infos, initial_cluster, url
+from tests.support.members.startup_fakes import Peers, config_of, infos, initial_cluster, url
 
 
 def test_only_a_host_that_ran_in_the_recovered_cluster_ends_the_record(monkeypatch, tmp_path):

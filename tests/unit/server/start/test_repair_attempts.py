@@ -13,8 +13,8 @@ from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start import repair, repair_donors
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair, RepairFailed
 from petcd.server.start.repair_donors import Donors, find_donors
-from tests.support.skipping_loop import run_skipping
-from tests.support.startup_fakes import OWN, Peers, config_of, infos, url
+from tests.support.harness.skipping_loop import run_skipping
+from tests.support.members.startup_fakes import OWN, Peers, config_of, infos, url
 
 DONORS = Donors(infos(2, 3), has_majority=True)
 

@@ -13,7 +13,7 @@ from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.retention import expire
 from petcd.storage.backup.verification import verify
-from tests.support.backup_histories import Backup, random_history
+from tests.support.tools.backup_histories import Backup, random_history
 
 HISTORY = random_history(1, 60)
 CLONE = random_history(1, 60, fork=20)

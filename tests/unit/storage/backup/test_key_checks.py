@@ -15,7 +15,7 @@ from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.retention import expire
 from petcd.storage.backup.verification import verify
-from tests.support.backup_histories import ENTRY_MS, Backup, random_history
+from tests.support.tools.backup_histories import ENTRY_MS, Backup, random_history
 
 HISTORY = random_history(5, 140)
 RIGHT, WRONG = Keys("right.key", (b"r" * 32,)), Keys("wrong.key", (b"w" * 32,))

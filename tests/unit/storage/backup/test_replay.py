@@ -15,7 +15,7 @@ from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.fast.hot import encode_kv
 from petcd.wire.internal import StoredLease
-from tests.support.backup_histories import (
+from tests.support.tools.backup_histories import (
     ENTRY_MS,
     START_MS,
     Applied,

@@ -6,7 +6,7 @@ import pytest
 
 from petcd.storage.backup.ancestry import choose_lineage
 from petcd.storage.backup.retention import expire, snapshot_age_ms
-from tests.support.backup_histories import ENTRY_MS, Backup, random_history
+from tests.support.tools.backup_histories import ENTRY_MS, Backup, random_history
 
 HISTORY = random_history(3, 100)
 YEAR_MS = 365 * 86_400_000

@@ -16,7 +16,7 @@ from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.shortage import FILLING, PATIENCE_S, SHORTENED
 from petcd.storage.backup.space import Budget, Files, Guarantee, NoRoom
 from petcd.storage.disk_space import Claim, Disk, MemberUsage, file_sizes, member_claim
-from tests.support.backup_histories import ENTRY_MS, Backup, random_history
+from tests.support.tools.backup_histories import ENTRY_MS, Backup, random_history
 
 HISTORY = random_history(3, 100)
 RETENTION_S = 1000 * ENTRY_MS / 1000

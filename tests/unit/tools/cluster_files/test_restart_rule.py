@@ -3,7 +3,7 @@
 from petcd.doctor.survey import Probe, Survey, Surveyed
 from petcd.tools.cluster_files.restart_rule import obstacle
 from petcd.wire.doctor import ConnectedPeers
-from tests.support.doctor_surveys import down, reporting, up
+from tests.support.tools.doctor_surveys import down, reporting, up
 
 
 def for_first(*members: Surveyed) -> str:

@@ -15,7 +15,7 @@ from petcd.tools.dns_server.encoding import encode
 from petcd.tools.dns_server.mirror import ChangeTracker
 from petcd.tools.dns_server.records import BadRecord, name_of
 from petcd.tools.dns_server.zones import zones_of
-from tests.support.dns_keys import SERVICES, SKYDNS, answers_of, pair, registered, skydns
+from tests.support.dns.keys import SERVICES, SKYDNS, answers_of, pair, registered, skydns
 
 
 class Response(NamedTuple):

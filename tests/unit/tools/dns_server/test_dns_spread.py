@@ -11,7 +11,7 @@ from dns.flags import TC
 from petcd.tools.dns_server.encoding import Sections
 from petcd.tools.dns_server.limited_report import REPEAT_S, SUBJECTS_MAX, LimitedReport
 from petcd.tools.dns_server.replies import Replies
-from tests.support.dns_keys import answers_of, registered, skydns
+from tests.support.dns.keys import answers_of, registered, skydns
 
 WEB = "web.services.petcd.local"
 

@@ -11,7 +11,7 @@ import uvloop
 
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp import stream_reader
-from tests.support.peer_endpoints import Endpoint
+from tests.support.raft.peer_endpoints import Endpoint
 
 pytestmark = pytest.mark.slow
 

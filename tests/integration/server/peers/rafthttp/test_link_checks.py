@@ -9,7 +9,7 @@ from petcd.server.peers.rafthttp.prober import LARGE_BYTES, PROBES_PER_LARGE, Pr
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http1.client import Unreachable
 from petcd.transport.http1.connection import TlsFailed
-from tests.support.peer_fakes import Bench, response
+from tests.support.raft.peer_fakes import Bench, response
 
 HEALTHY = response(200, b'{"OK":true,"Now":"2023-11-14T22:13:20Z"}')
 

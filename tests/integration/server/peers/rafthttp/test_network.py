@@ -15,7 +15,7 @@ from petcd.server.peers.rafthttp import incoming_file
 from petcd.server.peers.rafthttp.snapshot_upload import CHUNK_BYTES
 from petcd.server.peers.rafthttp.stream_writer import STREAM_BYTES_MAX
 from testkit.polling import async_wait_until
-from tests.support.peer_endpoints import Endpoint
+from tests.support.raft.peer_endpoints import Endpoint
 
 A, B = 0xAAAA000000000001, 0xB2
 

@@ -16,8 +16,8 @@ from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE
 from petcd.server.peers.rafthttp.stream_reader import DIAL_EVERY_S, REDIAL_FIRST_S
 from petcd.transport.http1.client import Unreachable
 from petcd.wire.doctor import CRASHED, SHUT_DOWN
-from tests.support.peer_endpoints import Endpoint
-from tests.support.peer_fakes import REMOTE_ID, Bench, FakeResponder
+from tests.support.raft.peer_endpoints import Endpoint
+from tests.support.raft.peer_fakes import REMOTE_ID, Bench, FakeResponder
 
 
 class Rig:

@@ -1,6 +1,6 @@
 import pytest
 
-from tests.support.peer_fakes import Bench
+from tests.support.raft.peer_fakes import Bench
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import pytest
 
 from petcd.server.peers.rafthttp.errors import ClusterIdMismatch, IncompatibleVersion
 from petcd.server.peers.rafthttp.identity import Identity, parse_member_id, sender_of
-from tests.support.peer_endpoints import CLUSTER_ID
+from tests.support.raft.peer_endpoints import CLUSTER_ID
 
 US = Identity(1, CLUSTER_ID, version=lambda: "3.5.33")
 CLUSTER = f"{CLUSTER_ID:x}".encode()

@@ -9,7 +9,7 @@ from petcd.server.peers.rafthttp import messages
 from petcd.server.peers.rafthttp.errors import MalformedPeerData
 from petcd.server.peers.rafthttp.messages import Route, decode_message, encode_message
 from petcd.wire import raftpb
-from tests.support.raft_messages import LOCAL_ID, REMOTE_ID, number, random_message, to_wire
+from tests.support.raft.messages import LOCAL_ID, REMOTE_ID, number, random_message, to_wire
 
 ROUTE = Route(LOCAL_ID, REMOTE_ID)
 ROUNDS = 1500

@@ -12,7 +12,7 @@ from petcd.server.peers.rafthttp.pipeline import IN_FLIGHT_MAX, QUEUED_MAX, Pipe
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http import Header
 from petcd.transport.http1.client import Unreachable
-from tests.support.peer_fakes import LOCAL_ID, OF_MEMBER, REMOTE_ID, Bench, response
+from tests.support.raft.peer_fakes import LOCAL_ID, OF_MEMBER, REMOTE_ID, Bench, response
 
 
 def message(index: int) -> Message:

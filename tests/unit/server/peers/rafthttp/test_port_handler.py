@@ -25,8 +25,8 @@ from petcd.server.peers.rafthttp.snapshot_sink import SnapshotSink
 from petcd.server.peers.rafthttp.streams import MESSAGE_BYTES_MAX, frame
 from petcd.storage.snapshots.page_copy import PREAMBLE
 from petcd.transport.http import HttpRequest
-from tests.support.peer_endpoints import CLUSTER_ID
-from tests.support.peer_fakes import LOCAL_ID, REMOTE_ID, Bench, FakeResponder
+from tests.support.raft.peer_endpoints import CLUSTER_ID
+from tests.support.raft.peer_fakes import LOCAL_ID, REMOTE_ID, Bench, FakeResponder
 
 
 class FakeNetwork:

@@ -8,7 +8,7 @@ import pytest
 from petcd.server.peers.rafthttp.prober import Prober, parse_probe
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.transport.http1.client import Unreachable
-from tests.support.peer_fakes import Bench, response
+from tests.support.raft.peer_fakes import Bench, response
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from petcd.server.peers.rafthttp.remote_requests import (
 )
 from petcd.transport.http1.client import Response, Unreachable
 from petcd.transport.http1.connection import TlsFailed
-from tests.support.peer_fakes import FakeClient, response
+from tests.support.raft.peer_fakes import FakeClient, response
 
 ID = (b"x-etcd-cluster-id", b"cdf8")
 MEMBERS = b'[{"id":7,"peerURLs":["http://a:1"],"name":"a"},{"id":8,"peerURLs":["http://b:2"]}]\n'

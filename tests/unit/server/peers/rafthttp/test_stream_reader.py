@@ -12,8 +12,8 @@ from petcd.server.peers.rafthttp.url_picker import UrlPicker
 from petcd.storage.snapshots import page_copy
 from petcd.transport.http import Header
 from petcd.transport.http1.client import Unreachable
-from tests.support.peer_endpoints import CLUSTER_ID
-from tests.support.peer_fakes import LOCAL_ID, OF_MEMBER, REMOTE_ID, Bench, FakeStream
+from tests.support.raft.peer_endpoints import CLUSTER_ID
+from tests.support.raft.peer_fakes import LOCAL_ID, OF_MEMBER, REMOTE_ID, Bench, FakeStream
 
 SILENCE_MAX_S = DEFAULT_TIMEOUTS.read_s
 

@@ -8,7 +8,7 @@ from petcd.server.peers.rafthttp.identity import Identity
 from petcd.server.peers.rafthttp.stream_kind import APPEND
 from petcd.server.peers.rafthttp.stream_writer import STREAM_BYTES_MAX, StreamWriter
 from petcd.server.peers.rafthttp.streams import AppendReader
-from tests.support.peer_fakes import LOCAL_ID, REMOTE_ID, Bench, FakeResponder
+from tests.support.raft.peer_fakes import LOCAL_ID, REMOTE_ID, Bench, FakeResponder
 
 HEARTBEAT_EVERY_S = DEFAULT_TIMEOUTS.heartbeat_s
 

@@ -13,7 +13,7 @@ from petcd.server.peers.rafthttp.streams import (
     MessageWriter,
     frame,
 )
-from tests.support.raft_messages import LOCAL_ID, REMOTE_ID, random_appends, random_message
+from tests.support.raft.messages import LOCAL_ID, REMOTE_ID, random_appends, random_message
 
 Reader = AppendReader | MessageReader
 

@@ -1,0 +1,1 @@
+"""Scenarios, fake servers and network faults for the Python clients and their recipes."""

@@ -1,0 +1,1 @@
+"""Sends the same requests and commands to petcd and etcd, and compares the results."""

@@ -1,0 +1,1 @@
+"""Real and fake name servers and resolvers."""

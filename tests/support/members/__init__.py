@@ -1,0 +1,1 @@
+"""Runs members and clusters, fills them with data, and inspects them."""

@@ -1,0 +1,1 @@
+"""Raft nodes, Raft messages, and fakes for the peer transport."""

@@ -1,0 +1,1 @@
+"""Certificates, and members that require TLS."""

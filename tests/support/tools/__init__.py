@@ -1,0 +1,1 @@
+"""Runs the operator's tools: commands, backups, deployments, doctor and the web console."""
