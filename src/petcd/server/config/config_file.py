@@ -32,7 +32,7 @@ _BOOLEANS = {
     **dict.fromkeys(("n", "no", "off", "false"), "false"),
 }
 _TRAILING_BLANKS = re.compile(r"[ \t]+$", re.MULTILINE)
-_ANCHORED_KEY = re.compile(r"^([\w.-]+):\s+&", re.MULTILINE)
+_ANCHORED_KEY = re.compile(r"^([A-Za-z0-9_.-]+):[ \t\r\n]+&", re.MULTILINE)
 # An explicit tag, such as `!!int`, raises the error of Python's conversion.
 _YAML_ERRORS = (yaml.YAMLError, ValueError, LookupError, AttributeError, RecursionError)
 _ABSENT = object()
