@@ -10,12 +10,14 @@ import itertools
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from unittest.mock import patch
 
 from petcd.base.steps import STEP_ITEMS, STEP_REQUESTS
 from petcd.client import methods
 from petcd.core.lease.lessor import EXAMINED_MAX
 from petcd.core.member.apply import REMEMBERED_BYTES_MAX
 from petcd.core.member.unapplied_leases import ENTRIES_MAX
+from petcd.core.raft import replica
 from petcd.core.raft.types import Message as RaftMessage
 from petcd.server.cycle import pending_requests
 from petcd.server.cycle.proposal_queue import GUARANTEED_BYTES, PAUSED_BYTES
@@ -386,6 +388,10 @@ class Overload(Bursts):
             is_stored = follower.engine.member.store.has(key)
             _require(revision or not is_stored, "a rejected write was applied", key)
 
+    def old_leaders_flood(self, leader: Slot, follower: Slot) -> None:
+        """The same flood under a leader without TERM_PROP, where duplicates have no number."""
+        self.request_flood(leader, follower)
+
     def many_checkpoints(self, leader: Slot, follower: Slot) -> None:
         """Idle leases among many busy ones get checkpoints, which the next leader then uses."""
         leader, self._lease_ids = self._restart_with_checkpoints(), range(1, 41)
@@ -449,7 +455,7 @@ SCENARIOS = (
     *(Overload.slow_commits, Overload.hung_commit, Overload.large_transactions),
     *(Overload.leader_shutdown, Overload.stalled_checkpoints, Overload.shutdown_during_renewals),
     *(Overload.slow_snapshot, Overload.request_flood, Overload.many_checkpoints),
-    Overload.unfinished_snapshots,
+    *(Overload.unfinished_snapshots, Overload.old_leaders_flood),
 )
 _SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=1"
 _FLOOD = "pending_requests.PENDING_MAX=tiny,mailbox.FORWARDED_MAX=tiny"
@@ -471,6 +477,7 @@ NEEDS = {
     Overload.shutdown_during_renewals: _CHECKPOINTS,
     Overload.slow_snapshot: f"{_THROUGHPUT},{_SHORT_LOG}",
     Overload.request_flood: f"{_THROUGHPUT},{_FLOOD}",
+    Overload.old_leaders_flood: f"{_THROUGHPUT},{_FLOOD}",
     Overload.many_checkpoints: f"{_CHECKPOINTS},lessor.EXAMINED_MAX=tiny,timers.CHECKPOINTS_MAX=20",
     Overload.unfinished_snapshots: f"{_SHORT_LOG},catch_up_window.BASE_BYTES=0",
 }
@@ -484,6 +491,7 @@ def _needs(options: Options) -> str:
 def run_seed(options: Options, history_path: str = "") -> Outcome:
     """Run the seed's scenario on a cluster of three members."""
     scenario = SCENARIOS[options.seed % len(SCENARIOS)]
-    overload = Overload(options.seed)
-    overload.run_scenario(scenario)
+    with patch.object(replica, "KNOWS_TERM_PROP", int(scenario is not Overload.old_leaders_flood)):
+        overload = Overload(options.seed)
+        overload.run_scenario(scenario)
     return Outcome(options, counts=overload.counts)

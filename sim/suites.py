@@ -184,7 +184,7 @@ SUITES = {
     "overload": Suite(
         "sim.overload",
         "a member with a hung disk, too little memory or a long backlog degrades safely",
-        ci=seeds(17),
+        ci=seeds(18),
         options=("bounds",),
     ),
     "retention": Suite(
