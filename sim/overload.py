@@ -450,12 +450,12 @@ def _require(holds: object, invariant: str, detail: object) -> None:
 
 
 SCENARIOS = (
-    *(Overload.hung_disk, Overload.memory_shortage, Overload.shutdown, Overload.many_leases),
-    *(Overload.large_lease, Overload.apply_backlog, Overload.stalled_replication),
-    *(Overload.slow_commits, Overload.hung_commit, Overload.large_transactions),
-    *(Overload.leader_shutdown, Overload.stalled_checkpoints, Overload.shutdown_during_renewals),
-    *(Overload.slow_snapshot, Overload.request_flood, Overload.many_checkpoints),
-    *(Overload.unfinished_snapshots, Overload.old_leaders_flood),
+    *(Overload.old_leaders_flood, Overload.memory_shortage, Overload.shutdown),
+    *(Overload.many_leases, Overload.large_lease, Overload.apply_backlog),
+    *(Overload.stalled_replication, Overload.slow_commits, Overload.hung_commit),
+    *(Overload.large_transactions, Overload.leader_shutdown, Overload.stalled_checkpoints),
+    *(Overload.shutdown_during_renewals, Overload.slow_snapshot, Overload.request_flood),
+    *(Overload.many_checkpoints, Overload.unfinished_snapshots, Overload.hung_disk),
 )
 _SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=1"
 _FLOOD = "pending_requests.PENDING_MAX=tiny,mailbox.FORWARDED_MAX=tiny"
