@@ -132,8 +132,8 @@ watch /wd/a -r --after-index {index}
 -o json watch --recursive --after-index {index} /wd/b
 watch
 exec-watch --after-index {index} /w -- sh -c 'kill $PPID'
-exec-watch --after-index {index} /w -- /no/such/program
-exec-watch --after-index {index} /w -- no-such-program
+exec-watch --after-index {index} /we/x -- /no/such/program
+exec-watch --after-index {index} /we/x -- no-such-program
 exec-watch --after-index {index} -r /we -- sh -c 'env | grep ETCD_WATCH | sort; kill $PPID'
 exec-watch /w
 exec-watch
