@@ -27,6 +27,7 @@ PAGES = {
     for path in sorted((DOCS / "operating").glob("*.md"))
     if path.name not in OTHER_PAGES
 }
+RUN_BY_LIFECYCLE = "\n## On installed hosts\n"  # the last section of disaster-recovery.md
 FILES = "/etc/etcd/m1"
 # Whether doctor warns depends on the disk and the load of the machine that runs the test.
 DOCTOR = "petcd doctor -w json --skip disk,space --dial-timeout 20s --command-timeout 30s"
@@ -172,7 +173,7 @@ def test_the_inspections_that_the_text_mentions_work(cluster: ProductionCluster)
 def test_no_block_exempts_a_command_for_a_running_cluster() -> None:
     command = re.compile(r"(?m)(^|[ (])(etcd[cu]tl|petcd(?! (init|apply|install))) [a-z-]")
     for name, text in PAGES.items():
-        for block in blocks(text):
+        for block in blocks(text.partition(RUN_BY_LIFECYCLE)[0]):
             if block.exemption and block.language in ("sh", "console"):
                 assert not command.search(block.text), f"{name}:\n{block.text}"
 
