@@ -417,14 +417,17 @@ class Invariants:
                 detail = f"{member:x} in term {term} has {progress} for {peer:x}"
                 broken("an acknowledgement was counted but not sent", detail)
 
+    def _commit_term(self, index: int) -> int:
+        """Return the lowest term in which the entry is known to have been committed, or 0."""
+        return self._committed.get(index, (0, 0))[1]
+
     def _check_applied(self, member: int, view: _View, raft: Node) -> None:
         log = raft.log
         applied, config = log.applied, raft.state.config
         if applied < view.applied or applied > log.committed:
             detail = f"{member:x}: {view.applied} to {applied}, committed {log.committed}"
             broken("an applied index out of order", detail)
-        commit_term = self._committed.get(applied, (0, 0))[1]
-        if applied > view.applied > 0 and commit_term > view.durable.term:
+        if applied > view.applied > 0 and self._commit_term(applied) > view.durable.term:
             broken("an entry is applied before its term is on disk", f"{member:x}: {applied}")
         view.applied = applied
         if config is view.config:

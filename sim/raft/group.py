@@ -65,8 +65,7 @@ class Group:
         """Check the invariants of a node that has acted."""
         ledger = self.ledger
         self.statuses[process.id] = status = process.observe()
-        if status.committed > ledger.commit_max:
-            ledger.commit_max = status.committed
+        ledger.has_committed(process.id, status.term, status.committed)
         if status.is_leader:
             ledger.leads(process.id, status.term)
 

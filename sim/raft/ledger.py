@@ -77,6 +77,7 @@ class Ledger(Invariants):
         self.reads_answered = 0
         self._read_minimums: list[int] = []
         self._changes = [0]
+        self._old_commits: dict[int, int] = {}  # the highest index of the old nodes, by term
 
     def report(self, violation: InvariantViolation) -> None:
         """Raise the violation at once, because the group may have no node that is observed."""
@@ -100,6 +101,16 @@ class Ledger(Invariants):
         last_term = durable.term_at(durable.last_index) or durable.base_term
         is_missing = message.type == MessageType.APP_RESP and message.index > durable.last_index
         return is_missing and last_term > message.term
+
+    def has_committed(self, node_id: int, term: int, index: int) -> None:
+        """Record a node's commit index. The invariants do not see what an old node commits."""
+        self.commit_max = max(self.commit_max, index)
+        if self.is_old.get(node_id):
+            self._old_commits[term] = max(self._old_commits.get(term, 0), index)
+
+    def _commit_term(self, index: int) -> int:
+        old = (term for term, commit in self._old_commits.items() if commit >= index)
+        return min([super()._commit_term(index), *old])
 
     def last_change(self, index: int) -> int:
         """Return the last membership change up to `index`, even if no observed node has it."""
