@@ -40,11 +40,16 @@ def prefix(request) -> str:
 
 
 @pytest.fixture
-def open_stream(peer: Peer, transport: type) -> Iterator:
+def open_stream(request, peer: Peer, transport: type) -> Iterator:
+    is_half_duplex = (request.node.callspec.params["peer"], transport) == ("etcd", Chunks)
+
+    def open_stream(path: str, *requests: dict) -> Chunks | Frames:
+        if is_half_duplex and len(requests) > 1:
+            pytest.skip("does not apply: etcd may drop the rest of a body once it has responded")
+        return stack.enter_context(contextlib.closing(transport(peer.server.port, path, *requests)))
+
     with contextlib.ExitStack() as stack:
-        yield lambda path, *requests: stack.enter_context(
-            contextlib.closing(transport(peer.server.port, path, *requests))
-        )
+        yield open_stream
 
 
 @pytest.fixture
