@@ -13,7 +13,7 @@ from petcd.tools.apply.site import Site, for_each
 
 @dataclass(slots=True)
 class Survey:
-    """The input of `ordering.plan`, and what the operator is told about it.
+    """The input of `ordering.plan`, and the details that the plan prints.
 
     Attributes:
         details: The lines that explain a step.
