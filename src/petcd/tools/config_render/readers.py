@@ -6,6 +6,7 @@ each key range.
 The v2 reader sends one request for each configured key. It waits by long-polling the common parent
 directory of all configured keys. The long poll starts after the etcd index that the first read
 response reported.
+The v2 responses can come from different moments, so a change between them causes another read.
 
 Both readers recover from lost connections, lost members and compacted history: `wait` returns, and
 the caller reads all keys again.

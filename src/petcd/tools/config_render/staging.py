@@ -6,6 +6,9 @@ compare -> write a temporary file next to it -> check_cmd -> rename
 
 The rename is atomic, so a reader sees either the old file or the new file. If the check fails, the
 old file is kept. The `renderer` module decides when `reload_cmd` runs.
+
+If the owner or the group cannot be set, the file is still written, with a warning. It then loses
+its setuid or setgid bit, which would otherwise apply to another account.
 """
 
 from __future__ import annotations
