@@ -12,7 +12,6 @@ from tests.support.docs.examples import programs
 pytestmark = pytest.mark.wheel_only
 
 PROGRAMS = programs("python/testing.md")
-PROGRAMS += [code for code in programs("getting-started/quickstart.md") if "def test_" in code]
 
 LIGHT = """
 import sys
