@@ -12,8 +12,8 @@
   barrier, double_barrier        barriers
   counter                        an atomic counter
   queue, job, topic, group       job queues and publish/subscribe
-  backlog, job_keys, idle_worker how a queue finds jobs, counts deliveries and lets workers wait
-  candidates, inventory          which job a worker claims; counting, listing and purging jobs
+  search, job_keys, idle_worker  how a queue finds jobs, counts deliveries and lets workers wait
+  claiming, inventory            which job a worker claims; counting, listing and purging jobs
   publisher, message_log         how a topic writes and reads its messages
   batching, key_count            combined writes, and size limits without counting keys
   writer                         idempotent transactions

@@ -51,8 +51,10 @@ class Lock(Holder):
 
     Used as a context manager, the lock is acquired on entry and released on exit. Threads or tasks
     may share the object: they exclude each other as separate clients do, so each takes its own seat
-    of a semaphore. `lost`, `token` and `guard` then describe the caller's seat. A forked child does
-    not hold its parent's lock, and never releases it.
+    of a semaphore. `lost`, `token` and `guard` then describe the caller's seat. For a caller
+    without a seat among several holders, `lost` is true if any seat was lost, and `token` and
+    `guard` raise `RuntimeError`. A forked child does not hold its parent's lock, and never
+    releases it.
 
     A process that is paused or partitioned for longer than the TTL loses the lock, possibly without
     noticing in time. Protect writes to etcd with `guard`, and writes to other systems with the
