@@ -36,15 +36,22 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.14"]
+        python: ["3.11"] # the tests on real hosts need the Python of a Debian release
         part: ${{ fromJSON(needs.parts.outputs.names) }}
+        include:
+          - { python: "3.14", part: fast }
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     container:
-      # .ci/run installs Debian packages as root. --init reaps the processes that tests kill.
-      # The tests mount disks, and create namespaces and cgroups.
+      # .ci/run installs Debian packages as root. The tests mount disks, and create namespaces.
+      # --init          reaps the processes that tests kill.
+      # --cgroupns      lets Podman limit memory, which the container's own root cgroup forbids.
+      # /dev            has the loop devices that are created after the container has started.
+      # other volumes   hold overlays, which Linux rejects on the container's own overlay.
       image: python:${{ matrix.python }}-bookworm
-      options: --init --privileged --shm-size=1g
+      options: >-
+        --init --privileged --cgroupns=host
+        --volume /dev:/dev --volume /tmp --volume /var/lib/containers
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 PYTHON = f"python{sys.version_info.major}.{sys.version_info.minor}"
 RELEASES = {"python3.11": "bookworm", "python3.13": "trixie"}  # a petcd package needs its Python
@@ -93,11 +94,13 @@ def machine_obstacle() -> str:
     if missing_tools():
         return ""
     probe = (
-        "ip link add br0 type bridge; ip link add type veth; mount -t tmpfs none /run; cd /run; "
-        "mkdir a b c; mount -t overlay none -o lowerdir=a:b c; mount -t cgroup2 none a"
+        "ip link add br0 type bridge; ip link add type veth; mkdir a b c d; "
+        "mount -t overlay none -o lowerdir=a,upperdir=b,workdir=c $PWD/d; mount -t cgroup2 none a"
     )
     unshare = ("unshare", "--net", "--mount", "--pid", "--cgroup", "--fork", "--mount-proc")
-    ended = subprocess.run([*unshare, "sh", "-ec", probe], capture_output=True, text=True)
+    with TemporaryDirectory() as directory:  # The hosts' disks are temporary directories too.
+        command = [*unshare, "sh", "-ec", probe]
+        ended = subprocess.run(command, cwd=directory, capture_output=True, text=True)
     return f"this machine cannot isolate hosts: {ended.stderr}" if ended.returncode else ""
 
 

@@ -168,8 +168,9 @@ def _disk_with_quota(directory: Path) -> Iterator[Callable[[int], None]]:
     directory.mkdir()
     run(["truncate", "-s", "8G", image], check=True)
     run(["mkfs.btrfs", image], check=True)
-    if run(["mount", "-o", "loop", image, directory]).returncode:
-        pytest.skip("the kernel lacks btrfs or loop devices")
+    if (mount := run(["mount", "-o", "loop", image, directory], text=True)).returncode:
+        is_unknown = "unknown filesystem type" in mount.stderr
+        pytest.skip("the kernel lacks btrfs" if is_unknown else mount.stderr)
     try:
         run(["btrfs", "quota", "enable", directory], check=True)
         yield lambda size: run(["btrfs", "qgroup", "limit", str(size), directory], check=True)

@@ -54,3 +54,14 @@ def test_the_hosts_and_their_cgroups_end_when_their_owner_is_killed(tmp_path: Pa
         assert (cgroup / "h1" / "init.scope").exists()
         os.killpg(owner.pid, signal.SIGKILL)
     wait_until(lambda: not cgroup.exists())
+
+
+def test_a_temporary_directory_on_an_overlay_is_an_obstacle(tmp_path: Path) -> None:
+    """A container's /tmp is such a directory, unless it is a volume."""
+    require_hosts()
+    script = (
+        'cd "$1"; mkdir a b c d; mount -t overlay none -o lowerdir=a,upperdir=b,workdir=c d; '
+        'cd "$2"; TMPDIR="$1/d" "$0" -m testkit.hosts.image'
+    )
+    command = ["unshare", "--mount", "sh", "-ec", script, sys.executable, tmp_path, ROOT]
+    assert subprocess.check_output(command, text=True).startswith("this machine cannot isolate")
