@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 import petcd
+from petcd.doctor.steps import EDIT, ENVIRONMENT_FILE
 from petcd.server import space_quota
 from testkit.ports import free_ports
 from tests.support.members.steady_clients import spaced_ports
@@ -275,6 +276,16 @@ def test_the_printed_command_starts_a_member_of_a_cluster_with_tls(
         assert " --client-cert-auth" in command and " --peer-client-cert-auth" in command
         with running(command, tmp_path / "log"):
             page.wait(f"/(Follower|Leader)\\s+Healthy/.test({row_of('m2')}?.innerText)")
+
+
+def test_a_command_with_the_environment_file_has_an_explanation(page: Browser) -> None:
+    script = """return import('./findings.js').then(({ incidentCard }) => incidentCard({
+        code: 'unknown', problem: '', advice: '', consequences: [],
+        commands: [{ host: 'm1', command: arguments[0] }] }).textContent)"""
+    with petcd.Server() as server:
+        page.go(f"{server.endpoint}/console/")
+        assert "Set ENVIRONMENT_FILE to" in str(page.run(script, EDIT + ENVIRONMENT_FILE))
+        assert "ENVIRONMENT_FILE" not in str(page.run(script, EDIT + "etcd.yaml"))
 
 
 def test_lost_quorum_is_explained_without_a_login_even_by_a_restarted_member(page: Browser) -> None:

@@ -75,4 +75,5 @@ def set_join(survey: Survey, yaml: str) -> str:
     urls = ",".join(each.client_url for each in survey.members if each.client_url)
     if yaml:  # The file may be JSON or have the key, so appending a line could break it.
         return f"echo {quote('set join to ' + urls)} && {EDIT}{yaml}"
-    return f"printf '\\nETCD_JOIN=%s\\n' {quote(urls)} >> {ENVIRONMENT_FILE}"
+    append = f"printf '\\nETCD_JOIN=%s\\n' {quote(urls)} >> {ENVIRONMENT_FILE}"
+    return f"{append}  # if this fails, stop here"

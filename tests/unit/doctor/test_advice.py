@@ -59,7 +59,8 @@ def test_advice_guesses_no_file_for_a_member_that_was_started_by_hand(
 ) -> None:
     findings = report_of(Survey(members), Options()).findings
     steps = [step for found in findings for step in found.commands + found.fallback]
-    assert hosts(steps, "ETCD_JOIN.*ENVIRONMENT_FILE") and not hosts(steps, "/etc/etcd")
+    assert hosts(steps, "ETCD_JOIN.*ENVIRONMENT_FILE.*if this fails, stop here")
+    assert not hosts(steps, "/etc/etcd")
 
 
 def test_a_healthy_single_member_needs_no_repair() -> None:

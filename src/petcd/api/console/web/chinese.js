@@ -561,6 +561,7 @@ export const CHINESE = {
   "Available": "可用",
   "If these steps cannot help, run petcd doctor with all client URLs in --endpoints. It compares the copies of the data, and prints the recovery steps.": "如果这些步骤无效,请运行 petcd doctor,并在 --endpoints 中列出所有客户端地址。它会比较各份数据副本,并输出恢复步骤。",
   "Set the ETCD_ variables to the member's settings first.": "请先将 ETCD_ 变量设为该成员的配置值。",
+  "Set ENVIRONMENT_FILE to the file with the member's variables first.": "请先将 ENVIRONMENT_FILE 设为保存该成员环境变量的文件。",
   "Not reachable": "无法达到",
   "As seen from this member": "从该成员观察",
   "As seen from this machine": "从本机观察",

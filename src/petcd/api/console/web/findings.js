@@ -48,6 +48,7 @@ function adviceOf(finding) {
   const mayNeedRecovery = Boolean(fallback) || [finding, ...consequences].some(({ check, severity }) => check === "quorum" && severity === "critical");
   return h("div", { class: "advice" }, h("p", {}, textsOf(finding)[1]), steps(commands),
     commands.some(({ command }) => command.includes("${ETCD_")) && h("small", {}, t("Set the ETCD_ variables to the member's settings first.")),
+    commands.some(({ command }) => command.includes("${ENVIRONMENT_FILE")) && h("small", {}, t("Set ENVIRONMENT_FILE to the file with the member's variables first.")),
     mayNeedRecovery && h("small", {}, withCode(t("If these steps cannot help, run petcd doctor with all client URLs in --endpoints. It compares the copies of the data, and prints the recovery steps."))));
 }
 
