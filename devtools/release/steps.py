@@ -130,9 +130,15 @@ def built(pattern: str) -> Path:
 
 
 def check_tag() -> None:
-    tag = os.environ.get("GITHUB_REF_NAME")
-    if os.environ.get("GITHUB_REF_TYPE") == "tag" and tag != f"v{VERSION}":
+    """Rejects a tag that would publish a wrong version or text. PyPI lets nobody replace a file."""
+    if os.environ.get("GITHUB_REF_TYPE") != "tag":
+        return
+    if (tag := os.environ.get("GITHUB_REF_NAME")) != f"v{VERSION}":
         raise DevError(f"the tag is {tag}, but petcd's version is {VERSION}; tag v{VERSION}")
+    if f"## {VERSION}" not in (ROOT / "CHANGELOG.md").read_text().splitlines():
+        raise DevError(f"CHANGELOG.md lacks the heading `## {VERSION}`; correct it, and tag again")
+    if "not yet on PyPI" in (ROOT / "README.md").read_text():
+        raise DevError("README.md says that petcd is not on PyPI; see Releases in CONTRIBUTING.md")
 
 
 def release(arguments: list[str]) -> int:

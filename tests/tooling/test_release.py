@@ -11,6 +11,7 @@ import yaml
 from devtools.environment import ROOT, project_table
 from devtools.output import DevError
 from devtools.release import sources, steps, trial
+from testkit.hosts.image import RELEASES
 
 REPOSITORY = "https://example.invalid/owner/name"
 README = (ROOT / "README.md").read_text()
@@ -44,12 +45,28 @@ def test_a_remaining_relative_link_is_rejected(html: str) -> None:
         sources.check_links(html)
 
 
-def test_a_tag_must_name_the_version(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("tag", "heading", "readme", "error"),
+    [
+        ("v0.0.1", steps.VERSION, "", r"the tag is v0\.0\.1"),
+        (f"v{steps.VERSION}", f"{steps.VERSION} (unreleased)", "", "lacks the heading"),
+        (f"v{steps.VERSION}", steps.VERSION, "petcd is not yet on PyPI.", "is not on PyPI"),
+    ],
+)
+def test_a_tag_needs_its_version_and_current_texts(
+    tag: str, heading: str, readme: str, error: str, tmp_path: Path, monkeypatch
+) -> None:
+    def prepare(tag: str, heading: str, readme: str) -> None:
+        monkeypatch.setenv("GITHUB_REF_NAME", tag)
+        (tmp_path / "CHANGELOG.md").write_text(f"# Changelog\n\n## {heading}\n")
+        (tmp_path / "README.md").write_text(readme)
+
+    monkeypatch.setattr(steps, "ROOT", tmp_path)
     monkeypatch.setenv("GITHUB_REF_TYPE", "tag")
-    monkeypatch.setenv("GITHUB_REF_NAME", f"v{steps.VERSION}")
+    prepare(f"v{steps.VERSION}", steps.VERSION, "")
     steps.check_tag()
-    monkeypatch.setenv("GITHUB_REF_NAME", "v0.0.1")
-    with pytest.raises(DevError, match=r"the tag is v0\.0\.1"):
+    prepare(tag, heading, readme)
+    with pytest.raises(DevError, match=error):
         steps.release(["chart"])
 
 
@@ -61,6 +78,7 @@ def test_a_missing_tool_is_named_and_fails_only_a_required_step(
 ) -> None:
     monkeypatch.setattr(steps, "STEPS", {"chart": steps.Step(pytest.fail, ("missing-helm",))})
     monkeypatch.setenv("CI", ci)
+    monkeypatch.delenv("GITHUB_REF_TYPE", raising=False)
     assert steps.release(arguments) == code
     assert "chart was not built: this machine lacks missing-helm" in capsys.readouterr().err
 
@@ -83,3 +101,8 @@ def test_the_workflow_builds_a_wheel_for_each_supported_python() -> None:
     for job in ("linux", "macos"):
         assert jobs[job]["strategy"]["matrix"]["python"] == re.findall(r"3\.\d+", classifiers)
     assert set(jobs["pypi"]["needs"]) == set(jobs) - {"pypi", "github"}
+
+
+def test_the_workflow_runs_the_parts_on_a_python_that_real_hosts_have() -> None:
+    job = yaml.safe_load((ROOT / ".github/workflows/test.yml").read_text())["jobs"]["test"]
+    assert {f"python{each}" for each in job["strategy"]["matrix"]["python"]} <= RELEASES.keys()
