@@ -66,7 +66,10 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "no_quorum": _ABSENT,
     "quorum_lost": _ABSENT,
     "no_leader": ("quorum_lost", *_ABSENT, *_SLOW),
-    "no_failure_tolerance": (*_ABSENT, "member_lagging", "member_restarting", "link_unstable"),
+    "no_failure_tolerance": (
+        *_ABSENT,
+        *("member_lagging", "member_restarting", "link_unstable", "slow_process"),
+    ),
     "membership_waiting": _ABSENT,
     "member_waiting": ("other_history", *_OUTAGE),
     "hash_mismatch": ("other_history",),

@@ -161,6 +161,11 @@ class Surveyed:
         return {one.name: one.value for one in (self.known.state or StateFacts()).settings}
 
     @property
+    def is_stalling(self) -> bool:
+        """Whether the member reports that its process gets too little CPU time, or is paused."""
+        return any(each.code == "slow_process" for each in self.known.conditions)
+
+    @property
     def is_waiting(self) -> bool:
         """Whether the member responds, but does not serve clients yet."""
         return self.state.phase not in ("", "ready")
@@ -376,15 +381,21 @@ class Survey:
 
     @property
     def failure_tolerance(self) -> int:
-        """How many voters, whichever they are, can fail and leave a fully connected majority."""
+        """How many voters, whichever they are, can fail and leave a fully connected majority.
+
+        A stalling member passes its health check between stalls, but can be too slow for an
+        election or a TLS handshake. Such a member does not count.
+        """
         if not self.has_quorum or len(self.clusters) > 1:
             return 0
-        healthy = self.healthy_voters
+        stalling = [each for each in self.voters if each.is_stalling]
+        healthy = [each for each in self.healthy_voters if each not in stalling]
         spare = max(0, len(healthy) - self.quorum)
         if not self.broken_links:
             return spare
         for tolerated in range(spare):
-            if not all(map(self.has_majority_without, combinations(healthy, tolerated + 1))):
+            failures = combinations(healthy, tolerated + 1)
+            if not all(self.has_majority_without([*failed, *stalling]) for failed in failures):
                 return tolerated
         return spare
 

@@ -209,7 +209,18 @@ def test_a_stalling_member_explains_the_slow_round_trips_to_it() -> None:
     members[0].facts.round_trips = [d.RoundTrip(ID=3, time_us=300_000)]
     assert outline(incidents(*members)) == ["slow_network"]
     members[2].facts.conditions = [d.ConditionFacts(code="slow_process", severity="warning")]
-    assert outline(incidents(*members)) == ["slow_process", "+slow_network"]
+    expected = ["slow_process", "+slow_network", "+no_failure_tolerance"]
+    assert outline(incidents(*members)) == expected
+
+
+@pytest.mark.parametrize(("voters", "tolerance"), [(3, 0), (5, 1)])
+def test_the_failure_tolerance_does_not_rely_on_a_stalling_member(
+    voters: int, tolerance: int
+) -> None:
+    members = [up(number) for number in range(1, voters + 1)]
+    assert Survey(members).failure_tolerance == tolerance + 1
+    members[2].facts.conditions = [d.ConditionFacts(code="slow_process", severity="warning")]
+    assert Survey(members).failure_tolerance == tolerance
 
 
 def test_a_space_alarm_shows_that_other_members_have_a_larger_quota() -> None:
