@@ -74,7 +74,8 @@ def _options(arguments: list[str]) -> argparse.Namespace:
         choices=REFERENCES,
         help="compare only with this server; can be repeated (default: all)",
     )
-    add("--jobs", type=int, default=16, help="number of sequences that run at once")
+    jobs = 4 * (os.cpu_count() or 1)
+    add("--jobs", type=int, default=jobs, help="number of sequences that run at once")
     add("--list", action="store_true", help="print the steps, and run nothing")
     add("--keep-logs", action="store_true", help="also keep the logs of sequences that pass")
     add("--logs", type=Path, default=cache / "logs", help="directory for the logs")
