@@ -90,7 +90,9 @@ def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m faults.incidents", description=__doc__)
     add = parser.add_argument
     sets = ("all", *SETS)
-    add("--reported", nargs="+", default=[], choices=[*sets, *REPORTED], help="sets or incidents")
+    names = f"incidents of reported.toml, or the sets {', '.join(sets)}"
+    choices = [*sets, *REPORTED]
+    add("--reported", nargs="+", default=[], choices=choices, metavar="NAME", help=names)
     add("--generated", type=int, default=0, help="number of generated incidents")
     add("--healthy", type=int, default=0, help="number of healthy clusters under load")
     add("--seed", type=int, default=0, help="seed of the first generated incident and cluster")
