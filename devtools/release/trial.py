@@ -47,8 +47,11 @@ def try_artifact(artifact: Path, *, is_compiled: bool) -> None:
 
 
 def check_files(source: Path, installed: Path) -> None:
-    """Raises DevError if a file of the package `source` was not installed."""
-    for path in source.rglob("*"):
+    """Raises DevError if a file of the package `source` was not installed.
+
+    Hidden files configure development tools, and are not needed at run time.
+    """
+    for path in source.rglob("[!.]*"):
         relative = path.relative_to(source)
         if path.is_file() and path.suffix != ".pyc" and not (installed / relative).exists():
             raise DevError(f"{relative} is not installed; add it to package-data in pyproject.toml")

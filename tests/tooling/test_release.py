@@ -84,6 +84,8 @@ def test_a_missing_tool_is_named_and_fails_only_a_required_step(
 
 
 def test_a_file_that_is_not_installed_is_reported(tmp_path: Path) -> None:
+    (tmp_path / ".shellcheckrc").touch()
+    trial.check_files(tmp_path, tmp_path / "installed")
     (tmp_path / "page.html").touch()
     with pytest.raises(DevError, match=r"page\.html is not installed"):
         trial.check_files(tmp_path, tmp_path / "installed")
