@@ -1,9 +1,10 @@
 """Generated cases of who fills which disk, when, and whether the space returns.
 
 Each case runs on petcd and on etcd, which has no backup. petcd must accept writes wherever etcd
-does, and wherever a quorum has room. If the keys outgrow all disks, petcd may only raise NOSPACE.
-Where there is room, every member and every backup must then reach all acknowledged writes, with no
-help but a supervisor's restarts and time.
+does, and wherever a quorum has room. The exception is a quorum whose free space is within petcd's
+documented margin. If the keys outgrow all disks, petcd may only raise NOSPACE. Where there is room,
+every member and every backup must then reach all acknowledged writes, with no help but a
+supervisor's restarts and time.
 """
 
 import asyncio
@@ -73,12 +74,13 @@ def draw(seed: int) -> Case:
         has_wal=cause not in (BUSY, KEYS) and random.random() < 0.4,
         data_bytes=random.choice((2, 3)) * QUOTA_BYTES if cause == KEYS else 0,
     )
+    ample_bytes = 3_000_000 + disks.margin_bytes() * (cause == MAJORITY)
     return Case(
         disks,
         cause,
         share=0.1 if cause == KEYS else random.choice((0.02, 0.3, 0.55)),
         value_bytes=4_100 if cause == KEYS else random.choice((500, 4_100, 25_000)),
-        left_bytes=random.choice((0, 400_000, 3_000_000)),
+        left_bytes=random.choice((0, 400_000, ample_bytes)),
         # Without a quorum, no key could be checked, so a majority's space always returns.
         returns=random.random() < 0.6 or cause in (BUSY, KEYS, MAJORITY),
         has_retention=random.random() < 0.4,
@@ -198,6 +200,8 @@ async def judge(case: Case, python: str) -> tuple[str, bool]:
     permitted = {ACCEPTED}
     if theirs != ACCEPTED and case.cause in (MAJORITY, KEYS):
         permitted = {ACCEPTED, NOSPACE, theirs} if case.cause == MAJORITY else {ACCEPTED, NOSPACE}
+    if case.cause == MAJORITY and case.left_bytes < case.disks.margin_bytes():
+        permitted.add(NOSPACE)
     may_exit = case.cause in (FOLLOWER, LEADER, MAJORITY)
     text = f"petcd {ours}, etcd {theirs}; healed after {site.exits} restarts, {lost} keys lost"
     return text, ours in permitted and not lost and (may_exit or not site.exits)

@@ -51,6 +51,18 @@ class Disks(NamedTuple):
     has_wal: bool = False
     data_bytes: int = 0
 
+    def data_disk_bytes(self) -> int:
+        """Return the size of a member's data disk."""
+        shared_bytes = WAL_BYTES * self.has_wal + BACKUP_BYTES * (self.backup == SHARED)
+        return self.data_bytes or DATA_BYTES + shared_bytes
+
+    def margin_bytes(self) -> int:
+        """Return the most free space at which petcd may count the data disk as full.
+
+        The limits are those of docs/operating/maintenance.md, for a small database.
+        """
+        return min(self.data_disk_bytes() // 20, 16 << 20)
+
     def __str__(self) -> str:
         members = "1 member" if self.members == 1 else f"{self.members} members"
         return f"{members} on {self.kind}{' with the WAL' * self.has_wal}, backup {self.backup}"
@@ -75,11 +87,8 @@ class LimitedSite(Site):
                 return path
             return stack.enter_context(small_disk(path, size_bytes, disks.kind))
 
-        size_bytes = (
-            DATA_BYTES + WAL_BYTES * disks.has_wal + BACKUP_BYTES * (disks.backup == SHARED)
-        )
         for member in self.cluster.members:
-            data = disk(member.folder / "disk", disks.data_bytes or size_bytes)
+            data = disk(member.folder / "disk", disks.data_disk_bytes())
             place = {SHARED: data, OWN: member.folder / "other", COMMON: self.folder / "other"}
             backup = disk(place[disks.backup], BACKUP_BYTES)
             self.data_disks[member], self.backup_disks[member] = data, backup
