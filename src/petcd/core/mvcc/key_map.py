@@ -90,8 +90,13 @@ class KeyMap(Generic[_V]):
             yield chunk
 
     def parts(self) -> list[object]:
-        """Return the objects that hold the entries. An entry is freed with its part."""
-        return [shard for shard in self._shards if shard]
+        """Return the objects that hold the entries. An entry is freed with its part.
+
+        The number of parts does not depend on the process's hash seed, so that a simulation that
+        frees them can be repeated.
+        """
+        count = min(self.size, SHARDS)
+        return [self._shards[first::count] for first in range(count)]
 
     def get(self, key: bytes) -> _V | None:
         """Return the key's value, or None if the key is absent."""
