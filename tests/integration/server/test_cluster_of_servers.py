@@ -5,7 +5,9 @@ import json
 import shutil
 import socket
 import time
+from contextlib import closing
 from functools import partial
+from http.client import HTTPConnection
 
 import pytest
 
@@ -317,7 +319,10 @@ def test_metrics_show_the_leader_and_the_version(make):
     leader = cluster.leader()
     wait_for(lambda: all(cluster.engine(n).member.membership.version for n in "abc"))
     for name in "abc":
-        text = cluster.servers[name]._parts.metrics.render().decode()
+        # Rendering reads the database, which only the member's loop thread may do.
+        with closing(HTTPConnection(*cluster.servers[name].client_addresses[0], timeout=10)) as web:
+            web.request("GET", "/metrics")
+            text = web.getresponse().read().decode()
         member_id = f"{cluster.engine(name).member.id:x}"
         for line in (
             "etcd_server_has_leader 1",
