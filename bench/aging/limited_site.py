@@ -57,7 +57,7 @@ class Disks(NamedTuple):
         return self.data_bytes or DATA_BYTES + shared_bytes
 
     def margin_bytes(self) -> int:
-        """Return the most free space at which petcd may count the data disk as full.
+        """Return the free space below which petcd may count the data disk as full.
 
         The limits are those of docs/operating/maintenance.md, for a small database.
         """
