@@ -49,7 +49,6 @@ class Facts:
     offset_s_min: float = 0
     offset_s_max: float = 0
     has_systemd: bool = True
-    is_unit_busy: bool = True
     runs_etcd: bool = False
     has_data: bool = False
     free_bytes: int | None = None
@@ -67,7 +66,6 @@ def inspect(login: Login, data_dir: str, backup_dir: str, other_backup_dir: str)
         offset_s_min=int(values["time"]) - time.time(),
         offset_s_max=int(values["time"]) + 1 - began_s,
         has_systemd="has_systemd" in values,
-        is_unit_busy="is_unit_busy" in values,
         runs_etcd="runs_etcd" in values,
         has_data="has_data" in values,
         free_bytes=int(values["free_kib"]) << 10 if values.get("free_kib") else None,
@@ -85,7 +83,10 @@ def failed_connections(login: Login, urls: Iterable[str]) -> dict[str, str]:
 
 
 def listening(login: Login, urls: Iterable[str]) -> contextlib.AbstractContextManager[str]:
-    """Listen at `urls` on a host. Yields `listening`, or the reason for the failure."""
+    """Listen at `urls` on a host, unless its member runs.
+
+    Yields `listening`, `running`, or the reason for the failure.
+    """
     addresses = [urlsplit(url).netloc for url in urls if url.startswith("http")]
     return login.session(script("listen", addresses=" ".join(dict.fromkeys(addresses))))
 
@@ -124,9 +125,9 @@ class Preflight:
         new = [member for member, state in members.items() if not state.is_installed]
         _refuse([*self._clock_problems(new), *self._disk_problems(new)])
         with contextlib.ExitStack() as listeners:
-            idle = [member for member in members if not self.facts[member].is_unit_busy]
-            answers = for_each(lambda member: self._listen(member, listeners), idle)
+            answers = for_each(lambda member: self._listen(member, listeners), members)
             _refuse(self._port_problems(answers, members))
+            idle = [member for member, answer in answers.items() if answer == "listening"]
             failures = self._connect(members, idle)
         return self._broken_links(failures, new)
 
@@ -179,7 +180,7 @@ class Preflight:
         self, answers: Mapping[Target, str], members: Mapping[Target, State]
     ) -> Iterable[str]:
         for member, answer in answers.items():
-            if answer != "listening":
+            if answer not in ("listening", "running"):
                 is_etcd = "; etcd (process" in answer and not members[member].is_installed
                 advice = _MIGRATION if is_etcd else "free the port, or correct the member's address"
                 yield f"{member.name} could not listen on {member.host}: {answer}; {advice}"

@@ -89,10 +89,11 @@ class Hosts:
         self.restarted.append(login.host)
 
     def inspect(self, login: Login, *paths: str) -> preflight.Facts:
-        return self.facts.get(login.host, preflight.Facts(is_unit_busy=login.host in self.files))
+        return self.facts.get(login.host, preflight.Facts())
 
     def listening(self, login: Login, urls: Iterable[str]) -> contextlib.nullcontext[str]:
-        return contextlib.nullcontext(self.held_ports.get(login.host, "listening"))
+        usual = "running" if login.host in self.files else "listening"
+        return contextlib.nullcontext(self.held_ports.get(login.host, usual))
 
     def failed_connections(self, login: Login, urls: Iterable[str]) -> dict[str, str]:
         closed = [url for url in urls if urlsplit(url).hostname in self.down]

@@ -14,12 +14,11 @@ from petcd.tools.apply.remote import Files, Status
 from petcd.tools.apply.ssh import Login
 from tests.integration.tools.apply.conftest import Hosts
 
-IDLE = Facts(is_unit_busy=False)
 HOURS = 3600
 
 
 def offset(seconds: float) -> Facts:
-    return replace(IDLE, offset_s_min=seconds - 1, offset_s_max=seconds + 1)
+    return Facts(offset_s_min=seconds - 1, offset_s_max=seconds + 1)
 
 
 FAULTS: dict[str, Callable[[Hosts, str], object]] = {
@@ -33,7 +32,7 @@ FAULTS: dict[str, Callable[[Hosts, str], object]] = {
     "does not run systemd": lambda site, host: site.facts.update({host: Facts(has_systemd=False)}),
     "3:00:01 behind": lambda site, host: site.facts.update({host: offset(-3 * HOURS)}),
     "seconds ahead of": lambda site, host: site.facts.update({host: offset(300)}),
-    "needs at least": lambda site, host: site.facts.update({host: replace(IDLE, free_bytes=9)}),
+    "needs at least": lambda site, host: site.facts.update({host: Facts(free_bytes=9)}),
     ":2380: Connection refused": lambda site, host: site.blocked.add((host, "https://h1:2380")),
     ":2379: Connection refused": lambda site, host: site.blocked.add(
         ("h1", f"https://{host}:2379")
@@ -62,7 +61,7 @@ def test_a_fault_of_an_added_host_changes_no_other_host(hosts: Hosts, reason: st
 
 def test_a_broken_link_or_clock_refuses_a_restart_but_no_renewal(hosts: Hosts) -> None:
     hosts.blocked.add(("h2", "https://h3:2380"))
-    hosts.facts["h2"] = replace(offset(300), is_unit_busy=True)
+    hosts.facts["h2"] = offset(300)
     output = hosts.change("--renew --all")
     assert "h2 cannot connect to m3" in output and "No member restarts" in output
     before = dict(hosts.files)
@@ -158,6 +157,6 @@ def test_a_host_of_0_6_gets_no_flag_that_it_lacks(
 
 
 def test_data_on_a_host_without_petcd_keeps_a_new_cluster_off_all_hosts(new: Hosts) -> None:
-    new.facts["h3"] = Facts(is_unit_busy=False, has_data=True)
+    new.facts["h3"] = Facts(has_data=True)
     assert "h3 has a member's data" in new.run("apply --yes", 1)
     assert not new.files

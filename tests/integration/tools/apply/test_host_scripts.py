@@ -4,6 +4,7 @@ import os
 import socket
 import sys
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -19,7 +20,9 @@ LOGIN = Login("h")
 
 @pytest.fixture(autouse=True)
 def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Programs:
-    return Programs(tmp_path, monkeypatch)
+    programs = Programs(tmp_path, monkeypatch)
+    programs.write("systemctl", "echo MainPID=0; echo SubState=dead")
+    return programs
 
 
 @pytest.fixture(params=["python3", "systemd-socket-activate"])
@@ -50,8 +53,19 @@ def test_a_listener_names_the_process_that_holds_a_port() -> None:
         assert f"(process {os.getpid()}) listens on port {held}" in answer
 
 
+@pytest.mark.parametrize("state", ["start", "running", "auto-restart", "stop-sigterm"])
+def test_a_member_that_has_started_keeps_its_ports(programs: Programs, state: str) -> None:
+    programs.write("systemctl", f"echo SubState={state}")
+    unbound, held = (f"https://127.0.0.1:{port}" for port in free_ports(2))
+    with preflight.listening(LOGIN, [unbound]) as answer:
+        assert answer == "running"
+        assert preflight.failed_connections(LOGIN, [unbound]) == {unbound: "Connection refused"}
+    server = socket.create_server(("127.0.0.1", urlsplit(held).port))
+    with server, preflight.listening(LOGIN, [held]) as answer:
+        assert answer == "running"
+
+
 def test_a_host_reports_its_clock(programs: Programs, tmp_path: Path) -> None:
     programs.write("date", f"exec {require_tool('date')} -d '3 hours ago' \"$@\"")
-    programs.write("systemctl", "echo MainPID=0; echo SubState=dead")
     facts = preflight.inspect(LOGIN, str(tmp_path / "data"), "", "")
     assert facts.offset_s_min <= -3 * 3600 <= facts.offset_s_max < -2 * 3600

@@ -6,9 +6,8 @@ echo "time=$(date +%s)"
 [ -d /run/systemd/system ] || exit 0
 echo has_systemd=yes
 
-unit=$(systemctl show etcd --property=MainPID,SubState)
+unit=$(systemctl show etcd --property=MainPID)
 pid=$(sed -n 's/^MainPID=//p' <<<"$unit")
-grep -qxE 'SubState=(dead|failed)' <<<"$unit" || echo is_unit_busy=yes
 # The program of a petcd member is Python.
 if [ "${pid:-0}" != 0 ]; then
     program=$(readlink "/proc/$pid/exe" || true)

@@ -1,9 +1,18 @@
 # shellcheck shell=bash
 # Listens on each HOST:PORT of $addresses until its input ends. A firewall that rejects connections
 # looks like a closed port, so only a listener can show that the way to a new member is open.
-# Prints one line: `listening`, or why the member could not listen either.
+# Prints one line: `running` if the member needs its ports itself, `listening`, or why the member
+# could not listen either.
 : "${addresses:?}"
 read -ra words <<<"$addresses"
+
+# An earlier reading would be stale: a boot, or the last step of an interrupted rollout, may have
+# started the member since.
+unit=$(systemctl show etcd --property=SubState)
+if ! grep -qxE 'SubState=(dead|failed)' <<<"$unit"; then
+    echo running
+    exit 0
+fi
 
 # Prints the error $1, with the programs that listen on the ports.
 fail() {
