@@ -177,7 +177,8 @@ def test_a_backup_that_is_more_recent_or_unreadable_stops_the_recovery(make):
     assert site.files(site.directory / "a") == original
     assert site.recover("a", flag, "--ignore-backup")[0] == 0
     site.check_recovered()
-    origin = site.cluster.engine("a").opened.backend.get(b"cluster", ORIGIN_KEY)
+    backend = site.cluster.engine("a").opened.backend
+    origin = site.cluster.read(lambda: backend.get(b"cluster", ORIGIN_KEY))
     assert origin == Origin(name, "", revision, revision).encode()
 
 

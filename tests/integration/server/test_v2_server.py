@@ -136,7 +136,7 @@ def test_compaction_removes_the_notes_and_old_watches_get_401(start):
     request = kv.CompactionRequest(revision=7, physical=True)
     member.call(KV + b"Compact", request, kv.CompactionResponse)
     notes = member.server.engine.member.applier.v2.notes
-    assert [revision for revision, _ in notes.scan()] == [7]
+    assert member.read(lambda: [revision for revision, _ in notes.scan()]) == [7]
     status, headers, body = ask(member, "GET", "/k?wait=true&waitIndex=3")
     assert (status, headers["X-Etcd-Index"], body["errorCode"]) == (400, "7", 401)
     assert body["cause"] == "the requested history has been cleared [8/3]"

@@ -42,6 +42,14 @@ class Running:
         """Run a coroutine on the member's loop."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(timeout_s)
 
+    def read(self, function):
+        """Call `function` on the member's loop: only that thread may use the database."""
+
+        async def call():
+            return function()
+
+        return self.on_loop(call())
+
     def call(self, path: bytes, request: Message, answer: type[Message]) -> Message:
         """One unary call; raises ClientError."""
         return answer.decode(self.connection.unary(path, request.encode(), 10.0))

@@ -73,13 +73,16 @@ class ServerCluster:
     def engine(self, name):
         return self.servers[name].engine
 
+    def read(self, function):
+        """Call `function` on the servers' loop: only that thread may use a member's database."""
+
+        async def call():
+            return function()
+
+        return self.run(call())
+
     def timeline_id(self, name):
-        """Reads on the servers' loop, because only that thread may use a member's database."""
-
-        async def read():
-            return self.engine(name).member.timeline_id
-
-        return self.run(read())
+        return self.read(lambda: self.engine(name).member.timeline_id)
 
     def log_of(self, name):
         with open(f"{self._directory}/{name}.log") as file:

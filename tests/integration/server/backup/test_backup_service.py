@@ -57,7 +57,7 @@ class Site:
         return self._clients[-1]
 
     def metric(self, name):
-        families = self.cluster.servers["a"]._backup.families()
+        families = self.cluster.read(self.cluster.servers["a"]._backup.families)
         [family] = [one for one in families if one.name == f"petcd_backup_{name}"]
         return family.samples[0][1]
 
@@ -139,8 +139,9 @@ def test_every_revision_has_its_leases_users_and_v2_data(site):
     assert not site.rows(b"lease", revision=leased + 1)
     assert not site.rows(b"authUsers", revision=leased)
     backend = site.cluster.engine("a").opened.backend
-    for bucket in (b"lease", b"authUsers", b"v2"):
-        assert site.rows(bucket) == dict(backend.scan(bucket, b"", None)) != {}
+    buckets = b"lease", b"authUsers", b"v2"
+    stored = site.cluster.read(lambda: [dict(backend.scan(one, b"", None)) for one in buckets])
+    assert all(stored) and [site.rows(bucket) for bucket in buckets] == stored
 
 
 def test_a_large_delete_is_restored_whole_and_matches_the_recorded_hash(site, monkeypatch):
@@ -455,5 +456,6 @@ def test_the_backup_facts_agree_with_the_metrics(site):
     site.wait_for_backup()
     backup = site.cluster.servers["a"]._backup
     backup._age_s, backup._failures = lambda: 1.5, 3
-    assert backup.facts().snapshot_unix_s
-    assert backup.facts() == backup_of(Metrics(text_of(backup.families()).decode()))
+    facts, families = site.cluster.read(lambda: (backup.facts(), backup.families()))
+    assert facts.snapshot_unix_s
+    assert facts == backup_of(Metrics(text_of(families).decode()))

@@ -68,7 +68,8 @@ def test_a_change_without_a_usable_hash_disables_password_login(api: Api, encode
 def test_an_empty_password_is_proposed_as_an_explicit_hash(api: Api) -> None:
     """petcd 0.1.0 members would apply an empty hash as the hash of the empty password."""
     api.post("user/changepw", name="ann", password="")
-    assert api.member.server.engine.member.applier.users.password_hash("ann") == unmatchable_hash()
+    users = api.member.server.engine.member.applier.users
+    assert api.member.read(lambda: users.password_hash("ann")) == unmatchable_hash()
 
 
 @pytest.mark.parametrize("encoded", ["$2a$04$", "QUJD====", "QQ", "é"])
