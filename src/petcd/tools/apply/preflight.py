@@ -83,7 +83,7 @@ def failed_connections(login: Login, urls: Iterable[str]) -> dict[str, str]:
 
 
 def listening(login: Login, urls: Iterable[str]) -> contextlib.AbstractContextManager[str]:
-    """Listen at `urls` on a host, unless its member runs.
+    """Listen at `urls` on a host, unless the member's unit is active or about to start.
 
     Yields `listening`, `running`, or the reason for the failure.
     """
@@ -96,16 +96,19 @@ class Preflight:
 
     def __init__(self, site: Site, report: Callable[[str], None], backup_dir: str = "") -> None:
         """`backup_dir` is a directory on the hosts that may have a copy of the backup."""
-        self._site, self._report = site, report
-        members = site.reachable()
-        self.facts = for_each(lambda member: self._inspect(member, backup_dir), members)
+        self._site, self._report, self._other_backup_dir = site, report, backup_dir
+        self.facts: dict[Target, Facts] = {}
+        self._check_hosts(site.reachable())
+
+    def _check_hosts(self, members: Sequence[Target]) -> None:
+        self.facts |= for_each(self._inspect, members)
         _refuse(problem for member in members for problem in self._host_problems(member))
 
-    def _inspect(self, member: Target, other_backup_dir: str) -> Facts:
+    def _inspect(self, member: Target) -> Facts:
         config = self._site.configs[member]
         backup_dir = config.backup.directory if config.backup else ""
         data_dir = member_from(config).data_dir
-        return inspect(self._site.login(member), data_dir, backup_dir, other_backup_dir)
+        return inspect(self._site.login(member), data_dir, backup_dir, self._other_backup_dir)
 
     def _host_problems(self, member: Target) -> Iterable[str]:
         facts = self.facts[member]
@@ -125,8 +128,11 @@ class Preflight:
         new = [member for member, state in members.items() if not state.is_installed]
         _refuse([*self._clock_problems(new), *self._disk_problems(new)])
         with contextlib.ExitStack() as listeners:
-            answers = for_each(lambda member: self._listen(member, listeners), members)
+            not_serving = [member for member, state in members.items() if not state.is_serving]
+            answers = for_each(lambda member: self._listen(member, listeners), not_serving)
             _refuse(self._port_problems(answers, members))
+            # The unit may be etcd's, and may have started after the first inspection.
+            self._check_hosts([member for member in new if answers[member] == "running"])
             idle = [member for member, answer in answers.items() if answer == "listening"]
             failures = self._connect(members, idle)
         return self._broken_links(failures, new)

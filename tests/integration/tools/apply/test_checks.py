@@ -1,13 +1,14 @@
 """What `petcd apply` refuses before its first change, and when the hosts do not match."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from petcd.tools import ToolError
-from petcd.tools.apply import remote, steps
+from petcd.tools.apply import preflight, remote, steps
 from petcd.tools.apply.packages import Comparison, Package
 from petcd.tools.apply.preflight import Facts
 from petcd.tools.apply.remote import Files, Status
@@ -57,6 +58,26 @@ def test_a_fault_of_an_added_host_changes_no_other_host(hosts: Hosts, reason: st
     hosts.run("init --member m4=h4")
     assert reason in hosts.run("apply --yes", 1)
     assert hosts.files == before
+
+
+def test_an_etcd_that_starts_during_the_checks_is_not_replaced(
+    new: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def listening(login: Login, urls: Iterable[str]) -> AbstractContextManager[str]:
+        new.facts["h3"], new.held_ports["h3"] = Facts(runs_etcd=True), "running"
+        return new.listening(login, urls)
+
+    monkeypatch.setattr(preflight, "listening", listening)
+    assert "h3 runs etcd as etcd.service" in new.run("apply --yes", 1)
+    assert not new.files
+
+
+def test_the_closed_ports_of_a_starting_member_do_not_refuse_a_new_member(hosts: Hosts) -> None:
+    hosts.run("init --member m4=h4")
+    hosts.blocked |= {(host, "https://h3:2380") for host in ("h1", "h2", "h3", "h4")}
+    assert "h4 cannot connect to m3" in hosts.run("apply --dry-run", 1)
+    hosts.voters.remove("h3")
+    assert "cannot connect" not in hosts.run("apply --dry-run")
 
 
 def test_a_broken_link_or_clock_refuses_a_restart_but_no_renewal(hosts: Hosts) -> None:

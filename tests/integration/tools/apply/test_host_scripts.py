@@ -21,7 +21,7 @@ LOGIN = Login("h")
 @pytest.fixture(autouse=True)
 def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Programs:
     programs = Programs(tmp_path, monkeypatch)
-    programs.write("systemctl", "echo MainPID=0; echo SubState=dead")
+    programs.write("systemctl", "echo MainPID=0; echo SubState=dead; echo Job=")
     return programs
 
 
@@ -53,9 +53,12 @@ def test_a_listener_names_the_process_that_holds_a_port() -> None:
         assert f"(process {os.getpid()}) listens on port {held}" in answer
 
 
-@pytest.mark.parametrize("state", ["start", "running", "auto-restart", "stop-sigterm"])
-def test_a_member_that_has_started_keeps_its_ports(programs: Programs, state: str) -> None:
-    programs.write("systemctl", f"echo SubState={state}")
+@pytest.mark.parametrize(
+    ("state", "job"),
+    [("dead", "71"), ("start", "71"), ("running", ""), ("auto-restart", ""), ("stop-sigterm", "")],
+)
+def test_a_member_that_starts_keeps_its_ports(programs: Programs, state: str, job: str) -> None:
+    programs.write("systemctl", f"echo SubState={state}; echo Job={job}")
     unbound, held = (f"https://127.0.0.1:{port}" for port in free_ports(2))
     with preflight.listening(LOGIN, [unbound]) as answer:
         assert answer == "running"

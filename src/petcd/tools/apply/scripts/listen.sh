@@ -7,9 +7,9 @@
 read -ra words <<<"$addresses"
 
 # An earlier reading would be stale: a boot, or the last step of an interrupted rollout, may have
-# started the member since.
-unit=$(systemctl show etcd --property=SubState)
-if ! grep -qxE 'SubState=(dead|failed)' <<<"$unit"; then
+# started the member since. A unit whose start job waits for a dependency is still `dead`.
+unit=$(systemctl show etcd --property=SubState,Job)
+if ! grep -qxE 'SubState=(dead|failed)' <<<"$unit" || grep -q '^Job=[1-9]' <<<"$unit"; then
     echo running
     exit 0
 fi
