@@ -32,7 +32,7 @@ class Kind:
             address), `shared` (there is no single victim), `involves-peer`,
             `everywhere-before` (`before` runs on all hosts), and
             one of `SETS` (the default is `first`).
-        settle_s: The time between the injection and the first report.
+        settle_s: The least time between the injection and the first report.
         weight: The relative frequency in generated incidents.
         source: The public report of the incident.
         cause: What really happened.

@@ -14,6 +14,7 @@ from faults.incidents.site import NAMES, Json, Node, Site, at_once
 from testkit.polling import WaitTimeout, wait_until
 
 ROUND_S = 6.0
+EFFECT_S = 90.0  # Some faults are intermittent, and some must first write their data.
 RECOVERY_S = 60.0
 DATA_RECOVERY_S = 200.0  # A member replaces itself within two minutes.
 ELECTION_S = 30.0
@@ -138,9 +139,14 @@ def inject(site: Site, faults: list[Fault], *, has_power_cut: bool) -> list[Faul
     while time.monotonic() < until_s:
         site.failing(timeout_s=2)
         time.sleep(1.0)
-    failing = site.failing()
     # A member that has lost its data may already have repaired itself.
-    return [f for f in faults if not f.kind.has("data") and not f.has_effect(failing)]
+    lasting = [fault for fault in faults if not fault.kind.has("data")]
+    while True:
+        failing = site.failing()
+        ineffective = [fault for fault in lasting if not fault.has_effect(failing)]
+        if not ineffective or time.monotonic() > until_s + EFFECT_S:
+            return ineffective
+        time.sleep(1.0)
 
 
 def _doctor(site: Site) -> Json:
