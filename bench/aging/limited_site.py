@@ -59,9 +59,10 @@ class Disks(NamedTuple):
     def margin_bytes(self) -> int:
         """Return the free space below which petcd may count the data disk as full.
 
-        The limits are those of docs/operating/maintenance.md, for a small database.
+        The margin is half of `petcd.storage.reserve.working_bytes`. The formula is repeated here,
+        for a database at its quota, so that a larger margin in the product fails the check.
         """
-        return min(self.data_disk_bytes() // 20, 16 << 20)
+        return min(self.data_disk_bytes() // 20, ((16 << 20) + QUOTA_BYTES) // 2)
 
     def __str__(self) -> str:
         members = "1 member" if self.members == 1 else f"{self.members} members"
