@@ -105,6 +105,7 @@ class Login:
             errors = pool.submit(process.stderr.read)
             output = Output(process.stdout)
             timer = threading.Timer(timeout_s, process.kill)
+            timer.daemon = True  # A second signal can interrupt the `finally` before `cancel`.
             timer.start()
             try:
                 for line in output.lines():

@@ -1,6 +1,8 @@
 """Scripts, errors and the rollout lock, with an `ssh` and a `sudo` that run locally."""
 
 import shlex
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -27,6 +29,20 @@ def failure(login: Login) -> ToolError:
 
 def test_large_input_and_output_pass_without_the_login_shell_s_output() -> None:
     assert Login("h").run("cat", b"it's $x\n" * 50_000) == ("it's $x\n" * 50_000).rstrip()
+
+
+def test_a_second_signal_during_the_cleanup_does_not_delay_the_exit() -> None:
+    code = """import sys, threading
+from petcd.tools.apply import ssh
+def interrupt(self):
+    raise KeyboardInterrupt
+threading.Timer.cancel = interrupt
+try:
+    ssh.Login("h").run("true")
+except KeyboardInterrupt:
+    sys.exit(130)
+"""
+    assert subprocess.run([sys.executable, "-c", code], timeout=60, check=False).returncode == 130
 
 
 @pytest.mark.parametrize("shell", ["sh", "bash", "zsh", "fish", "tcsh"])
