@@ -8,7 +8,6 @@ import faulthandler
 import functools
 import gc
 import os
-import shutil
 import signal
 import sys
 from importlib.util import find_spec
@@ -18,7 +17,7 @@ import pytest
 
 from testkit import etcd_releases
 from tests.support.comparison import etcd_versions
-from tests.support.harness import skips, tiers
+from tests.support.harness import skips, temporary_files, tiers
 from tests.support.harness.external_tools import etcd_release, missing_tool
 from tests.support.harness.file_times import FileTimes
 
@@ -51,6 +50,7 @@ def pytest_configure(config):
         signal.signal(signal.SIGINT, signal.default_int_handler)
     config.pluginmanager.register(FileTimes(config))
     config.pluginmanager.register(skips)
+    config.pluginmanager.register(temporary_files)
     if config.option.installed_wheel:
         check_installed_wheel()
 
@@ -145,23 +145,6 @@ def pytest_collection_finish(session):
     gc.collect()
     gc.freeze()
     gc.enable()
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _no_leftover_files(request, tmp_path_factory):
-    """Empties the temporary directories of a test file, unless one of its tests has failed.
-
-    The members of one phase would otherwise leave more than 10 GB. pytest's own retention policy
-    deletes after each test, while a file's servers may still run, and then reuses the paths.
-    """
-    base = tmp_path_factory.getbasetemp()
-    earlier, failures = set(base.iterdir()), request.session.testsfailed
-    yield
-    if request.session.testsfailed == failures:
-        for path in set(base.iterdir()) - earlier:
-            if path.is_dir() and not path.is_symlink():
-                shutil.rmtree(path, ignore_errors=True)
-                path.mkdir(exist_ok=True)
 
 
 @pytest.fixture(scope="module", autouse=True)

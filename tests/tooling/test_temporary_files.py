@@ -18,25 +18,40 @@ def server(tmp_path_factory):
     log.touch()
     yield
     assert log.exists()
+    {in_teardown}
 
 def test_first(server, tmp_path):
     (tmp_path / "{name}-first.log").touch()
-    assert "{name}" != "b"
 
 def test_second(server, tmp_path):
     (tmp_path / "{name}-second.log").touch()
+    {in_test}
 """
 
 
-@pytest.mark.parametrize("workers", [0, 1])
-def test_only_a_file_with_a_failure_keeps_its_temporary_files(tmp_path: Path, workers: int) -> None:
+@pytest.mark.parametrize(
+    ("workers", "place", "statement", "summary"),
+    [
+        (0, "in_test", "assert False", "1 failed, 5 passed in"),
+        (1, "in_test", "assert False", "1 failed, 5 passed in"),
+        (0, "in_teardown", "assert False", "6 passed, 1 error in"),
+        (1, "in_teardown", "assert False", "6 passed, 1 error in"),
+        (0, "in_test", "raise KeyboardInterrupt", "3 passed in"),
+    ],
+)
+def test_only_a_file_with_a_failure_keeps_its_temporary_files(
+    tmp_path: Path, workers: int, place: str, statement: str, summary: str
+) -> None:
     shutil.copy(CONFTEST, tmp_path)
     for name in "abc":
-        (tmp_path / f"test_{name}.py").write_text(TESTS.format(name=name))
+        statements = {"in_test": "", "in_teardown": ""}
+        if name == "b":
+            statements[place] = statement
+        (tmp_path / f"test_{name}.py").write_text(TESTS.format(name=name, **statements))
     base = tmp_path / "base"
     command = [sys.executable, "-m", "pytest", f"-n{workers}", f"--basetemp={base}", "--rootdir=."]
     command += ["-o", "timeout=30", "-o", f"pythonpath={shlex.quote(str(CONFTEST.parents[1]))}"]
     ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert "1 failed, 5 passed in" in ended.stdout, ended.stdout
+    assert summary in ended.stdout, ended.stdout
     kept = {path.name for path in base.rglob("*.log")}
     assert kept == {"b-server.log", "b-first.log", "b-second.log"}
