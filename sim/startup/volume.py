@@ -84,10 +84,12 @@ class Volume:
 
     def tear_wal(self, text: bytes) -> None:
         """End the WAL in the middle of the entry that contains `text`."""
-        segment = self.segments()[-1]
-        before, found, _ = segment.read_bytes().partition(text)
-        segment.write_bytes(before)
-        self.facts.is_unsafe |= bool(found)
+        segments = self.segments()
+        if any(text in segment.read_bytes() for segment in segments):
+            while text not in (data := segments[-1].read_bytes()):
+                segments.pop().unlink()
+            segments[-1].write_bytes(data.partition(text)[0])
+            self.facts.is_unsafe = True
 
     def restore_wal(self, earlier: Volume) -> None:
         """Replace the WAL with that of an earlier copy."""
