@@ -12,9 +12,11 @@ from random import Random
 
 from petcd.core.raft.types import HardState
 from petcd.storage.backend import KEY
+from petcd.storage.files import OsFiles
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.wal.log import Wal
-from petcd.storage.wal.reader import valid_snapshots
+from petcd.storage.wal.reader import read_metadata, valid_snapshots
+from petcd.storage.wal.segment import list_segments, select_segments
 
 
 @dataclass
@@ -78,9 +80,18 @@ class Volume:
         self.facts.is_corrupt = True
 
     def corrupt_wal(self, text: bytes, random: Random) -> None:
-        """Flip a bit in the WAL entry that contains `text`."""
-        for segment in self.segments():
-            self.facts.is_unsafe |= _flip(segment, text, random)
+        """Flip a bit in the WAL entry that contains `text`.
+
+        A member need not read the segments before its last snapshot. If the entry is in one of
+        them, the header of the first required segment is corrupted too.
+        """
+        wal = str(self._wal)
+        start = max(each.index for each in valid_snapshots(wal))
+        required = self._wal / select_segments(list_segments(OsFiles(), wal), start, wal)[0].name
+        corrupt = [segment for segment in self.segments() if _flip(segment, text, random)]
+        if corrupt and corrupt[-1] < required:
+            _flip(required, read_metadata(wal), random)
+        self.facts.is_unsafe |= bool(corrupt)
 
     def tear_wal(self, text: bytes) -> None:
         """End the WAL in the middle of the entry that contains `text`."""
