@@ -2,7 +2,8 @@
 
 Each generated chain is checked by the Go program in `clients/go_verify` and by petcd, as a server
 certificate and as a client certificate. `UNSUPPORTED` lists the known exceptions: Go accepts these
-chains, and petcd rejects them and explains why at startup.
+chains, and petcd rejects them and explains why at startup. petcd also accepts a certificate with an
+IPv4-mapped address, as Go did before 1.27, unless a CA constrains IP addresses.
 """
 
 import base64
@@ -324,7 +325,26 @@ def test_host_names_match_as_in_go(go: Go) -> None:
             one = chain(LEAF.but(names))
             chains |= {f"{host} in {names}": one._replace(host=host) for host in HOST_NAMES}
     ours = [verify(one, Usage.SERVER) for one in chains.values()]
-    assert disagreements(chains, go(chains.values(), Usage.SERVER), ours) == []
+    found = disagreements(chains, go(chains.values(), Usage.SERVER), ours)
+    assert [each for each in found if "contains IPv4-mapped IPv6 address" not in each] == []
+
+
+@pytest.mark.parametrize("usage", Usage)
+@pytest.mark.parametrize(
+    "constraint",
+    [exclude(network("127.0.0.0/8")), permit(network("10.0.0.0/8"), network("::/0"))],
+    ids=["excluded", "not permitted"],
+)
+def test_an_ipv4_mapped_address_does_not_evade_a_name_constraint(
+    go: Go, usage: Usage, constraint: x509.NameConstraints, tmp_path: Path
+) -> None:
+    leaf = LEAF.but(alternative_names("::ffff:127.0.0.1"))
+    free = chain(leaf)._replace(host="127.0.0.1")
+    constrained = chain(leaf, INTERMEDIATE.but(constraint), ROOT)._replace(host="127.0.0.1")
+    assert verify(free, usage) == ""
+    assert go([constrained], usage) != [""]
+    assert "IPv4-mapped" in verify(constrained, usage)
+    assert handshake(constrained, usage, tmp_path, "TLS1.3")
 
 
 @pytest.mark.parametrize("usage", Usage)

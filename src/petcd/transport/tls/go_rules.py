@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import datetime
 import enum
+import ipaddress
 from collections.abc import Sequence
 
 from cryptography import x509
@@ -97,6 +98,7 @@ def chain_problem(chain: Sequence[Certificate], usage: Usage, now: datetime.date
             issuer_problem(issuer, is_root=depth == len(chain) - 1)
             or _signature_problem(chain[depth - 1])
             or _constraint_problem(issuer, chain[:depth])
+            or _mapped_address_problem(issuer, chain[:depth])
         )
         if problem:
             return problem
@@ -184,4 +186,22 @@ def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> s
                 name.lower() == wildcard for each in issued for name in each.identity.dns_names
             ):
                 return f'the CA "{issuer.name}" excludes {excluded.value}, which {wildcard} covers'
+    return None
+
+
+def _mapped_address_problem(issuer: Certificate, issued: Sequence[Certificate]) -> str | None:
+    """Return a problem if `issuer` constrains IP addresses, and one in `issued` is IPv4-mapped.
+
+    `::ffff:10.0.0.1` is valid for the host `10.0.0.1`, but path validation compares it only with
+    IPv6 constraints. Go 1.27 rejects every such certificate. Without a constraint petcd accepts it,
+    as earlier Go versions do, so that an upgrade does not disconnect a member.
+    """
+    constraints = issuer.extension(x509.NameConstraints)
+    if constraints and any(isinstance(name, x509.IPAddress) for name in subtrees(constraints)):
+        for address in (each for one in issued for each in one.identity.ip_addresses):
+            if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped:
+                return (
+                    f'the CA "{issuer.name}" constrains IP addresses, so the certificate must list '
+                    f"{address.ipv4_mapped} instead of its IPv4-mapped IPv6 address"
+                )
     return None
