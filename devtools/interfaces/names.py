@@ -9,6 +9,7 @@ import pkgutil
 import re
 import sys
 from collections.abc import Iterator
+from enum import Enum
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -60,6 +61,10 @@ def _is_ours(value: object) -> bool:
     return inspect.isclass(value) and value.__module__.startswith("petcd.")
 
 
+def _enum_constructor(*args: object, **kwargs: object) -> None:
+    """The signature of `Enum.__init__` in Python 3.11, on which the stored lists were made."""
+
+
 class Names:
     """Collects `lines`, and the classes that the described functions return."""
 
@@ -74,6 +79,8 @@ class Names:
         function = value
         if _is_ours(value):
             function = value.__new__ if issubclass(value, tuple) else value.__init__
+            if issubclass(value, Enum):
+                function = _enum_constructor
             if issubclass(value, BaseException):
                 properties += [base.__name__ for base in value.__mro__[1:-2]]
             self.describe_attributes(name, value)

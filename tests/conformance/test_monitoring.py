@@ -166,6 +166,8 @@ def watched() -> Iterator[dict[str, Cluster]]:
         for cluster in clusters.values():
             asyncio.run(cluster.start())
             asyncio.run(send_traffic(cluster))
+            for member in cluster.members:  # The leader sets the version some time after the start.
+                wait_until(lambda each=member: "etcd_cluster_version" in scrape(each), "a version")
         yield clusters
     finally:
         for cluster in clusters.values():

@@ -97,7 +97,10 @@ def run_pytest(versions: str, folder: Path, *arguments: str) -> str:
         requirements = tuple(map("==".join, zip(names, wanted, strict=True)))
         python = python_with(Client(f"pytest-asyncio-{wanted[1]}", requirements))
         environment["PYTHONPATH"] = str(next(python.parents[1].glob("lib/*/site-packages")))
-    (folder / "pytest.ini").write_text("[pytest]\n")
+    # Python warns about the old plugins' own code: once per fixture, and when it compiles them.
+    ignored = "ignore::DeprecationWarning:pytest_asyncio.plugin"
+    (folder / "pytest.ini").write_text(f"[pytest]\nfilterwarnings = {ignored}\n")
+    environment["PYTHONWARNINGS"] = "ignore::SyntaxWarning"
     disabled = [f"-pno:{name}" for name in OTHER_PLUGINS]
     command = [sys.executable, "-m", "pytest", "-qs", *disabled, *arguments]
     ended = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)

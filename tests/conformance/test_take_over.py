@@ -140,7 +140,8 @@ def test_v2_keys_are_read_from_its_files_as_it_had_them(stack: ExitStack) -> Non
             with urllib.request.urlopen(request, timeout=20) as answer:
                 return dict(json.load(answer))
         except urllib.error.HTTPError as error:
-            return dict(json.load(error))
+            with error:
+                return dict(json.load(error))
 
     refused = 0
     for number in range(200):
