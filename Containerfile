@@ -1,6 +1,6 @@
 # The petcd image. Build it in the root of the repository:
 #     podman build -t petcd -f Containerfile .        (or docker, or buildah)
-ARG PYTHON=3.11
+ARG PYTHON=3.15
 ARG BASE=docker.io/library/python:${PYTHON}-slim
 
 # The first stage compiles petcd, and installs it and its dependencies below /staging.

@@ -1,8 +1,9 @@
 """`./dev image`: builds the Containerfile with Buildah, and tests the image with Podman.
 
-No container registry is needed. The base image stands in for `python:3.11-slim`: it is a Debian
-system from debootstrap with `python` and `pip` in /usr/local/bin, Python's headers, no C compiler
-and no bytecode. Both images stay in root's container storage, and a later run reuses the base.
+No container registry is needed. The base image stands in for `python:VERSION-slim`: it is a Debian
+system from debootstrap with a copy of the running Python, `python` and `pip` in /usr/local/bin, no
+C compiler and no bytecode. Both images stay in root's container storage, and a later run reuses
+the base.
 """
 
 import argparse
@@ -18,11 +19,11 @@ from pathlib import Path
 
 from devtools.packaging.steps import Failed, check, step
 from petcd.version import PETCD_VERSION
-from testkit.hosts.image import CommandFailed, debootstrap
+from testkit.hosts.image import PYTHON, CommandFailed, debootstrap
 from testkit.polling import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
-BASE, IMAGE = "localhost/petcd-test-base", "localhost/petcd-test"
+BASE, IMAGE = f"localhost/petcd-test-base:{PYTHON}", "localhost/petcd-test"
 TOOLS = ("buildah", "debootstrap", "podman", "runc")
 PODMAN = ("podman", "--runtime=runc")  # unlike crun, runc supports the hybrid cgroup layout
 RESTRICTIONS = (
@@ -44,9 +45,19 @@ def run(*command: str) -> str:
 
 def create_base(root: Path) -> None:
     """Create the base image, using the directory `root`."""
+    # Debian's Python also provides the libraries that a Python built from source needs.
     debootstrap(root, "bookworm", "python3-venv", "libpython3-dev", "ca-certificates")
-    run("chroot", str(root), "/usr/bin/python3", "-m", "venv", "/usr/local")
-    for path in [*root.glob("usr/lib/**/*.pyc"), *root.glob("var/cache/apt/archives/*.deb")]:
+    prefix = Path(sys.base_prefix)
+    if prefix != Path("/usr"):
+        copy = root / prefix.relative_to("/")
+        copy.mkdir(parents=True, exist_ok=True)
+        run("cp", "--archive", "--remove-destination", f"{prefix}/.", str(copy))
+        run("chroot", str(root), "/sbin/ldconfig")
+        for parent in prefix.parents:  # The prefix may be in root's home directory.
+            (root / parent.relative_to("/")).chmod(0o755)
+    if prefix != Path("/usr/local"):
+        run("chroot", str(root), f"{prefix}/bin/{PYTHON}", "-m", "venv", "/usr/local")
+    for path in [*root.glob("**/__pycache__/*.pyc"), *root.glob("var/cache/apt/archives/*.deb")]:
         path.unlink()
     container = run("buildah", "from", "scratch")
     try:
