@@ -23,6 +23,8 @@ PACKAGES = {
     "etcdctl": "go.etcd.io/etcd/etcdctl/v3",
     "etcdutl": "go.etcd.io/etcd/etcdutl/v3",
 }
+# etcd's releases are built with Go 1.26. Go 1.27's new JSON library words its errors differently.
+GO_EXPERIMENT = "nojsonv2"
 _failures: dict[str, str] = {}  # by series, so that each test does not repeat a failed build
 
 
@@ -45,7 +47,8 @@ def serves_v2(version: str) -> bool:
 
 def cache_directory(series: str) -> Path:
     """Returns where the binaries of `series` are cached. The name changes with its `go.mod`."""
-    digest = hashlib.sha256((MODULES / series / "go.mod").read_bytes()).hexdigest()[:8]
+    inputs = (MODULES / series / "go.mod").read_text() + GO_EXPERIMENT
+    digest = hashlib.sha256(inputs.encode()).hexdigest()[:8]
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     return cache / "petcd" / f"etcd-{pinned_version(series)}-{digest}"
 
@@ -75,8 +78,9 @@ def build(series: str) -> Path:
 
 def go_build(series: str, package: str, binary: Path) -> None:
     command = ["go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", str(binary), package]
+    env = {**os.environ, "GOEXPERIMENT": GO_EXPERIMENT}
     done = subprocess.run(
-        command, cwd=MODULES / series, capture_output=True, text=True, check=False
+        command, cwd=MODULES / series, env=env, capture_output=True, text=True, check=False
     )
     if done.returncode:
         reason = done.stderr.strip().rpartition("\n")[2][:300]

@@ -36,10 +36,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11"] # the tests on real hosts need the Python of a Debian release
+        python: ["3.15"]
         part: ${{ fromJSON(needs.parts.outputs.names) }}
         include:
-          - { python: "3.14", part: fast }
+          - { python: "3.11", part: fast }
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
@@ -59,11 +59,11 @@ jobs:
           fetch-depth: 0 # some tests run the code of release 0.1.0
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version-file: tests/etcd_releases/3.7/go.mod
+          go-version-file: faults/go_writer/go.mod
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: "20"
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none

@@ -87,7 +87,7 @@ def machine_obstacle() -> str:
     if sys.platform != "linux" or os.geteuid():
         return "real hosts need root on Linux"
     if PYTHON not in RELEASES:
-        return f"real hosts need a Debian release with {PYTHON}, but none is known"
+        return f"real hosts need a Debian release's Python: run ./dev with {' or '.join(RELEASES)}"
     cgroup = own_cgroup()
     if cgroup is None or not os.access(cgroup, os.W_OK):
         return "real hosts need a writable cgroup v2 hierarchy"

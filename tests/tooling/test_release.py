@@ -11,7 +11,6 @@ import yaml
 from devtools.environment import ROOT, project_table
 from devtools.output import DevError
 from devtools.release import sources, steps, trial
-from testkit.hosts.image import RELEASES
 
 REPOSITORY = "https://example.invalid/owner/name"
 README = (ROOT / "README.md").read_text()
@@ -105,6 +104,8 @@ def test_the_workflow_builds_a_wheel_for_each_supported_python() -> None:
     assert set(jobs["pypi"]["needs"]) == set(jobs) - {"pypi", "github"}
 
 
-def test_the_workflow_runs_the_parts_on_a_python_that_real_hosts_have() -> None:
+def test_the_workflow_and_the_image_use_the_newest_supported_python() -> None:
+    version = re.findall(r"3\.\d+", " ".join(project_table()["project"]["classifiers"]))[-1]
     job = yaml.safe_load((ROOT / ".github/workflows/test.yml").read_text())["jobs"]["test"]
-    assert {f"python{each}" for each in job["strategy"]["matrix"]["python"]} <= RELEASES.keys()
+    assert job["strategy"]["matrix"]["python"] == [version]
+    assert f"ARG PYTHON={version}" in (ROOT / "Containerfile").read_text().splitlines()

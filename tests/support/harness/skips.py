@@ -10,6 +10,7 @@ PERMITTED = {
     "does not apply: ": "a generated combination of parameters has no meaning",
     "root can write to a read-only directory": "`./dev oldest` runs the test without root",
     "run `./dev kubernetes`": "the release tier runs the test",
+    "run `.ci/run hosts`": "the full tier runs the test on Debian's Python",
     "only regenerates ": "the test rewrites a stored file on request",
     "the kernel lacks ": "CI cannot install IPv6, FUSE or btrfs",
 }

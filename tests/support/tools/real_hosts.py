@@ -2,6 +2,7 @@
 
 import contextlib
 import shutil
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,6 +16,9 @@ from tests.support.harness.external_tools import missing_tool
 
 def require_hosts() -> None:
     """Skips the current test, with the reason, on a machine that cannot run hosts."""
+    is_system_python = Path(sys.executable).resolve() == Path("/usr/bin/python3").resolve()
+    if image.PYTHON not in image.RELEASES and not is_system_python:
+        pytest.skip("run `.ci/run hosts`, because a .deb needs the Python of a Debian release")
     if obstacle := image.machine_obstacle():
         pytest.skip(obstacle)
     if missing := image.missing_tools():

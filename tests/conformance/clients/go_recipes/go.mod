@@ -1,7 +1,7 @@
 // The versions equal those in tests/etcd_releases/3.5, so that both builds share compiled packages.
 module go_recipes
 
-go 1.26.0
+go 1.27.0
 
 require go.etcd.io/etcd/client/v3 v3.5.37
 
