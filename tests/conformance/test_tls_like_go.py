@@ -23,7 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Eku
 
 from petcd.transport.tls.contexts import TlsError, TlsSettings
 from petcd.transport.tls.go_rules import Usage
-from petcd.transport.tls.self_check import check_peers, handshake_failure
+from petcd.transport.tls.self_check import check_client_port, check_peers, handshake_failure
 from petcd.transport.tls.verification import CertificateRejected, Verifier, parse_chain
 from tests.support.tls.certificate_chains import (
     CA,
@@ -345,6 +345,23 @@ def test_an_ipv4_mapped_address_does_not_evade_a_name_constraint(
     assert go([constrained], usage) != [""]
     assert "IPv4-mapped" in verify(constrained, usage)
     assert handshake(constrained, usage, tmp_path, "TLS1.3")
+    settings = constrained.write(tmp_path)  # etcd's releases accept it, so a take-over must stop
+    for (problem,) in (check_peers(settings, settings), check_client_port(settings)):
+        assert problem.is_unsupported and "IPv4-mapped" in problem.cause
+
+
+@pytest.mark.parametrize("usage", Usage)
+def test_name_constraints_apply_to_unusual_names_as_in_go(go: Go, usage: Usage) -> None:
+    constraints = [exclude(DNS("m1.etcd")), exclude(DNS("etcd")), permit(DNS("other"))]
+    chains = {
+        f"{name} below {constraint}": chain(
+            LEAF.but(x509.SubjectAlternativeName([DNS(name)])), INTERMEDIATE.but(constraint), ROOT
+        )._replace(host=name)
+        for name in ("m1.etcd", "M1.Etcd", "m1.etcd.", "*.etcd", "*.etcd.", "a.other", "a.other.")
+        for constraint in constraints
+    }
+    ours = [verify(one, usage) for one in chains.values()]
+    assert disagreements(chains, go(chains.values(), usage), ours) == []
 
 
 @pytest.mark.parametrize("usage", Usage)

@@ -19,6 +19,7 @@ from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError
 from petcd.storage.files import OsFiles, replace_file
 from petcd.transport.tls.contexts import TlsError
+from petcd.transport.tls.identity import unmapped
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -78,9 +79,11 @@ def alternative_names(hosts: Sequence[str]) -> "x509.SubjectAlternativeName":
     names: list[x509.GeneralName] = []
     for host in hosts:
         try:
-            names.append(x509.IPAddress(ipaddress.ip_address(host)))
+            address = ipaddress.ip_address(host)
         except ValueError:
             names.append(x509.DNSName(host))
+        else:
+            names.append(x509.IPAddress(unmapped(address)))  # Go 1.27 rejects the mapped form
     return x509.SubjectAlternativeName(names)
 
 

@@ -98,7 +98,6 @@ def chain_problem(chain: Sequence[Certificate], usage: Usage, now: datetime.date
             issuer_problem(issuer, is_root=depth == len(chain) - 1)
             or _signature_problem(chain[depth - 1])
             or _constraint_problem(issuer, chain[:depth])
-            or _mapped_address_problem(issuer, chain[:depth])
         )
         if problem:
             return problem
@@ -166,8 +165,7 @@ def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> s
     `issued` is the part of the chain below the issuer, leaf first.
 
     Three things are checked: that the issuer's subject equals the issuer name in the last
-    certificate of `issued`, the issuer's path length limit, and the DNS names that its name
-    constraints exclude.
+    certificate of `issued`, the issuer's path length limit, and its name constraints on DNS names.
     """
     # Go compares the names byte for byte. OpenSSL ignores case, spaces and string types.
     if issued[-1].issuer != issuer.subject:
@@ -177,6 +175,11 @@ def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> s
     if basic and basic.path_length is not None and len(issued) - 1 > basic.path_length:
         return "too many intermediates for path length constraint"
     constraints = issuer.extension(x509.NameConstraints)
+    if constraints and any(isinstance(name, _NAME_TYPES) for name in subtrees(constraints)):
+        # For OpenSSL, `a.example.com.` is not in the excluded domain `example.com`.
+        for name in (name for each in issued for name in each.identity.dns_names):
+            if name.endswith("."):
+                return f'the CA "{issuer.name}" has name constraints, and {name} ends with a dot'
     for excluded in (constraints and constraints.excluded_subtrees) or ():
         if isinstance(excluded, x509.DNSName):
             # Go rejects a certificate whose wildcard name (`*.example.com`) matches a name that the
@@ -189,19 +192,21 @@ def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> s
     return None
 
 
-def _mapped_address_problem(issuer: Certificate, issued: Sequence[Certificate]) -> str | None:
-    """Return a problem if `issuer` constrains IP addresses, and one in `issued` is IPv4-mapped.
+def mapped_address_problem(chain: Sequence[Certificate]) -> str | None:
+    """Return a problem if an IPv4-mapped address is below a CA that constrains IP addresses.
 
     `::ffff:10.0.0.1` is valid for the host `10.0.0.1`, but path validation compares it only with
     IPv6 constraints. Go 1.27 rejects every such certificate. Without a constraint petcd accepts it,
-    as earlier Go versions do, so that an upgrade does not disconnect a member.
+    as earlier Go versions do, so that an upgrade does not disconnect a member. This check is not
+    part of `chain_problem`, because etcd's releases use those earlier versions.
     """
-    constraints = issuer.extension(x509.NameConstraints)
-    if constraints and any(isinstance(name, x509.IPAddress) for name in subtrees(constraints)):
-        for address in (each for one in issued for each in one.identity.ip_addresses):
-            if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped:
-                return (
-                    f'the CA "{issuer.name}" constrains IP addresses, so the certificate must list '
-                    f"{address.ipv4_mapped} instead of its IPv4-mapped IPv6 address"
-                )
+    for depth, issuer in enumerate(chain):
+        constraints = issuer.extension(x509.NameConstraints)
+        if constraints and any(isinstance(name, x509.IPAddress) for name in subtrees(constraints)):
+            for address in (each for one in chain[:depth] for each in one.identity.ip_addresses):
+                if isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped:
+                    return (
+                        f'the CA "{issuer.name}" constrains IP addresses, and the certificate '
+                        f"lists {address.ipv4_mapped} as an IPv4-mapped IPv6 address"
+                    )
     return None

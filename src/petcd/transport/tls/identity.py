@@ -36,7 +36,7 @@ class Identity(NamedTuple):
         """Whether the certificate is valid for a host name or IP address."""
         address = _parse_address(host)
         if address is not None:
-            return address in map(_unmapped, self.ip_addresses)
+            return address in map(unmapped, self.ip_addresses)
         return host.isascii() and any(_matches(name, host.lower()) for name in self.dns_names)
 
 
@@ -53,11 +53,11 @@ def _matches(name: str, host: str) -> bool:
 def _parse_address(host: str) -> IpAddress | None:
     bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
     try:
-        return _unmapped(ipaddress.ip_address(bare.partition("%")[0]))
+        return unmapped(ipaddress.ip_address(bare.partition("%")[0]))
     except ValueError:
         return None
 
 
-def _unmapped(address: IpAddress) -> IpAddress:
+def unmapped(address: IpAddress) -> IpAddress:
     """Convert an IPv4-mapped IPv6 address to IPv4, so that `::ffff:10.0.0.1` equals `10.0.0.1`."""
     return (address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None) or address

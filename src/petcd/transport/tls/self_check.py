@@ -163,6 +163,8 @@ def _limitation(path: Sequence[Certificate]) -> tuple[str, str] | None:
     """Explain why petcd rejects a correctly signed certificate path. Return (cause, fix) if the
     path has a feature that Go supports and petcd does not, and None if Go would reject the path
     too."""
+    if cause := go_rules.mapped_address_problem(path):
+        return cause, "reissue the certificate with the IPv4 address"
     if any(each.extension(x509.PolicyConstraints) for each in path[:-1]):
         return (
             "petcd does not support a chain that requires an explicit certificate policy",

@@ -102,7 +102,10 @@ class Verifier:
         for path in self._validated_paths(presented, now):
             if isinstance(path, CertificateRejected):
                 failures.append(path)
-            elif problem := go_rules.chain_problem(path, self._usage, now):
+            elif problem := (
+                go_rules.chain_problem(path, self._usage, now)
+                or go_rules.mapped_address_problem(path)
+            ):
                 failures.insert(0, CertificateRejected(UNSPECIFIED, problem))
             else:
                 return

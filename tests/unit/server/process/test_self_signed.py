@@ -10,7 +10,7 @@ from cryptography import x509
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.process.certificates import peer_tls_for, tls_for
-from petcd.server.process.self_signed import self_signed
+from petcd.server.process.self_signed import alternative_names, self_signed
 from tests.support.tls.certificates import Authority
 
 
@@ -92,3 +92,11 @@ def test_flags_that_conflict_with_auto_tls_are_rejected(
     with pytest.raises(ConfigError, match=text):
         config_for(tmp_path, "--peer-auto-tls", *flags)
     config_for(tmp_path, "--peer-auto-tls", "--peer-cert-file=a", "--peer-key-file=b", *flags)
+
+
+def test_an_ipv4_mapped_address_is_issued_as_ipv4() -> None:
+    """Go 1.27 cannot parse a certificate with such an address."""
+    assert [str(name.value) for name in alternative_names(["::ffff:10.0.0.1", "fd00::1"])] == [
+        "10.0.0.1",
+        "fd00::1",
+    ]
