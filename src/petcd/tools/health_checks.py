@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import shlex
 import socket
+import ssl
 import string
 import subprocess
 from collections.abc import Callable
@@ -64,12 +65,15 @@ def http_check(url: str) -> Check:
     host, port = parts.hostname, parts.port
     if parts.scheme not in ("http", "https") or not host:
         raise ValueError(f"{url!r} is not a URL with http:// or https://")
-    kind = HTTPSConnection if parts.scheme == "https" else HTTPConnection
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     path = quote(path, safe=string.punctuation, errors="surrogateescape")  # spaces and non-ASCII
 
     def check() -> bool:
-        connection = kind(host, port, timeout=TIMEOUT_S)
+        connection = (
+            HTTPSConnection(host, port, timeout=TIMEOUT_S, context=_tls_context())
+            if parts.scheme == "https"
+            else HTTPConnection(host, port, timeout=TIMEOUT_S)
+        )
         try:
             connection.request("GET", path, headers={"User-Agent": "petcd-register"})
             return 200 <= connection.getresponse().status < 400
@@ -77,6 +81,14 @@ def http_check(url: str) -> Check:
             connection.close()
 
     return with_timeout(check)
+
+
+def _tls_context() -> ssl.SSLContext:
+    """From 3.13 on, Python's default rejects many private CAs that Go and curl accept."""
+    context = ssl.create_default_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context.set_alpn_protocols(["http/1.1"])
+    return context
 
 
 def tcp_check(address: str) -> Check:

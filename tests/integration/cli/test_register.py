@@ -4,10 +4,13 @@ import io
 import os
 import signal
 import socket
+import ssl
 import subprocess
 import sys
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
-from threading import Event
+from threading import Event, Thread
 
 import pytest
 
@@ -16,6 +19,7 @@ from petcd.cli.ctl.console import Console
 from petcd.cli.petcd_runner import run
 from petcd.cli.recipes.register import parse_service, read_services, reporting, weight_problem
 from petcd.tools.health_checks import command_check, http_check, tcp_check, with_timeout
+from tests.support.tls.certificates import Authority
 
 
 def test_services_stay_registered_until_the_process_exits(
@@ -67,6 +71,27 @@ def test_an_http_check_depends_on_the_status_code(
     petcd_server: petcd.Server, path: str, is_healthy: bool
 ) -> None:
     assert http_check(f"{petcd_server.endpoint}{path}")() is is_healthy
+
+
+def test_an_https_check_accepts_a_private_ca_without_key_identifiers(
+    tmp_path: Path, monkeypatch
+) -> None:
+    """Python 3.13 and later reject such a CA by default, unlike Go and earlier Python versions."""
+    authority = Authority(tmp_path)
+    pair = authority.sign("web")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pair.cert, pair.key)
+    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as web:
+        web.socket = context.wrap_socket(web.socket, server_side=True)
+        Thread(target=web.serve_forever, daemon=True).start()
+        url = f"https://127.0.0.1:{web.server_port}/"
+        try:
+            with pytest.raises(ssl.SSLCertVerificationError):
+                http_check(url)()
+            monkeypatch.setenv("SSL_CERT_FILE", str(authority.ca))
+            assert http_check(url)()
+        finally:
+            web.shutdown()
 
 
 def test_a_check_has_one_overall_timeout(monkeypatch) -> None:
