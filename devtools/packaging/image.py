@@ -19,7 +19,7 @@ from pathlib import Path
 
 from devtools.packaging.steps import Failed, check, step
 from petcd.version import PETCD_VERSION
-from testkit.hosts.image import PYTHON, CommandFailed, debootstrap
+from testkit.hosts.image import PYTHON, RELEASES, CommandFailed, debootstrap
 from testkit.polling import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -46,15 +46,17 @@ def run(*command: str) -> str:
 def create_base(root: Path) -> None:
     """Create the base image, using the directory `root`."""
     # Debian's Python also provides the libraries that a Python built from source needs.
-    debootstrap(root, "bookworm", "python3-venv", "libpython3-dev", "ca-certificates")
-    prefix = Path(sys.base_prefix)
+    release, prefix = RELEASES.get(PYTHON, "bookworm"), Path(sys.base_prefix)
+    is_available = prefix != Path("/usr") or PYTHON in RELEASES
+    check(is_available, f"no Debian release has {PYTHON}; use a Python from outside /usr/bin")
+    debootstrap(root, release, "python3-venv", "libpython3-dev", "ca-certificates")
     if prefix != Path("/usr"):
         copy = root / prefix.relative_to("/")
         copy.mkdir(parents=True, exist_ok=True)
         run("cp", "--archive", "--remove-destination", f"{prefix}/.", str(copy))
         run("chroot", str(root), "/sbin/ldconfig")
         for parent in prefix.parents:  # The prefix may be in root's home directory.
-            (root / parent.relative_to("/")).chmod(0o755)
+            run("chmod", "a+rx", str(root / parent.relative_to("/")))
     if prefix != Path("/usr/local"):
         run("chroot", str(root), f"{prefix}/bin/{PYTHON}", "-m", "venv", "/usr/local")
     for path in [*root.glob("**/__pycache__/*.pyc"), *root.glob("var/cache/apt/archives/*.deb")]:

@@ -420,7 +420,7 @@ def test_objects_count_only_for_the_thread_that_builds_or_frees_them(
     member: Metered, on_loop: bool
 ) -> None:
     trees: list[object] = []
-    text = "[" + "1000," * (OBJECTS_MAX + 500) + "1]"
+    text = "[" + "100000," * (OBJECTS_MAX + 500) + "1]"  # Python shares small integers
 
     def callback(work: Callable[[], None]) -> None:
         if on_loop:

@@ -30,7 +30,7 @@ def python_with(client: Client) -> Path:
     folder = ROOT / ".cache" / "clients" / client.name
     stamp = folder / "installed"
     constraints = constraints_for(client)
-    wanted = " ".join([*client.requirements, constraints])
+    wanted = " ".join([sys.version, *client.requirements, constraints])
     folder.parent.mkdir(parents=True, exist_ok=True)
     with open(folder.parent / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
