@@ -86,9 +86,8 @@ def limits() -> Sizes:
         for name in CGROUP_FILES
         for limit in numbers(group / name)
     ]
-    data, virtual = (
-        max(resource.getrlimit(kind)[0], 0) for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS)
-    )
+    rlimits = (resource.getrlimit(kind)[0] for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS))
+    data, virtual = (0 if limit == resource.RLIM_INFINITY else limit for limit in rlimits)
     return Sizes(min([machine, *groups]), data, virtual)
 
 

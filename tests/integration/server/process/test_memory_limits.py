@@ -1,5 +1,6 @@
 """The memory limits of a process, from cgroup files as the kernel writes them and from rlimits."""
 
+import resource
 import subprocess
 import sys
 from unittest.mock import Mock
@@ -36,6 +37,13 @@ def test_the_tightest_cgroup_limit_applies(monkeypatch, tmp_path, own_groups, fi
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text + "\n")
     assert limits().resident == (limit or machine)
+
+
+@pytest.mark.parametrize("infinity", [-1, 2**63 - 1, 2**64 - 1])  # Linux, macOS, and Python 3.15
+def test_an_infinite_rlimit_is_no_limit(monkeypatch, infinity):
+    monkeypatch.setattr(resource, "RLIM_INFINITY", infinity)
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (infinity, infinity))
+    assert (limits().data, limits().virtual) == (0, 0)
 
 
 def test_each_limit_is_compared_with_its_own_usage():
