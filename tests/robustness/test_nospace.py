@@ -156,7 +156,8 @@ def _fill(site: Site, workload: Callable[[Site, int], None], first: int = 0, mos
 
 
 def _limit_file_size(member: Server, size_bytes: int) -> None:
-    resource.prlimit(member.process.pid, resource.RLIMIT_FSIZE, (size_bytes, resource.RLIM_INFINITY))
+    limits = (size_bytes, resource.RLIM_INFINITY)
+    resource.prlimit(member.process.pid, resource.RLIMIT_FSIZE, limits)
 
 
 @contextmanager

@@ -38,6 +38,7 @@ def test_second(server, tmp_path):
         (1, "in_teardown", "assert False", "6 passed, 1 error in"),
         (0, "in_test", "raise KeyboardInterrupt", "3 passed in"),
     ],
+    ids=["test", "test with xdist", "teardown", "teardown with xdist", "interrupt"],
 )
 def test_only_a_file_with_a_failure_keeps_its_temporary_files(
     tmp_path: Path, workers: int, place: str, statement: str, summary: str
