@@ -368,11 +368,13 @@ class Invariants:
         is_following = view.config is not None and view.role == role_of(raft) == Role.FOLLOWER
         if is_following and committed > self._announced.get(member, 0):
             broken("a follower committed without evidence", f"{member:x}: {committed}")
+        before_deposed = self._committed_before_deposed(member, view, raft)
         for index in range(max(view.committed + 1, log.compacted + 1), committed + 1):
             term = term_at(log, index)
+            commit_term = view.term if index <= before_deposed else raft.term
             known = self._committed.get(index)
             if known is None:
-                self._committed[index] = (term, raft.term)
+                self._committed[index] = (term, commit_term)
                 self.last_committed = max(self.last_committed, index)
                 if self._lease_ends is not None:
                     self._lease_ends.committed(index, term)
@@ -383,12 +385,28 @@ class Invariants:
             elif known[0] != term:
                 detail = f"{member:x} committed entry {index} of term {term}, others of {known[0]}"
                 broken("members committed different entries", detail)
-            elif raft.term < known[1] and _has_led(view, raft):
+            elif commit_term < known[1] and (_has_led(view, raft) or index <= before_deposed):
                 # Delayed acknowledgements let a deposed leader commit after its successor.
-                self._committed[index] = (term, raft.term)
+                self._committed[index] = (term, commit_term)
         if _has_led(view, raft):
             self._check_quorum(member, view, raft)
         view.committed = committed
+
+    def _committed_before_deposed(self, member: int, view: _View, raft: Node) -> int:
+        """Return the last index that a leader committed in the step that ended its term, or 0."""
+        log = raft.log
+        if view.role != _LEADER or raft.term == view.term:
+            return 0
+        for index in range(log.committed, max(view.committed, log.compacted), -1):
+            held = {
+                one for one in self._views if self._acknowledged.get((one, view.term), 0) >= index
+            }
+            if view.durable.holds(index, view.term):
+                held.add(member)
+            is_own = term_at(log, index) == view.term
+            if is_own and self._is_quorum(raft.state.config, view.config, held):
+                return index
+        return 0
 
     def _check_once(self, entry: Entry) -> None:
         """A request has one ID and one origin, however often it is proposed."""
