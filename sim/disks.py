@@ -8,6 +8,7 @@ segments. On a full disk, commits fail too. No acknowledged write may be lost.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 
 from petcd.client import methods
@@ -18,7 +19,7 @@ from petcd.storage.disk_space import NO_LIMIT
 from petcd.wire import kv
 from sim.bounds import with_bounds
 from sim.check.invariants import InvariantViolation
-from sim.cluster import Slot
+from sim.cluster import Slot, leader_of
 from sim.options import Options
 from sim.outcome import Outcome
 from sim.static_cluster import StaticCluster
@@ -58,7 +59,8 @@ class Disks(StaticCluster):
         self.schedule.run(self.schedule.now_s + 5 * STEP_S)
         for _ in range(CHANGES):
             self._change(self.random.choice(self.slots))
-            outcomes = [self._write() for _ in range(SETTLE_STEPS)]
+            outcomes = [self._write() for _ in range(SETTLE_STEPS - 1)]
+            outcomes.append(self._write(avoided=self._stuck_members()))
             self._judge(outcomes)
 
     def _change(self, slot: Slot) -> None:
@@ -83,9 +85,20 @@ class Disks(StaticCluster):
             if each.engine is not None:
                 each.engine.opened.wal.reserve.is_short = disk != ROOMY
 
-    def _write(self) -> object:
+    def _stuck_members(self) -> list[Slot]:
+        """Return the members that need a snapshot but have no room, and so can serve no write."""
+        leader = leader_of(self.slots)
+        compacted = leader.engine.member.node.log.compacted if leader and leader.engine else 0
+        return [
+            slot
+            for slot, disk in self._disks.items()
+            if disk == FULL and slot.engine and slot.engine.member.node.log.last < compacted
+        ]
+
+    def _write(self, avoided: Collection[Slot] = ()) -> object:
         outcomes: list[object] = [None]
-        run = self.random.choice([slot for slot in self.slots if slot is not self._down]).run
+        slots = [slot for slot in self.slots if slot is not self._down and slot not in avoided]
+        run = self.random.choice(slots).run
         if run is not None and run.ready:
             self.call(run, methods.PUT, kv.PutRequest(key=b"key").encode(), outcomes.append)
         self.schedule.run(self.schedule.now_s + STEP_S)

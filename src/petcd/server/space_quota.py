@@ -17,8 +17,12 @@ lets the member use up its reserve and exit. A report that is too low raises an 
 clears after the next report.
 
 etcd keeps an alarm until an operator disarms it, so that no member exceeds its quota. Here, the
-leader also clears the alarm of a member that does not respond, if a responding quorum has room.
-That member gets no more data than if it had stopped just before its alarm, which etcd permits too.
+member that raised an alarm clears it. That member may be down, or may never apply its own alarm, as
+when its full disk cannot take the snapshot that it needs. The leader therefore also clears an alarm
+if a responding quorum has room, and the data is below the configured quota that the member reports.
+The member's own quota is then not exceeded, because its disk lowers the quota no further. A member
+that does not respond gets no more data than if it had stopped just before its alarm, which etcd
+permits too. A responding petcd 0.5.0 keeps its alarm, because its own disk alone lowers its quota.
 """
 
 from collections.abc import Iterable
@@ -56,12 +60,27 @@ _SPARSE_ADVICE: Final = "run `etcdctl defrag`, because much of the database file
 
 
 class _Peer(NamedTuple):
-    """The size of the data that a peer last had room for, and the outcome of the last request."""
+    """A peer's last report, and the outcome of the last request.
+
+    Attributes:
+        room_bytes: The size of the data that the peer has room for.
+        configured_bytes: The peer's configured quota, or 0 if its disk alone can lower its quota.
+    """
 
     room_bytes: int = NO_LIMIT
+    configured_bytes: int = 0
     responded_s: float = -inf
     is_silent: bool = False
     is_unknown: bool = False
+
+
+def _peer_of(report: HistoryReport, now_s: float) -> _Peer:
+    def limit_of(quota_bytes: int) -> int:
+        return quota_bytes if quota_bytes > 0 else NO_LIMIT
+
+    if not report.disk_quota_bytes:  # petcd 0.5.0
+        return _Peer(limit_of(report.quota_bytes), 0, now_s)
+    return _Peer(limit_of(report.disk_quota_bytes), limit_of(report.configured_quota_bytes), now_s)
 
 
 class SpaceQuota:
@@ -142,10 +161,7 @@ class SpaceQuota:
         with suppress(DecodeError):
             report = HistoryReport.decode(body if status == 200 else b"")
             if (report.member_id, report.timeline_id) == (peer_id, self._member.timeline_id):
-                room_bytes = report.disk_quota_bytes or report.quota_bytes
-                peer = _Peer(
-                    room_bytes if room_bytes > 0 else NO_LIMIT, self._runtime.monotonic_s()
-                )
+                peer = _peer_of(report, self._runtime.monotonic_s())
         self._peers[peer_id] = peer
         self._update_quota()
 
@@ -241,5 +257,7 @@ class SpaceQuota:
             return True
         sizes = [each.room_bytes for each in self._other_voters() if not each.is_silent]
         room_bytes = self._quorum_bytes([*sizes, self._runtime.disk_quota])
-        is_silent = self._peers.get(member_id, _Peer()).is_silent
-        return is_silent and used_bytes < CLEAR_SHARE * room_bytes
+        peer = self._peers.get(member_id, _Peer())
+        if not peer.is_silent:
+            room_bytes = min(room_bytes, peer.configured_bytes)
+        return used_bytes < CLEAR_SHARE * room_bytes

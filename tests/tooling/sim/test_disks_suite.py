@@ -10,6 +10,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.wire.cluster import MemberAddRequest, MemberAddResponse
 from sim import disks as suite
 from sim.disks import Disks
+from sim.options import Options
 
 
 def test_a_full_member_raises_no_alarm_when_its_partition_ends() -> None:
@@ -68,3 +69,8 @@ def test_a_full_learner_raises_no_alarm_after_a_partition_with_one_voter(seed: i
     for isolated in (set(), {"m4", "m1"}, set()):
         disks.partition(isolated)
         assert ResourceExhausted not in {type(disks._write()) for _ in range(14)}
+
+
+def test_the_alarm_of_a_full_member_that_needs_a_snapshot_clears() -> None:
+    outcome = suite.run_seed(Options(seed=1799411419))
+    assert outcome.counts["writable states"] >= 3
