@@ -21,8 +21,10 @@ member that raised an alarm clears it. That member may be down, or may never app
 when its full disk cannot take the snapshot that it needs. The leader therefore also clears an alarm
 if a responding quorum has room, and the data is below the configured quota that the member reports.
 The member's own quota is then not exceeded, because its disk lowers the quota no further. A member
+that reaches fewer voters than the leader does may disagree, and raises the alarm again. A member
 that does not respond gets no more data than if it had stopped just before its alarm, which etcd
-permits too. A responding petcd 0.5.0 keeps its alarm, because its own disk alone lowers its quota.
+permits too. The leader never clears the alarm of an etcd member, or of a responding petcd 0.5.0
+member, whose own disk alone lowers its quota.
 """
 
 from collections.abc import Iterable
@@ -231,6 +233,7 @@ class SpaceQuota:
         for member_id, since_s in self._clearable_since_s.items():
             if now_s - since_s < ALARM_PAUSE_S:
                 continue
+            self._clearable_since_s[member_id] = now_s  # A retry or a new alarm waits again.
             self._log.info(
                 "database is below its quota again; clearing the NOSPACE alarm",
                 member_id=format_id(member_id),
@@ -240,7 +243,7 @@ class SpaceQuota:
             )
             request_id, who = runtime.next_request_id(), self._member.applier.users.as_root()
             data = internal_request(request_id, ALARM, request.encode(), *who)
-            runtime.propose_own(request_id, data, lambda *_: None, None)  # The next check retries.
+            runtime.propose_own(request_id, data, lambda *_: None, None)
 
     def _may_clear(self, member_id: int) -> bool:
         """Return whether the alarm of `member_id` has no cause, and is this member's to clear."""

@@ -7,6 +7,7 @@ import pytest
 from petcd.core.raft.types import MessageType
 from petcd.server.space_quota import ALARM_PAUSE_S
 from petcd.storage.disk_space import NO_LIMIT
+from petcd.wire.maintenance import AlarmAction, AlarmType
 
 DATA_BYTES = 100_000
 
@@ -72,3 +73,13 @@ def test_the_alarm_of_a_member_that_reports_like_0_5_0_stays(in_memory_cluster, 
     monkeypatch.setattr(retention, "report", old_report)
     cluster.run(3 * ALARM_PAUSE_S)
     assert has_alarm(cluster)
+
+
+def test_an_alarm_that_is_raised_again_at_once_lasts_for_another_pause(in_memory_cluster):
+    cluster, lagging = lagging_cluster(in_memory_cluster)
+    cluster.run_until(lambda: not has_alarm(cluster), 2 * ALARM_PAUSE_S)
+    lagging.engine.runtime.propose_alarm(AlarmAction.ACTIVATE, AlarmType.NOSPACE)
+    cluster.run(ALARM_PAUSE_S - 1.0)
+    assert has_alarm(cluster)
+    cluster.run(2.0)
+    assert not has_alarm(cluster)
