@@ -86,13 +86,18 @@ class Disks(StaticCluster):
                 each.engine.opened.wal.reserve.is_short = disk != ROOMY
 
     def _stuck_members(self) -> list[Slot]:
-        """Return the members that need a snapshot but have no room, and so can serve no write."""
+        """Return the members that serve no write, because they need a snapshot that a full disk
+        prevents: their own disk, or the leader's."""
         leader = leader_of(self.slots)
-        compacted = leader.engine.member.node.log.compacted if leader and leader.engine else 0
+        if leader is None or leader.engine is None:
+            return []
+        compacted = leader.engine.member.node.log.compacted
         return [
             slot
             for slot, disk in self._disks.items()
-            if disk == FULL and slot.engine and slot.engine.member.node.log.last < compacted
+            if FULL in (disk, self._disks[leader])
+            and slot.engine is not None
+            and slot.engine.member.node.log.last < compacted
         ]
 
     def _write(self, avoided: Collection[Slot] = ()) -> object:

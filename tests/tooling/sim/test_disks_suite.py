@@ -74,3 +74,8 @@ def test_a_full_learner_raises_no_alarm_after_a_partition_with_one_voter(seed: i
 def test_the_alarm_of_a_full_member_that_needs_a_snapshot_clears() -> None:
     outcome = suite.run_seed(Options(seed=1799411419))
     assert outcome.counts["writable states"] >= 3
+
+
+def test_a_member_that_awaits_a_snapshot_of_a_full_leader_is_no_violation() -> None:
+    outcome = suite.run_seed(Options(seed=1001))
+    assert outcome.counts["full states"] >= 1
