@@ -48,7 +48,7 @@ SUCCEEDED = re.compile(  # a TxnResponse's header (cluster, member, revision, te
 ABSENT = b"\0"  # the revision of a key that does not exist
 
 # Yields transactions and is sent the revision that each made, as a varint.
-Script = Generator[bytes, bytes, None]
+Script = Generator[bytes, bytes]
 
 
 # --- transactions ---

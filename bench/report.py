@@ -46,7 +46,7 @@ def machine(etcd_version: str) -> dict[str, str]:
     try:
         lines = Path("/proc/cpuinfo").read_text().splitlines()
         model = next(line.split(": ", 1)[1] for line in lines if line.startswith("model name"))
-    except (OSError, StopIteration):
+    except OSError, StopIteration:
         pass
     return {
         "when": time.strftime("%Y-%m-%d %H:%M"),

@@ -4,8 +4,6 @@ The linearizability checker also rejects such a history, but only after a long s
 at the first revision that it cannot explain. This check is fast and names every duplicate.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 from sim.check.case import puts_of

@@ -9,8 +9,6 @@ The Go program in `go_writer` only executes writes. This module chooses them and
 history, using the same clock as all other clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -7,8 +7,6 @@ event arrived. Any other write is dropped. This hides no violation: if a dropped
 no operation explains its revision, and the checker reports that.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Container
 

@@ -24,7 +24,7 @@ REPORTED_S = 0.02
 class Probe:
     """One member under watch; `own_gap_s` is the longest pause of this process's loop lately."""
 
-    def __init__(self, port: int, clock: "OwnClock") -> None:
+    def __init__(self, port: int, clock: OwnClock) -> None:
         self.port = port
         self.clock = clock
         self.block, self.body = static_block(RANGE), one_range(serializable=True)

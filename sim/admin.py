@@ -14,8 +14,6 @@ The administrator does not add, remove or promote a member that runs with `--joi
 and leaves a dead member to the leader if `--remove-dead-members-after` applies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import combinations
 from random import Random

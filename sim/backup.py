@@ -10,8 +10,6 @@ The sink replays the batches onto the stream's base, and fails at random like a 
 The time checks are skipped once a wall clock has been set. Real files are tested in `tests/`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from random import Random

@@ -15,8 +15,6 @@ Pins replace the draw. They are separated by commas, and a later pin overrides a
     NAME=production         also NAME=tiny, or NAME=NUMBER
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

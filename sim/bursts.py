@@ -9,8 +9,6 @@ the `cluster` suite never reach. Besides Raft's invariants, a run checks that:
 * a lease lives for its TTL after its grant and after each renewal, and then expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

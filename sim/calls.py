@@ -8,8 +8,6 @@ call object. Messages on one connection arrive in order. When the member's proce
 is either notified after a delay, or hears nothing until its timeout.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random

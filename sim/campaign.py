@@ -3,8 +3,6 @@
 Each run depends only on its suite and options, so any process can execute it.
 """
 
-from __future__ import annotations
-
 import gc
 import signal
 import time
@@ -15,7 +13,7 @@ from contextlib import contextmanager
 from itertools import count, cycle, islice
 from multiprocessing import get_context
 from types import FrameType
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from sim.options import Options
 from sim.outcome import Outcome
@@ -25,8 +23,6 @@ from sim.suites import SUITES
 TRACE_LINES = 12
 # The CPU limit for each simulated minute at 50 requests per second. A correct run needs a tenth.
 CPU_LIMIT_S = 40.0
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 
 class Run(NamedTuple):
@@ -95,7 +91,7 @@ def prepare_process(suites: Sequence[str]) -> None:
     gc.freeze()
 
 
-def map_unordered(
+def map_unordered[Item, Result](
     work: Callable[[Item], Result], items: Iterable[Item], jobs: int, suites: Sequence[str]
 ) -> Iterator[Result]:
     """Yield results as they finish. An item is taken only when one of `jobs` processes is free."""

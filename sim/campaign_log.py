@@ -8,8 +8,6 @@ changed the simulated code or the checkers, because runs of different commits ar
 than runs of one commit.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Sequence

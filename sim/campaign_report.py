@@ -1,7 +1,5 @@
 """The output of a campaign: progress, failures with the commands that repeat them, and totals."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

@@ -7,8 +7,6 @@
 This module uses neither asyncio nor a real clock. All randomness comes from the seed.
 """
 
-from __future__ import annotations
-
 import types
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator, Sequence
@@ -70,7 +68,7 @@ class Task:
                 self._coroutine.throw(Cancelled())
             else:
                 self._coroutine.send(value)
-        except (StopIteration, Cancelled, e.ClientClosed):
+        except StopIteration, Cancelled, e.ClientClosed:
             self._ended.set()
             self._io.tasks.discard(self)
         finally:

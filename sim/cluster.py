@@ -8,8 +8,6 @@ power loss (only part of it does). This can happen between two events or during 
 next `Run` knows only what is on the slot's disk.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The `cluster` suite: one run, and the saved regressions."""
 
-from __future__ import annotations
-
 import gc
 import traceback
 from pathlib import Path

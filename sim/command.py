@@ -1,7 +1,5 @@
 """Executes `./dev sim`: selects the runs of a campaign, and reports their outcomes."""
 
-from __future__ import annotations
-
 import sys
 import time
 from argparse import Namespace

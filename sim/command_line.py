@@ -1,7 +1,5 @@
 """Parses and validates the arguments of `./dev sim`."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from pathlib import Path

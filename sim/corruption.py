@@ -17,8 +17,6 @@ excluded, because in etcd's WAL format they are indistinguishable from an incomp
 This module parses frames and record types itself, so that it does not rely on the code under test.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import NamedTuple
 

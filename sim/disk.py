@@ -17,8 +17,6 @@ durable.
 The disk implements the interface of `petcd.storage.files`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

@@ -6,8 +6,6 @@ write at all may be rejected. A short disk lowers the quota and makes the WAL de
 segments. On a full disk, commits fail too. No acknowledged write may be lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

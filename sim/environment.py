@@ -4,8 +4,6 @@ Conditions add to the delays of faults, and end with the safety phase. An enviro
 started schedules no event and changes nothing. The simulator has no TLS and no memory cap.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from sim.calls import Connection

@@ -28,8 +28,6 @@ Each feature has its own random generator, so adding a feature does not change t
 A new feature needs its own clients or operator, a checker, and mutations that the checker detects.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 from typing import NamedTuple

@@ -9,8 +9,6 @@ revision, or in a row at or below the compact revision, which a hash may omit. I
 simulator undoes the corruption and restarts the member.
 """
 
-from __future__ import annotations
-
 from petcd.core.mvcc.revision import unpack_row
 from petcd.core.mvcc.store import Store
 from petcd.server.integrity.corruption_check import compare, unreadable

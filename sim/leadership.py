@@ -6,8 +6,6 @@ on the member that leads. Each time, a healthy voter with the highest priority m
 leader and remain the leader.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from petcd.server.autopilot.leadership import DOUBLINGS_MAX

@@ -5,8 +5,6 @@ soon as a renewal reports that the lease is gone, so IDs are reused. The leases 
 not in the history: `sim.check.lease_rules` checks them inside the members.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from petcd.wire.lease import LeaseKeepAliveResponse

@@ -10,8 +10,6 @@ The client checks the order and the TTLs of its stream's responses. `sim.check.l
 `sim.check.member` check the requests inside the members.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from random import Random
 

@@ -12,8 +12,6 @@ scheduled. A process that has exited runs no more events. Nothing depends on the
 asyncio tasks and sockets are not supported, so simulated production code must not need them.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """Opens a member's WAL on a simulated disk, as `petcd.server.start.bootstrap` does on real ones."""
 
-from __future__ import annotations
-
 from petcd.core.member.meta import load_applied
 from petcd.server.start.opening import wal_start
 from petcd.storage.memory import MemoryBackend

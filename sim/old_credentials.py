@@ -4,8 +4,6 @@ Once a change is acknowledged, no member may accept an earlier password, or an e
 linearizable read. Each request goes to a random member, which may lag or have installed a snapshot.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from random import Random
 from typing import Any

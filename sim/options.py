@@ -1,7 +1,5 @@
 """The options that determine a simulation run, and their command-line form."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The outcome of a run of any suite."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The loads exceed production's limits, except where `NEEDS` pins a lower limit. C
 the scenarios in rotation, and each run ends with the checks of `sim.bursts`.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from dataclasses import replace

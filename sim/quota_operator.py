@@ -8,8 +8,6 @@ running after faults have stopped, when `has_space` must become true. In that ph
 alarm to the members, which clear it once they have space again.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

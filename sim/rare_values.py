@@ -7,8 +7,6 @@ With the feature `old-cluster`, the restored store has a past: removed members, 
 keys that were deleted and recreated, which the members are still compacting when the run begins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from random import Random
 from typing import NamedTuple

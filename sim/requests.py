@@ -5,8 +5,6 @@ record and the header's revision. `refusal` distinguishes errors that guarantee 
 not applied from errors that leave the outcome unknown.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from functools import lru_cache

@@ -8,8 +8,6 @@ which the floor of history just fits the smallest quota. A run checks that:
 * no write is rejected for lack of space.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -10,8 +10,6 @@ sees every revision. This is only evidence for the checker, which must still fin
 change and a valid order for all requests.
 """
 
-from __future__ import annotations
-
 from petcd.core.mvcc.revision import PUT, Change
 from petcd.core.mvcc.store import Store
 from sim.check import history as h

@@ -4,8 +4,6 @@ A patch in `sim/mutations` names a setup if ordinary runs need too many seeds to
 setup adds no bug, so a run with a setup must pass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from itertools import accumulate

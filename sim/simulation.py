@@ -8,8 +8,6 @@ All randomness comes from the seed, so every failure is reproducible. This modul
 `sim.__main__` prints the results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

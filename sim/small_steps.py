@@ -5,8 +5,6 @@ takes several steps. Reads, messages, snapshots and faults then arrive while an 
 applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from functools import partial
 from random import Random

@@ -3,8 +3,6 @@
 This module imports none of those actors. `sim.simulation` creates them and drives the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """Members that all start from one initial member list, for suites that bring their own faults."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from random import Random

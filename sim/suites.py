@@ -1,7 +1,5 @@
 """The simulator's suites, and the runs of each that CI executes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib import import_module
 from typing import Any, NamedTuple, Protocol, cast

@@ -1,7 +1,5 @@
 """Converts between history records and the messages of the Auth service."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

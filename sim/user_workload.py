@@ -4,8 +4,6 @@ These are `workload` clients with a different request mix: nested transactions, 
 leases with other users' keys attached, and admin-only requests. They do not use the v2 API.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import accumulate
 from random import Random

@@ -7,8 +7,6 @@ A token is discarded when it reaches a member that does not know it, because tha
 or installed a snapshot.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from sim.check.user_model import NO_NAME, ROOT

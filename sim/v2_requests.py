@@ -5,8 +5,6 @@
 A response arrives as `status index body`, with the index from its headers (`Connection.http`).
 """
 
-from __future__ import annotations
-
 import json
 from calendar import timegm
 from time import strptime

@@ -1,7 +1,5 @@
 """Watchers for the v2 API: repeated long polls, and streams."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 

@@ -5,8 +5,6 @@ the same way, because a refresh rewrites an existing value, and duplicate values
 less information.
 """
 
-from __future__ import annotations
-
 from itertools import accumulate
 from random import Random
 from typing import Any

@@ -6,8 +6,6 @@ operator removes the flag everywhere. Any open downgrade must then complete, and
 have the same cluster version and the matching storage version.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

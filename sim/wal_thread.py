@@ -1,7 +1,5 @@
 """The simulated WAL thread. Implements `petcd.server.process.loop_and_clocks.WalWorker`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random

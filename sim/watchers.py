@@ -7,8 +7,6 @@ A slow watcher also uses rare options: past and future start revisions, fragment
 progress requests. HELD_BYTES_MAX limits how much a member may buffer for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

@@ -6,8 +6,6 @@ Responses and definite rejections are recorded. After a timeout, the outcome rem
 client switches to another member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import accumulate
 from random import Random

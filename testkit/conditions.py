@@ -9,9 +9,7 @@ change what a seed draws for the others.
 from collections.abc import Sequence
 from enum import StrEnum
 from random import Random
-from typing import NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 # A value that is listed twice is drawn twice as often.
 ROUND_TRIPS_S = (0.0, 0.0, 0.002, 0.002, 0.01, 0.04, 0.04, 0.15, 0.4)
@@ -80,7 +78,7 @@ class Conditions(NamedTuple):
 def draw_conditions(seed: int) -> Conditions:
     """Return the conditions of `seed`."""
 
-    def draw(name: str, values: Sequence[T]) -> T:
+    def draw[T](name: str, values: Sequence[T]) -> T:
         return Random(f"{name} {seed}").choice(values)
 
     return Conditions(

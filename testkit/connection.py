@@ -110,7 +110,7 @@ class _Call:
 class Stream:
     """The sending half of a stream that is open both ways."""
 
-    def __init__(self, connection: "Connection", stream_id: int) -> None:
+    def __init__(self, connection: Connection, stream_id: int) -> None:
         self.connection = connection
         self.stream_id = stream_id
 

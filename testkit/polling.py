@@ -4,9 +4,8 @@ import asyncio
 import inspect
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from typing import TypeVar, overload
+from typing import overload
 
-T = TypeVar("T")
 Description = str | Callable[[], object]
 
 TIMEOUT_S = 90.0  # generous, so that only a failure reaches it, even on a loaded machine
@@ -18,7 +17,7 @@ class WaitTimeout(AssertionError):
     """A condition stayed false. Not a TimeoutError, which callers often catch to retry a call."""
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T | None],
     describe: Description = "",
     *,
@@ -41,7 +40,7 @@ def wait_until(
 
 
 @overload
-async def async_wait_until(
+async def async_wait_until[T](
     condition: Callable[[], Awaitable[T | None]],
     describe: Description = ...,
     *,
@@ -51,7 +50,7 @@ async def async_wait_until(
 
 
 @overload
-async def async_wait_until(
+async def async_wait_until[T](
     condition: Callable[[], T | None],
     describe: Description = ...,
     *,

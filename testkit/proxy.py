@@ -101,7 +101,7 @@ class Network:
                 if member in (proxy.target, connection.sender()):
                     connection.is_lost = True
 
-    def proxy_of(self, member: str) -> "Proxy":
+    def proxy_of(self, member: str) -> Proxy:
         return next(proxy for proxy in self.proxies if proxy.target == member)
 
     def reset_connections(self) -> None:
@@ -173,7 +173,7 @@ class Proxy:
 class End(asyncio.Protocol):
     """One of the two sockets of a connection."""
 
-    def __init__(self, connection: "Connection", is_caller: bool) -> None:
+    def __init__(self, connection: Connection, is_caller: bool) -> None:
         self.connection = connection
         self.is_caller = is_caller
         self.transport: asyncio.Transport | None = None

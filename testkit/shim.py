@@ -46,7 +46,7 @@ class Faults:
             try:
                 exists = os.access(self._path, os.F_OK)  # much cheaper than a failed read
                 self._found = json.loads(self._path.read_bytes()) if exists else {}
-            except (FileNotFoundError, ValueError):
+            except FileNotFoundError, ValueError:
                 self._found = {}
         return self._found.get(name)
 

@@ -45,7 +45,7 @@ class SteppedClock:
         await asyncio.sleep(2 * POLL_S)
 
 
-def _map(path: Path) -> "memoryview[float]":
+def _map(path: Path) -> memoryview[float]:
     """Map the offset. An aligned store of eight bytes is atomic, unlike a write to the file."""
     with path.open("r+b") as file:
         return memoryview(mmap.mmap(file.fileno(), 0)).cast("d")
@@ -56,7 +56,7 @@ class _Timer:
 
     def __init__(
         self,
-        timers: set["_Timer"],
+        timers: set[_Timer],
         start: Callable[..., Any],
         delay_s: float,
         call: Callable[[], object],
@@ -79,7 +79,7 @@ class _Timer:
         self._handle.cancel()
 
 
-def _loop_class(offset: "memoryview[float]") -> type[uvloop.Loop]:
+def _loop_class(offset: memoryview[float]) -> type[uvloop.Loop]:
     class SteppedLoop(uvloop.Loop):
         def __init__(self) -> None:
             super().__init__()

@@ -61,7 +61,7 @@ class GoProcess:
         self._writers = writers
 
     @classmethod
-    async def start(cls, program: Path, prefix: str, groups: Sequence[Writers]) -> "GoProcess":
+    async def start(cls, program: Path, prefix: str, groups: Sequence[Writers]) -> GoProcess:
         """Return once all writers have connected and started to write. Raises LoadFailed."""
         writers = [group for group in groups for _ in range(group.size)]
         endpoints = [",".join(writer.endpoints) for writer in writers]

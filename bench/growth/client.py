@@ -72,7 +72,7 @@ class Client:
         self._user, self._token = user, response.token
         self.connection.metadata = literal(b"token", self._token.encode())
 
-    async def stay_logged_in(self, user: str) -> "Stream":
+    async def stay_logged_in(self, user: str) -> Stream:
         """Log in, and return a watch stream, which keeps the token from expiring."""
         await self.log_in(user)
         stream = Stream(self)

@@ -3,14 +3,11 @@
 import argparse
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from bench.idle import wear
 from bench.idle.trial import Cost, Trial, cost_per_second
 from bench.scenario_options import add_build_options, select_build
 from testkit.servers import real_version
-
-ResultT = TypeVar("ResultT")
 
 MB_PER_DAY = 86_400 / 1e6  # of one byte per second
 HEADER = (
@@ -56,7 +53,7 @@ def wear_cells(device_bytes_per_s: float) -> str:
     return f"{per_put / 1e3:.1f} | {device_bytes_per_s * MB_PER_DAY / 1e3:.1f}"
 
 
-async def _table(
+async def _table[ResultT](
     chosen: argparse.Namespace,
     say: Callable[[str], None],
     measure: Callable[[Trial], Awaitable[ResultT]],

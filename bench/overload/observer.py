@@ -120,7 +120,7 @@ class Observer:
         try:
             async with asyncio.timeout(LAST_RESPONSES_S):
                 await connection.call(path, body)
-        except (GrpcError, TimeoutError):
+        except GrpcError, TimeoutError:
             self.found.failed_calls += 1
         return time.perf_counter() - began_s
 

@@ -8,6 +8,7 @@ import inspect
 import pkgutil
 import re
 import sys
+from annotationlib import Format
 from collections.abc import Iterator
 from enum import Enum
 from importlib import import_module
@@ -124,7 +125,7 @@ class Names:
             self.lines.append(f"parameter {name} {label}:{properties}".rstrip(":"))
 
     def _note_result(self, function: Any) -> None:
-        result = getattr(function, "__annotations__", {}).get("return", "")
+        result = inspect.get_annotations(function, format=Format.STRING).get("return", "")
         for word in re.findall(r"\w+", str(result)):
             module = sys.modules.get(function.__module__)
             found: Any = getattr(module, word, None) or _imported_lazily(function.__module__, word)

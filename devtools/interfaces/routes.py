@@ -58,7 +58,7 @@ def _routes(ports: dict[str, int], paths: list[str]) -> Iterator[str]:
                 yield f"route {name} {path}"
 
 
-def _is_healthy(member: "subprocess.Popen[bytes]", port: int) -> bool:
+def _is_healthy(member: subprocess.Popen[bytes], port: int) -> bool:
     assert member.poll() is None, "the member exited"
     with suppress(OSError):
         return _get(port, "/health")[0] == 200

@@ -76,7 +76,7 @@ class LineMap:
         try:
             hashes, results = json.loads(self._entry(file).read_text())
             is_current = all(hash_of(self._root / path) == hashes[path] for path in hashes)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         return [Result(*result) for result in results] if is_current else None
 

@@ -1,7 +1,5 @@
 """`./dev package`: builds a .deb and an .rpm from a wheel, and optionally tests them."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

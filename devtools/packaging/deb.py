@@ -1,7 +1,5 @@
 """Builds the package for Debian and its derivatives. Source: deb-control(5), the Debian Policy."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -4,8 +4,6 @@ The current package holds the petcd that this process imports: the checkout's so
 compiled wheel when the tests run on it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

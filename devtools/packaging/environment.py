@@ -5,8 +5,6 @@ and neither building nor installing a package needs a network. Extension modules
 Python version, so the package depends on the version that built it, such as /usr/bin/python3.11.
 """
 
-from __future__ import annotations
-
 import configparser
 import py_compile
 import shutil

@@ -10,8 +10,6 @@ empty lines is formatted according to its shape:
     anything else                                 a paragraph, filled to the terminal width
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Builds the package for Fedora, Red Hat and derivatives. Source: rpm's manual, rpm-spec(5)."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Prints each build step and its duration to stderr, in the format that `./dev` uses."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

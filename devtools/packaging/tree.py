@@ -10,8 +10,6 @@ usr/share/                       man pages, completion for bash, zsh and fish, t
 ```
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import platform

@@ -7,8 +7,6 @@
 tests/robustness/test_systemd_hosts.py tests the unit and the .deb's scripts in detail.
 """
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -54,7 +54,7 @@ class Call:
                 self._unsent = self._unsent[self.socket.send(self._unsent) :]
             while chunk := self.socket.recv(1 << 20):
                 self._received += chunk
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             return
         except OSError:
             pass

@@ -58,7 +58,7 @@ def run_trial(site: Site, case: Incident | Healthy, logs: Path) -> Failure:
 
 
 def _work(
-    waiting: "queue.Queue[tuple[str, Incident | Healthy]]", deb: Path, logs: Path
+    waiting: queue.Queue[tuple[str, Incident | Healthy]], deb: Path, logs: Path
 ) -> list[Failure]:
     os.setsid()  # Linux divides the CPU by session, and many clusters time out on one share.
     die_with_parent()

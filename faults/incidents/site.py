@@ -13,7 +13,7 @@ import subprocess
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from testkit.hosts.host import TIMEOUT_S, Host
 from testkit.hosts.production import ProductionCluster
@@ -28,7 +28,6 @@ _INIT = (
     "--data-dir /data/etcd --backup-dir /backup/daily/etcd"
 )
 Json = dict[str, Any]
-T = TypeVar("T")
 
 
 class Node:
@@ -59,7 +58,7 @@ def _with_functions(script: str, variables: Mapping[str, str] | None) -> str:
     return f". /mnt/functions.sh; {assignments}\n{script}"
 
 
-def at_once(action: Callable[[Node], T], nodes: Iterable[Node]) -> list[T]:
+def at_once[T](action: Callable[[Node], T], nodes: Iterable[Node]) -> list[T]:
     with ThreadPoolExecutor() as pool:
         return list(pool.map(action, nodes))
 

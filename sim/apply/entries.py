@@ -1,7 +1,5 @@
 """Generates log entries from a few keys, leases, users and members, so that they often conflict."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from random import Random

@@ -1,7 +1,5 @@
 """One member, built by the production startup code, that follows a scripted leader."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple

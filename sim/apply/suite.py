@@ -1,7 +1,5 @@
 """The `apply` suite: one run, and its invariants."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from itertools import chain

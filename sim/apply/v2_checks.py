@@ -5,8 +5,6 @@
 * A cached listing equals a new listing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -6,8 +6,6 @@
 * The backup of each running writer is restorable, and an undisturbed history is never rejected.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections import Counter

@@ -1,7 +1,5 @@
 """Generates one history: clusters, their backup writers, and what goes wrong with them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -1,7 +1,5 @@
 """A model of a cluster that remembers every state, independently of petcd's store."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from random import Random
 

@@ -1,7 +1,5 @@
 """Drives a member's `Stream` and the loop of `petcd backup run` against a model cluster."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

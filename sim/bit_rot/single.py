@@ -190,7 +190,7 @@ class History:
             errors += member.count_errors(self._after)
             with suppress(CopyFailed):  # LMDB refuses to copy a file that has leaked a free page.
                 member.backend.defragment()
-        except (BackendCorrupt, StorageFailed):
+        except BackendCorrupt, StorageFailed:
             return "detected"
         return "detected" if errors + member.count_errors(self._after) else "harmless"
 

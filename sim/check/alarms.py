@@ -16,8 +16,6 @@ may be of this kind.
 Source: etcd's quota and alarm appliers.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple

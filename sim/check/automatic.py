@@ -8,8 +8,6 @@ decision rarely becomes an entry. `checked_decisions` therefore also checks ever
 the observations from which the leader derived it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import AbstractContextManager

@@ -4,8 +4,6 @@ This module also checks what needs no replay: real-time order, and errors that r
 `linear` explains ranks and the handling of operations with unknown outcome.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -10,8 +10,6 @@ the Raft log ----------------------------------------> linear, leases
 ```
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from math import inf
 from typing import NamedTuple

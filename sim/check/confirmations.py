@@ -12,8 +12,6 @@ The simulated network carries this evidence beside the messages. The evidence do
 contexts and counters that the members use, and needs no second leader to be found insufficient.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from petcd.core.raft.configuration import Configuration

@@ -4,8 +4,6 @@
 * Members that have committed the same entries and finished their compactions have the same size.
 """
 
-from __future__ import annotations
-
 from petcd.core.member.meta import CONSISTENT_INDEX, META
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT
 from petcd.storage.checksums import CHECKSUM_BYTES

@@ -8,8 +8,6 @@
 its `Durable` across restarts. A deliberately replaced disk gets a new one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from copy import copy
 from itertools import takewhile

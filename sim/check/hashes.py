@@ -8,8 +8,6 @@ A restarted member may reapply entries that its backend had not synced, so its r
 index may start lower than before. `linear` checks that no acknowledged write is lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from sim.check.history import HashSample, MemberSample, Violation

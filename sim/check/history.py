@@ -30,8 +30,6 @@ with "=". The history does not record the members' internal state, which `invari
 directly.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple

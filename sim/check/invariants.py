@@ -27,8 +27,6 @@ added since the previous check. `durable` supplies the on-disk state. The first 
 `InvariantViolation` and stops the run.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from typing import Final
 

@@ -8,8 +8,6 @@ therefore shows when the revocation was proposed, even for a lease without keys.
 that keys were deleted, and have to infer why.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -17,8 +17,6 @@ The deadlines here are lower bounds on the simulator's clock, computed from the 
 requests. `leases` checks what the clients saw, including that leases do expire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import Any

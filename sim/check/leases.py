@@ -17,8 +17,6 @@ from rejected requests and from the deletion of its keys, which `linear` finds a
 request created. A leader change may extend a lease but never shortens it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from math import inf
 

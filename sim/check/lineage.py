@@ -16,8 +16,6 @@ Source: Herlihy and Wing (locality); Horn and Kroening 2015, "Faster linearizabi
 P-compositionality".
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

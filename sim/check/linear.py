@@ -28,8 +28,6 @@ handles histories without revisions.
 Source: Wing and Gong 1993 and Lowe 2017 for the search. The ranks come from etcd's response header.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ The comparison visits every attribute of the state machines, so new state is che
 change to this module. The tables list the exceptions. The running member is never modified.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Mapping
 from functools import cache

@@ -16,13 +16,11 @@
 only records, because the member would handle an exception. `observe` raises.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable
 from functools import lru_cache, partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from petcd.client import methods
 from petcd.core.raft import replay_window
@@ -41,7 +39,6 @@ from sim.check.invariants import Invariants, broken
 from sim.loop import Process
 from sim.situations.member import MemberObserver
 
-_T = TypeVar("_T")
 _KV = b"/etcdserverpb.KV/"
 
 
@@ -252,7 +249,7 @@ class MemberChecks:
                 self.report("a removal is forgotten", f"{former:x} in {config}")
 
 
-def _on_success(check: Callable[[_T], None], argument: _T) -> Callable[[bool], None]:
+def _on_success[T](check: Callable[[T], None], argument: T) -> Callable[[bool], None]:
     return lambda has_succeeded: check(argument) if has_succeeded else None
 
 

@@ -12,8 +12,6 @@ it is used to check.
 Source: the semantics of etcd's v3 KV service.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable
 from typing import Any

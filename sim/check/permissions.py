@@ -17,8 +17,6 @@
 `UsersRecord` records which auth state applied at each time.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise

@@ -5,8 +5,6 @@ An expiry writes only while its lease has keys or its key has a TTL. An operatio
 observed has a fixed revision. Few candidates therefore remain for each gap.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterator
 

@@ -1,7 +1,5 @@
 """Reads a Raft node for the checks, without the methods whose results they check."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from petcd.core.raft.candidate import Candidate

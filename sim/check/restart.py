@@ -9,8 +9,6 @@ A check takes as long as hundreds of steps, so `Sampler` selects the moments. Th
 copies and draw no random numbers, so they do not change a run.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from petcd.core.member import Member

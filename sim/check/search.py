@@ -15,8 +15,6 @@ Source: Wing and Gong, "Testing and Verifying Concurrent Objects"; Lowe, "Testin
 Linearizability" (memoization); Herlihy and Wing (locality).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from math import inf

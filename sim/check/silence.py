@@ -9,8 +9,6 @@ revision is observed, `linear` has to guess the write. Events that a watcher did
 out guesses, and so do the previous values in the events that it did receive.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@
 * No token outlives a change of the users.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from petcd.core.member import Member

@@ -1,7 +1,5 @@
 """Per-key revision ranges in which a change is known not to have happened."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 

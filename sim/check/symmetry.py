@@ -10,8 +10,6 @@ used the same number of operations from each class.
 Source: symmetry reduction in model checking, Ip and Dill 1996.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import Any
 

@@ -8,8 +8,6 @@ The model is written for clarity and shares no code with petcd's `auth` package.
 Source: the semantics of etcd's Auth service. The required permissions are those of etcd 3.5.33.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 

@@ -8,8 +8,6 @@ The record shows which permissions applied when each key revision was created, a
 a member knew at a given time. All members must agree on the sequence.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 `UsersRecord.user_of` maps each client to its user.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 READ, WRITE, READWRITE = "read", "write", "readwrite"

@@ -10,8 +10,6 @@
 The reference is the replay by `linear`: the v3 events, and the v2 events derived from them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from math import inf

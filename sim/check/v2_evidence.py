@@ -9,8 +9,6 @@ An event's action and value are certain. Like `silence`, the other evidence rule
 only while other candidates remain. `linear` has the details.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from itertools import pairwise

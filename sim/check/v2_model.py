@@ -8,8 +8,6 @@ revision. Writing the node again through either API detaches it from that lease.
 Source: docs/reference/v2.md, and etcd's v2 store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol
 

@@ -8,8 +8,6 @@ The result is a V2Response, or a V2Error for a v2 error with a definite outcome.
 revision at which they apply: the modified index or the error's index.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 # Ids of the leases that carry times to live: this in the upper 16 bits, below it the revision.

@@ -16,8 +16,6 @@ The reference is `linear.Verdict.changes`. Without it, only order, uniqueness an
 checked.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence

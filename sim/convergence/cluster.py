@@ -1,7 +1,5 @@
 """A cluster whose hosts come and go, and the state that it must reach without an operator."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from enum import IntEnum
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The faults of a convergence run. Each returns False if it is not possible at the moment."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from petcd.client import methods

@@ -1,7 +1,5 @@
 """What happens in a run: overlapping random faults, or a sequence that chance rarely produces."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple

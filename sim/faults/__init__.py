@@ -11,8 +11,6 @@ records every fault.
 To add a fault kind, write a function in one of this package's modules, and add it to `FAULTS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random

@@ -1,7 +1,5 @@
 """The operations from which faults are built."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from random import Random
 

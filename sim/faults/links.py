@@ -1,7 +1,5 @@
 """Faults of the network between the members. Each returns whether it applied."""
 
-from __future__ import annotations
-
 from sim.cluster import Slot
 from sim.faults.injector import Injector, between, from_to
 from sim.network import HEALTHY, LinkQuality

@@ -1,7 +1,5 @@
 """Faults of one machine: its process, its disk and its clock. Each returns whether it applied."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

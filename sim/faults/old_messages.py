@@ -19,8 +19,6 @@ leader, or just ahead of a newer message of its kind. `sim.network.ForwardedProp
 only duplicates that are never delivered.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ that strike. A strike often causes further steps, which leads to sequences such 
 Raft paper.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from petcd.server.engine import Engine

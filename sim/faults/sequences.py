@@ -4,8 +4,6 @@ Independent faults would need many hours to coincide with these steps. Each func
 it applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

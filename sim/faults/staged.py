@@ -4,8 +4,6 @@ The seed never draws these kinds, because other faults would interrupt them. `si
 runs that select them. Each function returns whether it applied.
 """
 
-from __future__ import annotations
-
 from petcd.client import methods
 from petcd.core.raft.replica import SNAPSHOT
 from petcd.wire.cluster import MemberRemoveRequest

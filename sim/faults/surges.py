@@ -6,8 +6,6 @@ tail, a follower a backlog of forwarded proposals, and a healthy leader a log th
 peers.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from petcd.client import methods

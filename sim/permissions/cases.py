@@ -1,7 +1,5 @@
 """Every kind of request that needs a permission. No need is taken from the server's code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

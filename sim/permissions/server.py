@@ -1,7 +1,5 @@
 """One member with all services that check permissions, and a client that waits for each result."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Callable
 from dataclasses import dataclass, field

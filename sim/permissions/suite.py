@@ -4,8 +4,6 @@ The model follows the administrator's requests, and never reads the member's sta
 each range by the parts that the grants cover, and each kind of request is sent for each class.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from itertools import combinations, pairwise
 

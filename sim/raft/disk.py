@@ -1,7 +1,5 @@
 """One node's WAL and the applied index of its database, which are all that survives a crash."""
 
-from __future__ import annotations
-
 from random import Random
 
 from petcd.core.raft.types import Entry, HardState, SnapshotMetadata

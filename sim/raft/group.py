@@ -1,7 +1,5 @@
 """A group of Raft nodes: their hosts, the network between them, and their clients' requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

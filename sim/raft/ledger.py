@@ -7,8 +7,6 @@
 A node's state machine is only its applied index, because the ledger has the state at every index.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import NamedTuple
 

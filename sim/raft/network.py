@@ -1,7 +1,5 @@
 """A network that loses, duplicates, reorders and delays messages, and whose links can be cut."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import NamedTuple
 

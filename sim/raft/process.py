@@ -1,7 +1,5 @@
 """Drives one Raft node from its start until it crashes, as `petcd.server.cycle` does."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The group uses the current types, so values are converted on their way into and out of the node.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from types import ModuleType

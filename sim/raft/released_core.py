@@ -1,7 +1,5 @@
 """Imports the Raft core of petcd 0.6.0 from the repository's history, as `petcd_0_6_0`."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Each run draws its own weights, and omits some kinds of steps. Uniform choices r
 windows of an election, so some faults are reactions to a message that a node has just sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.core.raft.changes import encode_conf_change

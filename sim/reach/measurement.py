@@ -1,7 +1,5 @@
 """Records branch coverage in each process of a campaign, and merges the results."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from functools import cache

@@ -5,8 +5,6 @@ other statement. Code that runs on import, logging, `__repr__`, `__str__`, the e
 protocols and failing assertions are not places.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Sequence, Set

@@ -1,7 +1,5 @@
 """Lists the unreached places, each with its reason from `reasons.toml` if it has one."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterator, Mapping
 from pathlib import Path

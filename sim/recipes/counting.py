@@ -1,7 +1,5 @@
 """The counter scenario: every client repeatedly increments one counter."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from petcd.client import errors as e

@@ -1,7 +1,5 @@
 """The election scenario: candidates take over from each other while observers follow the leader."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from sim.client_io import SimClient

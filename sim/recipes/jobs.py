@@ -1,7 +1,5 @@
 """The queue scenario: clients push jobs and process them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

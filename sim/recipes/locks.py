@@ -4,8 +4,6 @@ The observer watches every waiter key and every write in revision order. It ther
 really held the lock at each write, regardless of what the holders believed.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NamedTuple
 

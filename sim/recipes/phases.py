@@ -1,7 +1,5 @@
 """Runs several scenarios under faults, then heals the cluster and runs their final checks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

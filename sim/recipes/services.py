@@ -4,8 +4,6 @@ During the faults, a partitioned balancer may legitimately be stale. The check t
 healing: each instance in turn is paused until its lease expires, and is then resumed.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from petcd.client import errors as e

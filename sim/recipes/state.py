@@ -1,7 +1,5 @@
 """A simulated cluster whose clients run recipes and are paused at random."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 from random import Random

@@ -1,7 +1,5 @@
 """The topic scenario: subscribers must see one order, and a consumer group shares the messages."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """Recognizes the rare situations of lease renewals and of expiries."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

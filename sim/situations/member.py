@@ -1,7 +1,5 @@
 """Recognizes the rare situations of the Raft cycle, of snapshots, and of crashes and restarts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.core.cluster.quorum_check import is_outdated

@@ -1,7 +1,5 @@
 """Recognizes Raft's rare situations from a node's messages, role, log and disk."""
 
-from __future__ import annotations
-
 from petcd.core.raft import replica as flows
 from petcd.core.raft.kinds import EntryType, MessageType
 from petcd.core.raft.node import Node

@@ -1,7 +1,5 @@
 """The table of rare situations, and their counts in the current run."""
 
-from __future__ import annotations
-
 from collections import Counter
 from enum import Enum, unique
 

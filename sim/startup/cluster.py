@@ -1,14 +1,11 @@
 """The hosts of one history, their client, and the state that they must reach after an incident."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from random import Random
-from typing import TypeVar
 
 from petcd.client import methods
 from petcd.client.errors import ClientError
@@ -30,7 +27,6 @@ CALL_TIMEOUT_S = 0.5
 CONVERGENCE_S = 45.0
 COMMIT_S = 0.25  # by then, every member has committed its database
 ELECTION_S = 0.75
-_T = TypeVar("_T")
 _DEFAULTS = default_config(
     "/",
     heartbeat_ms=150,
@@ -132,7 +128,7 @@ class Cluster:
         finally:
             await channel.close()
 
-    def _result(self, task: asyncio.Task[_T]) -> _T:
+    def _result[T](self, task: asyncio.Task[T]) -> T:
         self.expect("a call must end", task.done)
         return task.result()
 

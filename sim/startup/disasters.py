@@ -4,8 +4,6 @@
 their own checks. The hosts then return to their volumes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

@@ -1,14 +1,12 @@
 """An asyncio event loop and a thread pool for one simulated process."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor, Future
 from contextlib import suppress
 from contextvars import Context
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from sim.loop import Callback, Handle, Process, Schedule
 
@@ -16,7 +14,6 @@ UPTIME_S = 1000.0
 THREAD_JOB_S = 0.002
 # Without this delay, rounding could run a timer just before its time.
 _TIMER_DELAY_S = 1e-9
-_T = TypeVar("_T")
 
 
 class _Numbered:
@@ -66,7 +63,7 @@ class EventLoop:
     def create_future(self) -> asyncio.Future[Any]:
         return _Future(loop=self)
 
-    def create_task(self, steps: Coroutine[Any, Any, _T], **_: object) -> asyncio.Task[_T]:
+    def create_task[T](self, steps: Coroutine[Any, Any, T], **_: object) -> asyncio.Task[T]:
         task = _Task(steps, loop=self)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)

@@ -4,8 +4,6 @@ Each check runs at the step that it concerns, and uses no report or decision of 
 are called from inside a server, so they record a violation, and `observe` raises it after the step.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

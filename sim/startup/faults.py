@@ -4,12 +4,9 @@ An incident starts in a healthy cluster, and leaves a quorum's data intact. It e
 that the manual asks of an operator, if any. The cluster must then converge by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TypeVar
 
 from petcd.client import methods
 from petcd.core.cluster.join_rules import RETIRED
@@ -27,7 +24,6 @@ PAUSES_S = (0.0, 0.05, 0.1, 0.3, 1.0, 2.0)
 STARTUP_S = 2.5
 # A repair or a first start takes fewer disk syncs than this.
 SYNCS_MAX = 24
-_T = TypeVar("_T")
 
 
 class Faults:
@@ -83,7 +79,7 @@ class Faults:
     def _happens(self, chance: float = 0.5) -> bool:
         return self._random.random() < chance
 
-    def _some(self, items: Sequence[_T], least: int = 0) -> list[_T]:
+    def _some[T](self, items: Sequence[T], least: int = 0) -> list[T]:
         return self._random.sample(items, self._random.randint(least, len(items)))
 
     def _others(self, *hosts: Host | None) -> list[Host]:

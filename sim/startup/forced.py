@@ -3,8 +3,6 @@
 The incidents run on copies of the volumes and make their own checks, like those of `disasters`.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from petcd.base.reasons import REMOVED

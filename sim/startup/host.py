@@ -4,8 +4,6 @@ A process ends by leaving a copy of its data directory to its successor. It can 
 middle of a step: the rest of that step, and all cleanup code, change only the abandoned directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

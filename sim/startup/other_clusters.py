@@ -1,7 +1,5 @@
 """Incidents of the `operations` suite in which a member's URLs lead to an unrelated cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from sim.startup.cluster import ELECTION_S, member_of

@@ -7,8 +7,6 @@ Each such event begins a new history in `evidence`, so all invariants of `startu
   second one meets a disk of the first for each place at which the first one's log could end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple

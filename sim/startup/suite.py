@@ -1,7 +1,5 @@
 """The `startup` suite: a cluster bootstraps, and must converge after each of a few incidents."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Callable

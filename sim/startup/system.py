@@ -4,8 +4,6 @@ Only the standard library and modules that mypyc does not compile are patched. N
 decision: `_observers` only report the irreversible steps to the invariants.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Iterable, Iterator

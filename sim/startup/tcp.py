@@ -1,7 +1,5 @@
 """TCP between simulated processes. A partition delays a connection's data until it ends."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

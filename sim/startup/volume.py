@@ -1,7 +1,5 @@
 """A real data directory, what the run knows about its contents, and its corruption."""
 
-from __future__ import annotations
-
 import mmap
 import shutil
 import tempfile

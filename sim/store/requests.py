@@ -1,7 +1,5 @@
 """Draws the requests of a run, and computes the results of ranges with filters and sort orders."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """A watch client that compares each response with the model's events as it arrives."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections import Counter

@@ -1,7 +1,5 @@
 """The `store` suite."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Generator
 from contextlib import suppress
@@ -28,7 +26,7 @@ from sim.requests import answer, encoded, key_value
 from sim.store.requests import LEASES, Requests, expected_range
 from sim.store.streams import Stream, abridged
 
-Steps = Generator[None, None, None]
+Steps = Generator[None]
 
 # Consecutive seeds have these shapes: (keys, writes, watches per stream, share of large values).
 SHAPES = (

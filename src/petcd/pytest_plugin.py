@@ -18,20 +18,17 @@ other plugins. Until a test uses a fixture, the module therefore imports neither
 the rest of petcd, and declares no async fixture. PYTEST_DONT_REWRITE
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
-if TYPE_CHECKING:
-    from petcd.client.aio.client import AsyncClient
-    from petcd.client.blocking.client import Client
-    from petcd.embedded.server import Server
+lazy from petcd.client.aio.client import AsyncClient
+lazy from petcd.client.blocking.client import Client
+lazy from petcd.embedded.server import Server
 
 _MARK = "petcd(**options): options of petcd.Server for the server of this test"
 
@@ -83,8 +80,6 @@ class _Servers:
         return started
 
     def _make(self, options: dict[str, Any]) -> Server:
-        from petcd.embedded.server import Server
-
         server = Server(**options)
         if self._program is None:
             return server
@@ -178,7 +173,6 @@ def petcd_async_client(request: pytest.FixtureRequest) -> AsyncClient[str]:
             await petcd_async_client.put("greeting", "hello")
         ```
     """
-    from petcd.client.aio.client import AsyncClient
     from petcd.client.settings import Tls
 
     server = _server_of(request)

@@ -136,7 +136,7 @@ class Host:
             shutil.rmtree(self._directory / part)
         self.power_on()
 
-    def add_volume(self, path: str, *, shared: bool = False) -> "Volume":
+    def add_volume(self, path: str, *, shared: bool = False) -> Volume:
         """Mounts a volume at `path`, with the option `nofail` in /etc/fstab as on a cloud host.
 
         The volume is new and belongs to root. With `shared`, all hosts that add the same path see

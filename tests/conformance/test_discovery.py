@@ -54,7 +54,7 @@ class Founder:
                 found = json.loads(ask(f"{self.client_url}/v2/members"))["members"]
                 if all(member["name"] for member in found):
                     return sorted(member["name"] for member in found)
-            except (OSError, KeyError, ValueError):
+            except OSError, KeyError, ValueError:
                 pass
             time.sleep(0.05)
         raise AssertionError(self.log.read_text())

@@ -123,7 +123,7 @@ def test_the_drop_in_has_every_other_name_with_its_parameters(reports) -> None:
 def test_a_declared_difference_exists(reports, row: str) -> None:
     for source, *expected in DECLARED["DIFFERENCES"][row]:
         seen = [str(report["differences"][source]) for report in reports]
-        assert all(map(str.startswith, seen, expected)), (source, seen)
+        assert all(map(str.startswith, seen, expected, strict=False)), (source, seen)
 
 
 def test_the_page_lists_exactly_the_declared_differences() -> None:

@@ -69,7 +69,7 @@ def hash_of(port: int) -> HashKVResponse:
                     HASH, HashKVRequest().encode(), 5.0
                 )
                 return HashKVResponse.decode(body)
-        except (OSError, ClientError):
+        except OSError, ClientError:
             assert time.monotonic() < until_s, "etcd does not serve"
             time.sleep(0.05)
 

@@ -179,7 +179,7 @@ def test_a_lock_survives_every_slow_link_that_the_go_lock_survives(program: str)
             return [process.poll() is None, *(not lock.lost for lock in locks)]
 
     async def main() -> list[list[bool]]:
-        return await asyncio.gather(*map(holders, links, shares))
+        return await asyncio.gather(*map(holders, links, shares, strict=False))
 
     with contextlib.closing(start("petcd")) as peer, contextlib.ExitStack() as stack:
         links = [

@@ -1,7 +1,5 @@
 """The non-Raft routes of the peer port respond as those of an etcd member do."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import NamedTuple

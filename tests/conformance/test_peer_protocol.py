@@ -4,8 +4,6 @@ Instead of Raft, it runs a minimal follower that acknowledges what it is sent. T
 etcd's leader to replicate to it, and to commit with it alone when the other one is down.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

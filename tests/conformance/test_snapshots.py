@@ -1,7 +1,5 @@
 """Snapshot files go from petcd to etcd and back: each one's commands take the other's file."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Any bytes as a snapshot file: they are read, or rejected with the reader's own error."""
 
-from __future__ import annotations
-
 import io
 import tempfile
 from pathlib import Path

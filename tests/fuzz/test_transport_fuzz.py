@@ -8,8 +8,6 @@ Bytes are frames built with everything that can be wrong about them, then cut or
 names the seed, which repeats it.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

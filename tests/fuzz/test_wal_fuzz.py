@@ -1,7 +1,5 @@
 """Any bytes as a segment: they are read, or rejected with the WAL's own errors."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from pathlib import Path

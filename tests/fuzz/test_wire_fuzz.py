@@ -8,8 +8,6 @@ The bytes are messages built field by field with everything that can be wrong or
 then cut or changed.  A failure names the seed and shows the bytes in hex; both repeat it.
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 import random

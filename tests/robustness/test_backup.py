@@ -33,7 +33,7 @@ class Load:
             threading.Thread(target=self._write, args=(number,)) for number in range(WRITERS)
         ]
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         for thread in self._threads:
             thread.start()
         for _ in self._threads:

@@ -67,7 +67,7 @@ async def put(channel: Channel, key: bytes) -> None:
         try:
             await channel.unary(methods.PUT, body, 1.0, methods.REQUIRE_LEADER)
             return
-        except (e.Unavailable, e.DeadlineExceeded):
+        except e.Unavailable, e.DeadlineExceeded:
             continue
 
 

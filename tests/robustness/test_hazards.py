@@ -24,6 +24,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from importlib import import_module
 from pathlib import Path
@@ -221,7 +222,8 @@ def recipes_of(owner: type, prefix: str = "") -> Iterator[str]:
         if inspect.isclass(value) and value.__module__ == module.name
     }
     for name, method in inspect.getmembers(owner, inspect.isfunction):
-        returned = re.match(r"\w*", str(method.__annotations__.get("return")))[0]
+        annotations = inspect.get_annotations(method, format=Format.STRING)
+        returned = re.match(r"\w*", str(annotations.get("return")))[0]
         if name.startswith("_") or "For internal use" in (method.__doc__ or ""):
             continue
         is_stream = returned == "AsyncIterator" and prefix and name != "jobs"  # A finite listing.

@@ -1,6 +1,6 @@
 """Checks that no modules of petcd or its test tools import each other, even indirectly.
 
-Every import statement counts, including those under `if TYPE_CHECKING:` and inside functions.
+Every import statement counts, including lazy imports and those inside functions.
 Python's implicit import of a module's parent packages does not count.
 """
 

@@ -17,7 +17,7 @@ _PAIR = "/mnt/original/clients/root.pem"
 _FAILURES = (petcd.errors.ClientError, OSError)
 
 
-def connect(urls: str | list[str], timeout_s: float = 10) -> "petcd.Client[str]":
+def connect(urls: str | list[str], timeout_s: float = 10) -> petcd.Client[str]:
     tls = petcd.Tls(ca="/mnt/original/ca.pem", cert=_PAIR, key=_PAIR)
     return petcd.Client(urls, tls=tls, timeout=timeout_s)
 

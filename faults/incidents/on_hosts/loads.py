@@ -13,7 +13,7 @@ _URLS = ["https://10.0.0.1:2379", "https://10.0.0.2:2379", "https://h3:2379"]
 _ROOT = "/mnt/original/clients/root.pem"
 
 
-def _connect(urls: list[str], pair: str = _ROOT) -> "petcd.AsyncClient[str]":
+def _connect(urls: list[str], pair: str = _ROOT) -> petcd.AsyncClient[str]:
     tls = petcd.Tls(ca="/mnt/original/ca.pem", cert=pair, key=pair)
     return petcd.AsyncClient(urls, tls=tls, timeout=30)
 
@@ -35,7 +35,7 @@ async def large_values(urls: list[str]) -> None:
 
 
 async def watchers(urls: list[str]) -> None:
-    async def follow(client: "petcd.AsyncClient[str]", number: int) -> None:
+    async def follow(client: petcd.AsyncClient[str], number: int) -> None:
         async with client.watch(prefix=f"watched/{number % 100}") as events:
             async for _ in events:
                 pass
@@ -48,7 +48,7 @@ async def watchers(urls: list[str]) -> None:
 async def leases(urls: list[str]) -> None:
     """Renew 100 leases, and let others expire."""
 
-    async def hold(client: "petcd.AsyncClient[str]", number: int) -> None:
+    async def hold(client: petcd.AsyncClient[str], number: int) -> None:
         async with client.lease(10) as lease:
             await client.put(f"held/{number}", "", lease=lease)
             while True:

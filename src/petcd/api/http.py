@@ -157,7 +157,7 @@ class HttpEndpoints:
         state: State,
         metrics: Callable[[], bytes],
         facts: Facts | None = None,
-        origins: "Origins | None" = None,
+        origins: Origins | None = None,
         hosts: tuple[str, ...] = ("*",),
         console: Handler | None = None,
     ) -> None:

@@ -20,8 +20,6 @@ A response stays counted until its client has read it. The transport evicts clie
 stopped reading (`transport.buffer_budget`).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Generator
 from functools import partial
@@ -244,7 +242,7 @@ class LargeResponses:
 
     def _wait(
         self, reservation: Reservation, wanted_bytes: int, is_applied: bool
-    ) -> Generator[object, None, None]:
+    ) -> Generator[object]:
         queue = self._waiting.setdefault(reservation.holder, OrderedDict())
         if len(queue) >= WAITING_MAX and not is_applied:
             raise self._account.rejection()

@@ -15,7 +15,7 @@ class PermissionChanges:
     open stream once, and yields periodically so that the event loop can serve other requests.
     """
 
-    def __init__(self, host: Host, steps: Callable[[], Generator[None, None, None]]) -> None:
+    def __init__(self, host: Host, steps: Callable[[], Generator[None]]) -> None:
         self._host = host
         self._users = host.member.applier.users
         self._steps = steps

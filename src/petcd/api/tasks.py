@@ -25,16 +25,14 @@ its backend worker has stopped, and before it closes its files.
 import asyncio
 from collections.abc import Callable, Coroutine, Generator
 from functools import partial
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from petcd.api.errors import INTERNAL, CallError, is_expected
 from petcd.base.tracebacks import without_frames
 from petcd.core.cluster import ChangeRejected
 from petcd.core.member.errors import RequestError
 
-ContextT = TypeVar("ContextT")
-ResultT = TypeVar("ResultT")
-Operation = Coroutine[Any, Any, ResultT]
+type Operation[ResultT] = Coroutine[Any, Any, ResultT]
 
 
 class Timer(Protocol):
@@ -54,7 +52,7 @@ class Clock(Protocol):
         """Schedule `callback` to run after `delay_s` seconds."""
 
 
-class Promise(Generic[ResultT]):
+class Promise[ResultT]:
     """The future outcome of a callback API. One coroutine awaits it, once."""
 
     def __init__(self) -> None:
@@ -98,7 +96,7 @@ class Tasks:
         """Run a background operation. Any exception that it raises is fatal."""
         self._advance(operation, None, False, None)
 
-    def serve(
+    def serve[ResultT, ContextT](
         self,
         operation: Operation[ResultT],
         finish: Callable[[ContextT, ResultT | Exception], None],
@@ -111,13 +109,13 @@ class Tasks:
         """
         self._advance(operation, partial(finish, context), False, None)
 
-    def spawn(self, operation: Operation[ResultT]) -> Promise[ResultT]:
+    def spawn[ResultT](self, operation: Operation[ResultT]) -> Promise[ResultT]:
         """Start `operation` as `serve` does, and return a promise of its outcome."""
         outcome: Promise[ResultT] = Promise()
         self.serve(operation, Promise.resolve, outcome)
         return outcome
 
-    def handle(
+    def handle[ResultT, ContextT](
         self,
         handler: Operation[ResultT],
         finish: Callable[[ContextT, ResultT | Exception], None],

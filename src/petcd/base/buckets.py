@@ -5,8 +5,6 @@ disk. The interface omits the other features of the `storage` package (commits, 
 files), because only the `server` package uses them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, Protocol
 

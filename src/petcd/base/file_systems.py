@@ -5,8 +5,6 @@ raised, because a second sync can report success for data that the first sync ha
 contributing/platforms.md lists the differences between systems.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

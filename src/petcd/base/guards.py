@@ -13,8 +13,6 @@ The value of a `STRICT_SECRET` or `LENIENT_SECRET` flag appears in no message.
 etcdctl imports this module at every start, so it imports neither `enum` nor `dataclasses`.
 """
 
-from __future__ import annotations
-
 
 class Guard:
     """How the mistakes in a protective setting are handled."""

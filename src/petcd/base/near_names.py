@@ -1,7 +1,5 @@
 """Finds the setting or command that an unknown name was probably meant to be."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Writes a file under a temporary name, and renames it once it is complete and synced."""
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import suppress
@@ -112,5 +110,5 @@ def _lock(fd: int, path: str) -> bool:
         lock_if_supported(fd)
         # The previous writer may have published or removed the file since it was opened here.
         return is_open_as(fd, os.stat(path))
-    except (BlockingIOError, FileNotFoundError):
+    except BlockingIOError, FileNotFoundError:
         return False

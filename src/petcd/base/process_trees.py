@@ -8,8 +8,6 @@ A command that shares its caller's session has no session of its own to search. 
 recognizes that command's orphans by an environment variable that they inherit.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -10,8 +10,6 @@ microsecond per line, a fifth of the time that prometheus_client takes.
 Source: the Prometheus exposition formats. Numbers are formatted as by the Go client.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate

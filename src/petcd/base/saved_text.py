@@ -9,16 +9,11 @@ does not trim whitespace or interpret the text. `from_os` and `to_os` exchange a
 environment variables with the operating system as UTF-8, whatever the locale is.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 from collections.abc import Iterator, Mapping
 from io import BytesIO
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import BinaryIO
+lazy from typing import BinaryIO
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),

@@ -26,12 +26,10 @@ Invariants:
 `petcd.base.steps` defines how much work one step may do.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator
 from heapq import heapify, heappop, heappush
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 RAFT: Final = 0
 URGENT: Final = 1
@@ -72,7 +70,6 @@ _UNCOUNTED_FRACTION: Final = 0.25
 """The scheduler asks the loop to mark the next iteration only after inline work has used this
 fraction of a budget. A lightly loaded member therefore needs no extra callback per request."""
 
-_T = TypeVar("_T")
 Steps = Generator[object, None, Any]
 Done = Callable[[Any, Any], None]
 
@@ -444,10 +441,10 @@ class Scheduler:
         """Return the share of all work of this priority that belongs to no connection."""
         return self._common[priority]
 
-    def run(
+    def run[T](
         self,
-        steps: Generator[object, None, _T],
-        done: Callable[[Any, _T | Exception], None],
+        steps: Generator[object, None, T],
+        done: Callable[[Any, T | Exception], None],
         context: Any,
         *,
         name: str,

@@ -23,7 +23,7 @@ def read_ssh_config(destination: str, user: str = "") -> dict[str, str]:
         output = subprocess.check_output(
             words, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, timeout=_READ_TIMEOUT_S
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return {}
     pairs = (line.partition(" ") for line in output.decode(errors="replace").splitlines())
     return {name: value for name, _, value in pairs}

@@ -11,11 +11,9 @@ returns whether work remains. A test finds such functions and measures their ste
 The simulator varies the step sizes, so read them as `steps.STEP_ROWS`, and not on import.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from heapq import merge
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 STEP_ITEMS = 1024
 """For items of about a microsecond each, such as the fields of a message."""
@@ -33,7 +31,6 @@ reaches this limit, so an operation makes progress even if one row is larger."""
 ITEM_BYTES: Final = 512
 ROW_BYTES: Final = 1024
 
-T = TypeVar("T")
 Row = tuple[bytes, bytes]
 
 
@@ -60,7 +57,7 @@ class StepBudget:
         self._left -= units
 
 
-def finish(steps: Generator[None, None, T]) -> T:
+def finish[T](steps: Generator[None, None, T]) -> T:
     """Run all steps of a generator without pausing, and return its result."""
     while True:
         try:
@@ -70,7 +67,7 @@ def finish(steps: Generator[None, None, T]) -> T:
             return result
 
 
-def sort_steps(items: list[T]) -> Generator[None, None, list[T]]:
+def sort_steps[T](items: list[T]) -> Generator[None, None, list[T]]:
     """Return the items in ascending order. `items` is empty afterwards."""
     runs: list[list[Any]] = []
     while items:

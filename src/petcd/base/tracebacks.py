@@ -5,12 +5,8 @@ all callers. If one of those frames holds the exception, only the cycle collecto
 frames, and the requests and connections in their variables.
 """
 
-from typing import TypeVar
 
-_E = TypeVar("_E", bound=BaseException)
-
-
-def without_frames(error: _E) -> _E:
+def without_frames[E: BaseException](error: E) -> E:
     """Remove the traceback and the chained exceptions from `error`, and return `error`."""
     error.__traceback__ = error.__context__ = error.__cause__ = None
     return error

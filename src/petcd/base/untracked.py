@@ -14,9 +14,7 @@ Source: `PyObject_GC_UnTrack` in the reference manual of Python's C API.
 
 import gc
 from collections.abc import Callable, Collection
-from typing import Final, TypeVar
-
-_C = TypeVar("_C", bound=Collection[object])
+from typing import Final
 
 
 def _find_untrack() -> Callable[[object], object]:
@@ -25,14 +23,14 @@ def _find_untrack() -> Callable[[object], object]:
         import ctypes  # Python can be built without ctypes.
 
         return ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyObject_GC_UnTrack", ctypes.pythonapi))
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return lambda container: None
 
 
 _untrack: Final = _find_untrack()
 
 
-def untracked(container: _C) -> _C:
+def untracked[C: Collection[object]](container: C) -> C:
     """Hide a list, set, deque or dict from the garbage collector, and return it. Takes 0.3 us.
 
     The container must never hold an object that refers back to the container, or both would leak.

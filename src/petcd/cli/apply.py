@@ -7,6 +7,8 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
+lazy from petcd.tools.apply import disaster, packages, rollout, ssh
+lazy from petcd.tools.cluster_files.folder import FOLDER, Folder
 
 
 def run(session: Session) -> None:
@@ -15,8 +17,6 @@ def run(session: Session) -> None:
     _check_arguments(flags)
     init.reject_empty(flags, "package", "ssh", "backup-dir", "timeline")
     _check_recovery_flags(flags)
-    from petcd.tools.apply import disaster, packages, rollout, ssh  # slow to import
-    from petcd.tools.cluster_files.folder import FOLDER, Folder
 
     def report(line: str) -> None:
         console.line(line)

@@ -1,7 +1,5 @@
 """`petcd config render`: the command-line interface of the `petcd.tools.config_render` package."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress

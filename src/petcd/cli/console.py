@@ -117,7 +117,7 @@ def _common_name(path: str) -> str:
     try:
         with open(path, "rb") as file:
             return common_name(x509.load_pem_x509_certificate(file.read()).subject)
-    except (OSError, ValueError):  # OpenSSL accepts more formats. Users can still log in.
+    except OSError, ValueError:  # OpenSSL accepts more formats. Users can still log in.
         return ""
 
 

@@ -22,6 +22,9 @@ from collections.abc import Mapping, Sequence
 from petcd.base.go_text.strings import trim_space
 from petcd.base.saved_text import variables
 from petcd.cli import bitnami
+lazy from petcd.server.config.environment import config_file_variable
+lazy from petcd.server.config.flag_texts import ConfigError
+lazy from petcd.server.config.settings import load_config
 
 DEFAULTS = "--defaults"
 _ETCD = ("etcd", "/usr/local/bin/etcd")
@@ -52,11 +55,6 @@ def check_bitnami_settings(arguments: list[str], environment: Mapping[str, str])
     """Print the settings for Bitnami's image that a member would ignore. Exit if it has no data."""
     if not bitnami.has_settings(environment):
         return
-    # Other containers do not spend their startup time on these imports.
-    from petcd.server.config.environment import config_file_variable
-    from petcd.server.config.flag_texts import ConfigError
-    from petcd.server.config.settings import load_config
-
     try:
         data_dir = load_config(arguments, dict(environment)).data_dir
     except ConfigError:

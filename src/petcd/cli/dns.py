@@ -1,8 +1,11 @@
 """`petcd dns`: the flags and messages of the DNS server in `petcd.tools.dns_server`."""
 
-from __future__ import annotations
-
 import os
+lazy import resource
+lazy from contextlib import suppress
+lazy from functools import partial
+
+lazy import dns.name
 
 from petcd.base.go_text.numbers import is_digits
 from petcd.base.go_text.units import SECOND
@@ -15,10 +18,13 @@ from petcd.cli.framework.flags import DURATION, STRING, STRINGS, Flag
 from petcd.cli.recipes.cluster import open_client, seconds
 from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.errors import ClientError, PermissionDenied
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from petcd.tools.dns_server.service import NameServer
+lazy from petcd.cli.serving import serve
+lazy from petcd.server.config.flag_texts import ConfigError
+lazy from petcd.server.process.file_descriptors import connections_max
+lazy from petcd.tools.dns_server.mirror import Source
+lazy from petcd.tools.dns_server.records import BadRecord, of_service, of_skydns
+lazy from petcd.tools.dns_server.service import NameServer
+lazy from petcd.tools.dns_server.zones import domain_of, zones_of
 
 DESCRIPTORS_RESERVED = 50
 """The file descriptors for the event loop, the listeners and the connections to the cluster."""
@@ -30,16 +36,6 @@ too."""
 
 
 def run(session: Session) -> None:
-    # These modules import dnspython and asyncio, which would slow down `--help`.
-    from functools import partial
-
-    import dns.name
-
-    from petcd.tools.dns_server.mirror import Source
-    from petcd.tools.dns_server.records import BadRecord, of_service, of_skydns
-    from petcd.tools.dns_server.service import NameServer
-    from petcd.tools.dns_server.zones import domain_of, zones_of
-
     flags = session.flags
     if session.args:
         raise CommandError(BAD_ARGUMENTS, "dns takes no arguments, only flags")
@@ -82,12 +78,6 @@ def run(session: Session) -> None:
 
 def _sockets_max() -> int:
     """Raise the file descriptor limit, and return how many descriptors DNS clients may use."""
-    import resource
-    from contextlib import suppress
-
-    from petcd.server.config.flag_texts import ConfigError
-    from petcd.server.process.file_descriptors import connections_max
-
     with suppress(ConfigError):  # A limit that is too low for a member can be enough here.
         connections_max()
     return max(1, resource.getrlimit(resource.RLIMIT_NOFILE)[0] - DESCRIPTORS_RESERVED)
@@ -109,7 +99,6 @@ class _Warnings:
 
 def _serve(server: NameServer, zones: str, console: Console) -> None:
     """Run the server until SIGINT or SIGTERM. Raises CommandError, ClientError."""
-    from petcd.cli.serving import serve  # asyncio is slow to import
 
     def announce() -> None:
         console.line(f"Answering at {server.address} for {zones}")

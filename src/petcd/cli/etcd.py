@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from petcd.server.process.process_name import show_as_etcd
+lazy from petcd.cli import etcd_gateway, etcd_grpc_proxy, etcd_member
 
 
 @contextmanager
@@ -31,15 +32,9 @@ def permanent_objects() -> Iterator[None]:
 
 def _import_program(arguments: list[str]) -> Callable[[], int]:
     if arguments[:1] == ["gateway"]:
-        from petcd.cli import etcd_gateway
-
         return lambda: etcd_gateway.run(arguments[1:])
     if arguments[:1] == ["grpc-proxy"]:
-        from petcd.cli import etcd_grpc_proxy
-
         return lambda: etcd_grpc_proxy.run(arguments[1:])
-    from petcd.cli import etcd_member
-
     return lambda: etcd_member.run(arguments)
 
 

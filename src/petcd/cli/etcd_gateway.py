@@ -155,7 +155,7 @@ def listen_address(text: str) -> tuple[str, int]:
     try:
         host, port = split_host_port(text)
         number = parse_uint(port)
-    except (AddressError, ValueError):
+    except AddressError, ValueError:
         raise StartupError(f"failed to validate listen address: {text}") from None
     try:
         addresses_of(host)

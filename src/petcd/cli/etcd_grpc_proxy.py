@@ -40,6 +40,7 @@ from petcd.transport.options import TransportLimits
 from petcd.transport.tls import contexts as tls_contexts
 from petcd.transport.tls.cipher_suites import warnings_about
 from petcd.transport.tls.contexts import VERSIONS, ServerTls, TlsError, TlsSettings
+lazy from petcd.transport.tls.pem_files import read_certificates
 
 _EVERYWHERE = ("", "0.0.0.0", "::")
 GRPC_OVERHEAD_BYTES = 512 << 10
@@ -420,8 +421,6 @@ def _warn_of_name(path: str, log: Logger) -> None:
     the user with that name. petcd members recognize proxied requests and do not use the proxy's
     common name for them.
     """
-    from petcd.transport.tls.pem_files import read_certificates  # slow to import
-
     if name := read_certificates(path)[0].identity.common_name:
         log.warn(
             "the client certificate in --cert has a common name",

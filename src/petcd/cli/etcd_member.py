@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import google_crc32c
 
@@ -54,9 +53,8 @@ from petcd.tools.compiling import fallback
 from petcd.tools.compiling.hot_modules import are_compiled
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
-
-if TYPE_CHECKING:
-    from petcd.server.hosting.statefulset import StatefulSet
+lazy from petcd.server.hosting.proxy_mode import ProxyServer
+lazy from petcd.server.hosting.statefulset import StatefulSet
 
 # A starting member begins to show its loading progress after reading this many database rows.
 PROGRESS_ROWS = 100_000
@@ -213,8 +211,6 @@ class MemberProcess:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._handle_hangup)
         try:
             if self._server.config.statefulset_credentials_dir:
-                from petcd.server.hosting.statefulset import StatefulSet  # optional part
-
                 self._statefulset = StatefulSet(self._server.config, os.environ, self._log)
             await self._server.start(loading_progress(is_interactive(), self._log))
         except Exception as error:
@@ -242,7 +238,7 @@ class MemberProcess:
             self._server.reopen_logs()
             self._log.info("received SIGHUP; a change of the settings needs a restart")
 
-    def _end(self, removed: "asyncio.Future[None]") -> None:
+    def _end(self, removed: asyncio.Future[None]) -> None:
         """Send SIGTERM to this process after the member has been removed from the cluster. The
         signal is delayed if the member still has to send its last messages."""
         self.is_removed = True
@@ -307,8 +303,6 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
             if config.discovery.fallback != "proxy":
                 raise
             log.warn("discovery cluster is full, falling back to proxy", error=str(error))
-    from petcd.server.hosting.proxy_mode import ProxyServer  # optional part
-
     serve(ProxyServer(config, log), log, lambda: show("proxy"), lambda: "running as a v2 proxy")
 
 

@@ -6,8 +6,6 @@ v2, or the command is `member add NAME URL`. `ctl.exits` lists the v3 exit codes
 and its imports small, because they add to the startup time of every invocation.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys
@@ -17,18 +15,23 @@ import sys
 from _signal import SIG_DFL, SIGINT, signal  # type: ignore[import-not-found]
 from collections.abc import Callable, Mapping, Sequence
 from io import BytesIO
+lazy from signal import SIGPIPE
+lazy from typing import BinaryIO, NoReturn
 
 from petcd.base.saved_text import variables
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, IO_ERROR, SUCCESS, CommandError, Ended
 from petcd.cli.framework.commands import Command, Entry, Found, Group, UnknownCommand, find
 from petcd.cli.framework.flags import HELP, FlagError, FlagSet
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import BinaryIO, NoReturn
-
-    from petcd.cli.ctl.session import Session
+lazy from petcd.cli.ctl.protection import check_unread_variables
+lazy from petcd.cli.ctl.session import Session
+lazy from petcd.cli.ctl.table import ROOT
+lazy from petcd.cli.ctl2.program import command_words, uses_only_own_flags
+lazy from petcd.cli.ctl2.program import run as run_set_2
+lazy from petcd.cli.framework.help_text import Versions, help_of
+lazy from petcd.client.errors import ClientError
+lazy from petcd.tools import ToolError
+lazy from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 
 SETS = ("", "2", "3")
 """Valid values of ETCDCTL_API."""
@@ -100,11 +103,7 @@ def run(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
         console.error_line(f"unsupported API version: {api}")
         return ERROR
     if api == "2" or (not api and _means_set_2(words)):
-        from petcd.cli.ctl2.program import run as run_set_2
-
         return run_set_2(words, env, console)
-    from petcd.cli.ctl.table import ROOT
-
     return run_command(ROOT, words, env, console)
 
 
@@ -115,8 +114,6 @@ def _means_set_2(words: Sequence[str]) -> bool:
     adds_member = _ends_in_member_add(words)
     if ONLY_IN_SET_2.isdisjoint(words) and not (in_front or has_read_flag or adds_member):
         return False
-    from petcd.cli.ctl2.program import command_words, uses_only_own_flags
-
     name, *rest = command_words(words) or [""]
     if name in ONLY_IN_SET_2 or (in_front and name) or (adds_member and len(rest) == 3):
         return True
@@ -173,18 +170,12 @@ def _run(root: Group, words: Sequence[str], env: Mapping[str, str], console: Con
         return SUCCESS
     if target.name == "help" and len(found.path) == 2:
         return _help(root, flags.args, console)
-    from petcd.cli.ctl.session import Session
-
     execute(command, Session(flags, found.inherited(), env, console))
     return SUCCESS
 
 
 def execute(command: Command, session: Session) -> None:
     """Run `command`, then close `session`. ClientError and ToolError become CommandError."""
-    from petcd.cli.ctl.protection import check_unread_variables
-    from petcd.client.errors import ClientError
-    from petcd.tools import ToolError
-
     try:
         check_unread_variables(session.flags, session.env)
         session.report_mistakes()
@@ -209,9 +200,6 @@ def _help(root: Group, topic: Sequence[str], console: Console) -> int:
 
 
 def _show_help(found: Found, command: Command | None, console: Console) -> None:
-    from petcd.cli.framework.help_text import Versions, help_of
-    from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
-
     versions = Versions(
         f"{ETCD_VERSION} (petcd {PETCD_VERSION})", CLUSTER_VERSION.rpartition(".")[0]
     )
@@ -222,8 +210,6 @@ def _die_of_broken_pipe() -> None:
     """Exit silently by SIGPIPE, as other programs do when the reader of their output is gone."""
     if sys.platform == "win32":  # Windows has no SIGPIPE.
         os._exit(IO_ERROR)
-    from signal import SIGPIPE
-
     signal(SIGPIPE, SIG_DFL)
     os.kill(os.getpid(), SIGPIPE)
 

@@ -13,6 +13,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, INT, STRING, STRING_ARRAY, STRINGS, Flag, FlagSet
 from petcd.tools import ToolError
+lazy from petcd.cli.init_actions import act
 
 DAYS_MAX = 3650
 SSH = Flag("ssh", STRING, "", "user to log in as (default: from ssh's configuration)", guard=None)
@@ -118,7 +119,6 @@ ACTIONS = (
 def run(session: Session) -> None:
     """Carry out the action that the flags select, and print the next steps."""
     action = selected_action(session.flags)
-    from petcd.cli.init_actions import act  # slow to import
 
     def warn(text: str) -> None:
         session.console.error_line(f"Warning: {text}")

@@ -144,7 +144,7 @@ def table(entries: Sequence[Entry], folder: Folder) -> str:
             (entry.path, whom, issuer, f"{entry.expires:%Y-%m-%d}", _time_left(entry, folder))
         )
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    lines = ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
     return "\n".join(lines) + "\n"
 
 

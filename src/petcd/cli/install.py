@@ -6,7 +6,6 @@ import signal
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import asdict
 from functools import partial
-from typing import TYPE_CHECKING
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
@@ -14,9 +13,17 @@ from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.render import installed_etcd
 from petcd.doctor import sudo
-
-if TYPE_CHECKING:
-    from petcd.tools.cluster_files.decision import Preview
+lazy from petcd.server.config.flag_texts import ConfigError
+lazy from petcd.tools.cluster_files import (
+    host_copies,
+    host_status,
+    installation,
+    retirement,
+    service,
+    staging,
+)
+lazy from petcd.tools.cluster_files.decision import Preview, Request, preview
+lazy from petcd.tools.cluster_files.live_cluster import LiveCluster
 
 _SYSTEMD = "/run/systemd/system"
 _WITHOUT_DIRECTORY = ("export", "check-restart", "retire", "remove-member")
@@ -26,9 +33,6 @@ _ACTIONS = ("new-cluster", "dry-run", "status", "copies", *_WITHOUT_DIRECTORY)
 def run(session: Session) -> None:
     """Install the member and wait until it runs, or do what a flag selects instead."""
     action = _action_of(session)
-    from petcd.server.config.flag_texts import ConfigError  # slow to import
-    from petcd.tools.cluster_files import staging
-
     if os.geteuid():
         raise CommandError(ERROR, "only root can install a member; run this command with sudo")
     if not os.path.isdir(_SYSTEMD):
@@ -80,16 +84,6 @@ def _action_of(session: Session) -> str:
 
 
 def _act(session: Session, action: str, source: str) -> None:
-    from petcd.tools.cluster_files import (
-        host_copies,
-        host_status,
-        installation,
-        retirement,
-        service,
-    )
-    from petcd.tools.cluster_files.decision import Request, preview
-    from petcd.tools.cluster_files.live_cluster import LiveCluster
-
     flags, program, report = session.flags, installed_etcd(), partial(_report, session)
     request = Request(source, program, flags.boolean("new-cluster"), flags.boolean("discard-edits"))
     match action:
@@ -115,7 +109,7 @@ def _act(session: Session, action: str, source: str) -> None:
             service.install(request, report)
 
 
-def _show(session: Session, preview: "Preview") -> None:
+def _show(session: Session, preview: Preview) -> None:
     if session.flags.boolean("json"):
         session.console.line(json.dumps(preview._asdict()))
         return

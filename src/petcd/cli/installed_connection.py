@@ -16,6 +16,7 @@ from petcd.base.saved_text import decode
 from petcd.cli.ctl.environment import PREFIX, variable_of
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
+lazy from petcd.cli.installed_member import find_readable_member
 
 DIRECTORY = "/etc/etcd"
 _IDENTITY = frozenset(map(variable_of, ("cert", "key", "user", "password", "auth-jwt-token")))
@@ -75,8 +76,6 @@ def _read_shell_file(path: str) -> dict[str, str]:
 
 def _read_configuration() -> dict[str, str]:
     """Return the flag values for the unit's member, unless the default endpoint reaches it."""
-    from petcd.cli.installed_member import find_readable_member  # slow to import
-
     member = find_readable_member()  # Every host with the package has a file that only root reads.
     if member is None or not _DEFAULT_URLS.isdisjoint(member.config.listen_client_urls):
         return {}

@@ -4,20 +4,17 @@ Those four commands are not run from this module: `petcd_runner` implements `pet
 `petcd.cli.petcd.main` starts the aliases `server`, `ctl` and `utl`.
 """
 
-from __future__ import annotations
-
 import sys
 
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.version import ETCD_VERSION, PETCD_VERSION
+lazy from petcd.tools.compiling import fallback
+lazy from petcd.tools.compiling.hot_modules import are_compiled
 
 
 def version(session: Session) -> None:
     """Print the versions of petcd, etcd and Python, and whether petcd is compiled."""
-    from petcd.tools.compiling import fallback
-    from petcd.tools.compiling.hot_modules import are_compiled
-
     if session.args:
         raise UsageError(f"unexpected argument {session.args[0]!r}")
     session.console.line(f"petcd {PETCD_VERSION} (etcd {ETCD_VERSION})")

@@ -3,8 +3,6 @@
 To add a subcommand, add an `Entry` here and a `Command` in the module that the entry names.
 """
 
-from __future__ import annotations
-
 from petcd.cli.ctl.table import GLOBAL_FLAGS
 from petcd.cli.framework.commands import Entry, Group
 

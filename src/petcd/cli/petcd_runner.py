@@ -11,8 +11,6 @@ in four ways:
   of a connection error names the endpoint and the cause.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Mapping, Sequence
@@ -39,6 +37,7 @@ from petcd.client.blocking.channel import Channel
 from petcd.client.errors import ClientError, DeadlineExceeded, Unavailable
 from petcd.client.log import Log, silent
 from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
+lazy from petcd.cli.framework.help_text import Versions, help_of
 
 INTERRUPTED: Final = 130
 """The exit code that shells report after Ctrl-C."""
@@ -133,8 +132,6 @@ def _with_hint(code: int, error: Exception, command_line: str) -> CommandError:
 
 
 def _show_help(found: Found, console: Console) -> None:
-    from petcd.cli.framework.help_text import Versions, help_of
-
     command = None if isinstance(found.target, Group) else found.target.load()
     versions = Versions(
         f"{PETCD_VERSION} (etcd {ETCD_VERSION})", CLUSTER_VERSION.rpartition(".")[0]

@@ -4,8 +4,6 @@ The growth is slow, so that a client notices the end of a short outage, such as 
 delay of at most about a third of the outage.
 """
 
-from __future__ import annotations
-
 FIRST_S, GROWTH, MAX_S = 0.04, 1.3, 2.0
 """The limit of a pause grows from `FIRST_S` to `MAX_S`. A pause is at least half of its limit."""
 NEAR_DEADLINE_S = 0.5

@@ -14,16 +14,11 @@ longer than a member needs to handle a request. The client therefore polls its s
   polls.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 from collections.abc import Callable
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    import socket
-    from typing import Final
+lazy import socket
+lazy from typing import Final
 
 POLL_S: Final = 0.0003
 CREDIT_MAX: Final = 24

@@ -7,14 +7,10 @@
 | `JSON` | the result of `json.loads` | anything that `json.dumps` accepts |
 """
 
-from __future__ import annotations
-
-from typing import Any, Protocol, TypeVar
-
-V = TypeVar("V", covariant=True)
+from typing import Any, Protocol
 
 
-class Codec(Protocol[V]):
+class Codec[V](Protocol):
     """The interface of a value codec. Any object with these two methods can be used.
 
     Equal values should encode to equal bytes, because transaction conditions compare the bytes.

@@ -15,23 +15,20 @@ Error messages use Go's wording, because users search for it: `dial tcp 127.0.0.
 connection refused`.
 """
 
-from __future__ import annotations
-
 import _thread  # `threading` would slow the start of every command
 import errno
 import os
 from collections import deque
 from collections.abc import Callable, Sequence
+lazy from typing import Any
 
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.readiness import READ, WRITE, new_poll, poll_timeout_ms
+lazy from petcd.client.tls import ClientTls
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     import socket
-    from typing import Any
-
-    from petcd.client.tls import ClientTls
 else:
     from petcd.client import sockets as socket
 

@@ -1,7 +1,5 @@
 """The durations that the public API accepts."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import overload
 

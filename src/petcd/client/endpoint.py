@@ -11,8 +11,6 @@ An invalid address is reported only when it is dialed, so that a client still wo
 endpoints is valid. Source: etcd's endpoint translation and the error messages of Go's `net`.
 """
 
-from __future__ import annotations
-
 from petcd.base.go_text.strings import trim_space
 
 

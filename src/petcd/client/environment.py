@@ -4,8 +4,6 @@ A blank, misspelled or contradictory variable is an error if the client would ot
 another endpoint, with less TLS or without a user. No message quotes a secret.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

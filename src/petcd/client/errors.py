@@ -15,16 +15,11 @@ the endpoint, which `ClientError.during` records. In `etcdctl`, etcd's own messa
 client's format: `rpc error: code = ... desc = ...`.
 """
 
-from __future__ import annotations
+lazy from typing import Self
 
 from petcd.base.reasons import TIMED_OUT
 from petcd.transport.grpc_status import status_text
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import Self
-
-    from petcd.transport.http2.client_call import ClientCall
+lazy from petcd.transport.http2.client_call import ClientCall
 
 CONTEXT_DEADLINE = "context deadline exceeded"
 

@@ -4,8 +4,6 @@ A lease, lock or job belongs to the process that acquired it, and a child never 
 `Owner`. A reader, such as a cache, continues in the child: see `resume_in_children`.
 """
 
-from __future__ import annotations
-
 # `logging` and `threading` register fork handlers on import. Those handlers must run before the
 # handler of this module, which starts threads.
 import logging  # noqa: F401

@@ -1,13 +1,10 @@
 """What a queue or a consumer group reports about its jobs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 from petcd.client.results import KeyValue
 
-V = TypeVar("V")
 JobState = Literal["waiting", "delayed", "running", "dead"]
 
 
@@ -43,7 +40,7 @@ class JobCounts:
 
 
 @dataclass(frozen=True)
-class JobInfo(Generic[V]):
+class JobInfo[V]:
     """A stored job, yielded by `Queue.jobs`.
 
     Attributes:

@@ -9,8 +9,6 @@ The ping is an empty HTTP/2 SETTINGS frame, which every server must acknowledge 
 `--grpc-keepalive-min-time` (5 s by default), with GOAWAY `too_many_pings`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 
@@ -119,6 +117,6 @@ def unacknowledged_bytes(fd: int) -> int:
 
         try:
             return int.from_bytes(fcntl.ioctl(fd, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass
     return 0

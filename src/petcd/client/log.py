@@ -6,8 +6,6 @@ A `Log` is a plain function, so that callers can route the lines anywhere and te
 them.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The gRPC method paths and request metadata that the client sends."""
 
-from __future__ import annotations
-
 from petcd.version import PETCD_VERSION
 
 Metadata = tuple[tuple[bytes, bytes], ...]

@@ -1,8 +1,6 @@
 """Validates user-supplied peer URLs before they are sent to the server. The error messages match
 those of etcd's Go client."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.go_text.numbers import is_digits

@@ -9,8 +9,6 @@ No message quotes a value, because a secret may have been passed in the wrong pl
 The commands do not use these checks, because they must accept what etcdctl accepts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

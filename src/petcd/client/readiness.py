@@ -5,8 +5,6 @@ slow down every start of etcdctl, and its wrapper every request. Elsewhere, as o
 returns an object with the same methods that uses `selectors`.
 """
 
-from __future__ import annotations
-
 import select
 
 from petcd.base.durations import SOCKET_WAIT_S_MAX
@@ -49,6 +47,6 @@ def poll_timeout_ms(left_s: float) -> float:
     return min(max(left_s, 0.0), SOCKET_WAIT_S_MAX) * 1000 + 1
 
 
-def new_poll() -> SelectorPoll | select.poll:
+def new_poll() -> "SelectorPoll | select.poll":  # noqa: UP037  (a class only for type checkers)
     """Create an object that waits for file descriptors."""
     return select.poll() if hasattr(select, "poll") else SelectorPoll()

@@ -13,8 +13,6 @@ A renewal is sent every TTL/3 even if earlier responses are outstanding, so a le
 round-trip time below two thirds of its TTL.
 """
 
-from __future__ import annotations
-
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 NEVER = float("inf")

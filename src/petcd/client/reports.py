@@ -1,7 +1,5 @@
 """Result types that describe members, status, alarms, hashes, permissions, leases and locks."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -3,20 +3,17 @@
 `petcd.client.requests` builds these objects from responses. They are not modified afterwards.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, Generic, Literal, TypeVar, overload
+from typing import Any, Final, Literal, overload
 
 from petcd.client.codecs import Codec, to_text
 from petcd.client.errors import BadValue
 from petcd.wire.fast.hot_client import Pair
 
-V = TypeVar("V")
 _UNREAD: Final[Any] = object()
 
 
-class KeyValue(Generic[V]):
+class KeyValue[V]:
     """A key with its value and metadata, as of one revision.
 
     Attributes:
@@ -90,7 +87,7 @@ class KeyValue(Generic[V]):
         return f"KeyValue({self.key!r}, {value!r:.60}, revision={self.revision}{lease})"
 
 
-class Page(Generic[V]):
+class Page[V]:
     """The result of a range read: a sequence of `KeyValue` in the requested order.
 
     Attributes:
@@ -159,7 +156,7 @@ class _Outcome:
         return f"{type(self).__name__}({', '.join(f'{name}={value!r}' for name, value in fields)})"
 
 
-class Child(_Outcome, Generic[V]):
+class Child[V](_Outcome):
     """One entry in the result of `client.children`: a key or a folder.
 
     A folder is a group of keys that share a prefix ending in the separator.
@@ -191,7 +188,7 @@ class Child(_Outcome, Generic[V]):
         return self.kv is None
 
 
-class Children(_Outcome, Generic[V]):
+class Children[V](_Outcome):
     """The result of `client.children`: a sequence of `Child` in key order.
 
     Attributes:
@@ -222,7 +219,7 @@ class Children(_Outcome, Generic[V]):
         return f"Children({self._children!r}, cursor={self.cursor!r}, revision={self.revision})"
 
 
-class PutResult(_Outcome, Generic[V]):
+class PutResult[V](_Outcome):
     """The result of a put.
 
     Attributes:
@@ -238,7 +235,7 @@ class PutResult(_Outcome, Generic[V]):
         self.previous: Final = previous
 
 
-class DeleteResult(_Outcome, Generic[V]):
+class DeleteResult[V](_Outcome):
     """The result of a delete.
 
     Attributes:
@@ -255,7 +252,7 @@ class DeleteResult(_Outcome, Generic[V]):
         self.revision: Final = revision
 
 
-class TransactionResult(_Outcome, Generic[V]):
+class TransactionResult[V](_Outcome):
     """The result of a transaction. The object is truthy if the `then` branch ran.
 
     | Operation | Entry in `responses` |
@@ -283,7 +280,7 @@ class TransactionResult(_Outcome, Generic[V]):
         return self.succeeded
 
 
-class Event(_Outcome, Generic[V]):
+class Event[V](_Outcome):
     """A change to a key, delivered by a watch.
 
     Attributes:

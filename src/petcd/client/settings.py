@@ -1,18 +1,13 @@
 """The client's connection settings, validated before any connection is made."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from os import PathLike, fsdecode
-from typing import TYPE_CHECKING
 
 from petcd.base.go_text.numbers import is_digits
 from petcd.base.go_text.strings import trim_space
 from petcd.client.endpoint import AddressError, Endpoint, parse_endpoint, split_host_port
 from petcd.client.errors import InvalidArgument, invalid
-
-if TYPE_CHECKING:
-    from petcd.client.tls import ClientTls
+lazy from petcd.client.tls import ClientTls, TlsError
 
 DEFAULT_ENDPOINT = "localhost:2379"
 SRV = "srv://"
@@ -157,8 +152,6 @@ def client_tls(endpoints: Sequence[Endpoint], tls: Tls | None) -> ClientTls | No
     """Load the TLS files, or return None if no endpoint can use TLS. Raises InvalidArgument."""
     if not any(endpoint.tls or endpoint.network == "srv" for endpoint in endpoints):
         return None
-    from petcd.client.tls import ClientTls, TlsError  # Imported lazily, because it loads `ssl`.
-
     files = tls or Tls()
     try:
         return ClientTls(

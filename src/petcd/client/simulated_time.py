@@ -5,8 +5,6 @@ of that server have less time left, as if the whole machine had been suspended. 
 that server are due earlier, also for clients that are created afterwards.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 from weakref import WeakKeyDictionary

@@ -3,8 +3,6 @@
 The last 32 bytes of the snapshot stream are the SHA-256 of all preceding bytes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from os import PathLike

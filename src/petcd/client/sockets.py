@@ -9,14 +9,9 @@ the module itself and not names from it:
     from petcd.client import sockets as socket
 """
 
-from __future__ import annotations
-
 import _socket
 import sys
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import Any
+lazy from typing import Any
 
 
 def __getattr__(name: str) -> Any:

@@ -10,8 +10,6 @@ blocking calls. They use the system's resolver unless a name server is given. A 
 completed from the search list in resolv.conf. Source: RFC 2782 and etcd's record names.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -68,7 +66,7 @@ def resolver(address: tuple[str, int] | None = None, timeout_s: float = LOOKUP_T
                 through.nameservers = [address[0]]
                 through.port = address[1]
             answer = through.resolve(asked, dns.rdatatype.SRV, lifetime=timeout_s, search=True)
-        except (dns.resolver.NXDOMAIN, dns.resolver.NoAnswer):
+        except dns.resolver.NXDOMAIN, dns.resolver.NoAnswer:
             raise LookupFailed(f"lookup {asked}: no such host") from None
         except dns.exception.DNSException as error:
             raise LookupFailed(f"lookup {asked}: {' '.join(str(error).split())}") from None

@@ -8,8 +8,6 @@ This module imports `ssl`, which is slow to load, so `etcdctl` imports this modu
 endpoint uses TLS.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Callable

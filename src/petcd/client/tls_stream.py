@@ -1,8 +1,6 @@
 """Wraps a TLS socket so that callers can handle its errors like those of an ordinary non-blocking
 socket."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Any
 

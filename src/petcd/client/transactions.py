@@ -11,17 +11,14 @@ client.transaction(
 ```
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass
 from types import EllipsisType
-from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar
+from typing import Any, Literal, NoReturn, Protocol
 
 Text = str | bytes
 Aspect = Literal["version", "create_revision", "revision", "value", "lease"]
 SortKey = Literal["key", "version", "create_revision", "revision", "value"]
-T = TypeVar("T")
 
 
 class HasId(Protocol):
@@ -51,7 +48,7 @@ class Comparison:
         )
 
 
-class Compared(Generic[T]):
+class Compared[T]:
     """A property of a `Key`, such as its value or version. Comparing it creates a `Comparison`.
 
     Every property supports `==`, `!=`, `<` and `>`. Numeric properties also support `<=` and `>=`.

@@ -5,8 +5,6 @@ Python warning, because `-W error` would then fail a correct program that needs 
 sometimes. A used object has no finalizer, which would swallow the exception of a signal handler.
 """
 
-from __future__ import annotations
-
 import sys
 from logging import ERROR, WARNING
 from weakref import finalize

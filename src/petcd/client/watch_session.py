@@ -28,8 +28,6 @@ Retries, timers and value decoding are left to the caller. Source: the behavior 
 watcher.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

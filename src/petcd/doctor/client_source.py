@@ -10,7 +10,7 @@ all URLs have timed out, or if a peer reaches the member. The source bypasses th
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from petcd.client import errors as e
 from petcd.client import methods
@@ -37,7 +37,6 @@ from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse, StatusRequest, StatusResponse
 from petcd.wire.usage import UsageRequest, UsageResponse
 
-_Response = TypeVar("_Response", bound=Message)
 _DENIALS = (*e.STALE_TOKEN, e.PERMISSION_DENIED)
 _TRANSIENT = (e.Unavailable, e.DeadlineExceeded, e.Cancelled)
 _TOKEN_RETRY_S = 0.05
@@ -404,16 +403,16 @@ class ClientSource:
             contact.error, contact.status_error = error.message, error
             return None
 
-    async def _call(
+    async def _call[Response: Message](
         self,
         contact: Contact | None,
         path: bytes,
         request: Message,
-        response: type[_Response],
+        response: type[Response],
         *,
         needs_leader: bool = False,
         timeout_s: float | None = None,
-    ) -> _Response:
+    ) -> Response:
         """Send one request. Raises ClientError.
 
         Only the rejection of a new token is retried, because an etcd member rejects a token until

@@ -21,7 +21,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from math import isfinite
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
@@ -40,8 +40,6 @@ from petcd.wire.doctor import (
 )
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse
-
-_Facts = TypeVar("_Facts", bound=Message)
 
 READYZ = "/readyz?verbose&write&exclude=non_learner"
 PAGE_BYTES_MAX = 16 << 20
@@ -90,7 +88,7 @@ class Metrics:
         """Return a metric's value times `scale`, or 0 if the page lacks the metric."""
         return round((self.value(name) or 0) * scale)
 
-    def fill(self, message: _Facts, rows: Sequence[gauges.Gauge]) -> _Facts | None:
+    def fill[Facts: Message](self, message: Facts, rows: Sequence[gauges.Gauge]) -> Facts | None:
         """Set the fields of `message` from their metrics. Return None if the first is missing."""
         flags = {each.name for each in message.FIELDS if each.kind == BOOL}
         for row in rows:
@@ -174,7 +172,7 @@ async def resolve(endpoint: Endpoint, timeout_s: float) -> dict[str, list[str]]:
 def _json_object(text: str) -> dict[str, Any]:
     try:
         value = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}
 

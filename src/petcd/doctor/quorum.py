@@ -5,12 +5,9 @@
 
 from collections.abc import Collection
 from itertools import combinations
-from typing import TypeVar
-
-Voter = TypeVar("Voter")
 
 
-def has_connected_majority(
+def has_connected_majority[Voter](
     healthy: Collection[Voter], voter_count: int, broken_links: Collection[tuple[Voter, Voter]]
 ) -> bool:
     """Return whether the `healthy` voters include a majority whose links all work.

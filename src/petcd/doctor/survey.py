@@ -201,11 +201,11 @@ class Surveyed:
         alert = self.error.partition("remote error: tls: ")[2]
         return self.facts is None and ("certificate" in alert or "unknown ca" in alert)
 
-    def link(self, peer: "Surveyed") -> PeerFacts:
+    def link(self, peer: Surveyed) -> PeerFacts:
         """Return what this member knows about `peer`. The ID is 0 if it knows nothing."""
         return next((one for one in self.state.peers if peer.id == one.ID), PeerFacts())
 
-    def is_cut_off_from(self, peer: "Surveyed") -> bool:
+    def is_cut_off_from(self, peer: Surveyed) -> bool:
         """Return whether either member reports its peer connections, and has none to the other."""
         return any(
             a.facts and a.facts.connected and b.id not in a.facts.connected.IDs

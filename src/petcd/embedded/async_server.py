@@ -7,7 +7,7 @@ describe the behavior of both classes in full.
 import asyncio
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import Any, Self, TypedDict, TypeVar, overload
+from typing import Any, Self, TypedDict, overload
 
 from petcd.client.aio.client import AsyncClient
 from petcd.client.codecs import Codec
@@ -39,8 +39,6 @@ POLL_INTERVAL_S = 0.001
 NOT_FOR_TESTS = "wait() needs a production member: a test server runs until it is closed"
 UNUSABLE = (ConfigError, StorageError, DataUnusable, MemberRemoved, TlsError, OSError)
 
-V = TypeVar("V")
-
 
 class _Access(TypedDict):
     """The arguments with which a client reaches the members."""
@@ -54,7 +52,7 @@ class _Access(TypedDict):
 class AsyncClock:
     """The clock of an `AsyncServer`, available as `server.clock`."""
 
-    def __init__(self, server: "AsyncServer") -> None:
+    def __init__(self, server: AsyncServer) -> None:
         self._server = server
 
     async def advance(self, seconds: Duration) -> None:
@@ -228,7 +226,7 @@ class AsyncServer:
     ) -> AsyncClient[str]: ...
 
     @overload
-    def client(
+    def client[V](
         self,
         *,
         codec: Codec[V],

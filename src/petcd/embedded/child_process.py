@@ -143,7 +143,7 @@ class ChildProcess:
         return Exit(Kind.TEMPORARY, f"its process exited with code {code}{output}")
 
 
-def _spawn(control_fd: int, directory: str, is_forwarded: bool) -> "subprocess.Popen[bytes]":
+def _spawn(control_fd: int, directory: str, is_forwarded: bool) -> subprocess.Popen[bytes]:
     environment = {k: v for k, v in os.environ.items() if k not in _OMITTED_VARIABLES}
     # The application may have found petcd through a directory that it added to `sys.path`.
     environment["PYTHONPATH"] = os.pathsep.join(os.path.abspath(path) for path in sys.path)

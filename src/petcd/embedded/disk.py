@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from petcd.core.cluster import MemberInfo
 from petcd.core.member.meta import load_applied
@@ -24,8 +24,6 @@ from petcd.server.start.opening import Opened, Opening, WriteAheadLog
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshots.store import settle_memory
 from petcd.storage.wal.memory import MemoryWal
-
-ResultT = TypeVar("ResultT")
 
 
 class MemoryDisk:
@@ -81,7 +79,7 @@ class SameThread:
     """A `Worker` that runs each job on the caller's thread instead of a background thread. Use it
     when the jobs access objects that are not thread-safe."""
 
-    def submit(self, work: Callable[..., ResultT], /, *args: Any) -> "Future[ResultT]":
+    def submit[ResultT](self, work: Callable[..., ResultT], /, *args: Any) -> Future[ResultT]:
         """Run `work` immediately and return a completed future."""
         future: Future[ResultT] = Future()
         try:

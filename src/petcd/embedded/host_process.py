@@ -58,7 +58,7 @@ class HostLog(Logger):
             fields = json.loads(line)
             level, message = fields.pop("level"), fields.pop("msg")
             del fields["ts"], fields["caller"]
-        except (ValueError, LookupError, AttributeError, TypeError):
+        except ValueError, LookupError, AttributeError, TypeError:
             self._write("error", line, {})
             return False
         self._write(level, message, {name.replace("-", "_"): v for name, v in fields.items()})

@@ -89,5 +89,5 @@ async def _shut_down(server: Server, host: SharedProcess) -> None:
     await server.kill()
 
 
-async def _first_of(*futures: "asyncio.Future[Any]") -> None:
+async def _first_of(*futures: asyncio.Future[Any]) -> None:
     await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)

@@ -168,7 +168,7 @@ class EmbeddedMember:
     def _died(self, error: BaseException) -> None:
         self._end_itself(f"failed: {reason(error)}", 0.0)
 
-    def _removed(self, removed: "asyncio.Future[None]") -> None:
+    def _removed(self, removed: asyncio.Future[None]) -> None:
         """Shut down after removal from the cluster, allowing time to send the last messages."""
         if self._start is not None:
             self._end_itself("was removed from the cluster", LAST_MESSAGES_S)

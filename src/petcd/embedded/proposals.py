@@ -125,6 +125,6 @@ async def _propose(engine: Engine, requests: Sequence[Request]) -> list[str]:
     return [str(each) or type(each).__name__ for each in outcomes if isinstance(each, Exception)]
 
 
-def _finish(outcome: "asyncio.Future[object]", result: object) -> None:
+def _finish(outcome: asyncio.Future[object], result: object) -> None:
     if not outcome.done():
         outcome.set_result(result)

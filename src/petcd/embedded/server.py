@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Coroutine, Mapping
 from os import PathLike
 from types import TracebackType
-from typing import Any, Self, TypeVar, overload
+from typing import Any, Self, overload
 
 from petcd.client.blocking.client import Client
 from petcd.client.codecs import Codec
@@ -20,15 +20,11 @@ from petcd.embedded.production import ProductionServer
 from petcd.embedded.production_options import PRODUCTION_SETTINGS, production_options
 from petcd.transport.event_loop import new_event_loop
 
-ResultT = TypeVar("ResultT")
-
-V = TypeVar("V")
-
 
 class Clock:
     """The clock of an embedded server, available as `server.clock`."""
 
-    def __init__(self, server: "Server") -> None:
+    def __init__(self, server: Server) -> None:
         self._server = server
 
     def advance(self, seconds: Duration) -> None:
@@ -222,7 +218,7 @@ class Server:
     ) -> None:
         await self._members_on_loop.__aexit__(kind, error, trace)
 
-    def _wait_for(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
+    def _wait_for[ResultT](self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
         """Run a coroutine on the server's event loop and return its result."""
         if self._loop is None:
             work.close()
@@ -274,7 +270,7 @@ class Server:
     ) -> Client[str]: ...
 
     @overload
-    def client(
+    def client[V](
         self,
         *,
         codec: Codec[V],

@@ -16,8 +16,6 @@ An endpoint that cannot be reached is deactivated until a connection attempt, ma
 does not terminate TLS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

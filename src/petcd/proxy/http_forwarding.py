@@ -17,8 +17,6 @@ v2 watch response normally, and aborts any other response so that the client can
 response is incomplete.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -6,8 +6,6 @@ resolves to the listen address. If the process listens on a wildcard address suc
 IP address of this machine counts as the listen address.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 

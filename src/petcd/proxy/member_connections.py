@@ -4,8 +4,6 @@ A connection is opened on first use and replaced when it is lost, receives GOAWA
 IDs left. The connection to a removed member stays open until its last call ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import NamedTuple

@@ -4,8 +4,6 @@ If it listed the members, clients that refresh their endpoints from MemberList w
 proxy and its namespace.
 """
 
-from __future__ import annotations
-
 import socket
 
 from petcd.proxy.grpc.registry import Registry

@@ -9,8 +9,6 @@ been removed:
 Source: etcd's v2 proxy.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

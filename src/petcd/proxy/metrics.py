@@ -1,7 +1,5 @@
 """The proxy's `etcd_proxy_*` metrics, which match etcd's."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

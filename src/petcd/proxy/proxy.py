@@ -12,8 +12,6 @@ GET, and with UNIMPLEMENTED to gRPC calls that write. Member URLs that point to 
 ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random
@@ -183,7 +181,7 @@ class Proxy:
         try:
             target = (parts.hostname or "", parts.port or 0)
             own = own_address(target, self._listening)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             # An address that cannot be resolved cannot make the proxy forward to itself.
             return False
         if own is not None:

@@ -8,8 +8,6 @@ randomness.
 Sources: RFC 2782 and the behaviour of etcd's gateway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 WEIGHTLESS_ONE_IN = 100

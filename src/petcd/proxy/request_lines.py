@@ -5,8 +5,6 @@ request can contain characters that HTTP/1.1 would parse differently, such as a 
 or a line break in a header name. Such a request is rejected to prevent request smuggling.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

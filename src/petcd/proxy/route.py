@@ -3,8 +3,6 @@
 A member that cannot be reached is marked unavailable for a while, for all clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

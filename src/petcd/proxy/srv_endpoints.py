@@ -5,8 +5,6 @@ certificate that is valid for the discovery domain are accepted. The functions b
 and handshakes.
 """
 
-from __future__ import annotations
-
 import socket
 
 from petcd.base.go_text.numbers import is_digits

@@ -1,7 +1,5 @@
 """A proxy's TLS configuration, toward members and toward clients."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from petcd.client.tls import ClientTls

@@ -9,8 +9,6 @@ A failed member is skipped for `failure_wait_s`, even if the member list is refr
 meantime.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
 

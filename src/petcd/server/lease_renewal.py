@@ -33,12 +33,10 @@ Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd
 except for the batches of `petcd.server.peers.renewal_batches`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
-from typing import Any, Generic, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
-from petcd.api.service_host import Applied, ContextT, Done, LeaseStatus, ResultT
+from petcd.api.service_host import Applied, Done, LeaseStatus
 from petcd.base import steps
 from petcd.base.scheduler import URGENT, Scheduler
 from petcd.base.steps import finish as finish_steps
@@ -76,10 +74,10 @@ NOT_FOUND = b"lease not found\n"
 # a callback that receives the HTTP status and body of the response.
 Ask = Callable[[int, float, Callable[[int, bytes], None]], None]
 # The leader's parsed response: the outcome, or None to retry. A large response is parsed in steps.
-Parsed: TypeAlias = Generator[None, None, ResultT | None] | ResultT | Exception | None
+type Parsed[ResultT] = Generator[None, None, ResultT | None] | ResultT | Exception | None
 
 
-class _LeaderRequest(NamedTuple, Generic[ResultT]):
+class _LeaderRequest[ResultT](NamedTuple):
     """A lease request that only the leader can serve, with the functions that handle it.
 
     If this member is the leader, the `here` function serves the request locally. Otherwise the
@@ -131,7 +129,7 @@ class Leases:
 
     # -- renewal ------------------------------------------------------------------------------
 
-    def renew(
+    def renew[ContextT](
         self, lease_id: int, finish: Done[ContextT, int], context: ContextT, caller: object = None
     ) -> None:
         """Renew a lease. The outcome is its TTL in seconds, or 0 if the lease does not exist."""
@@ -146,7 +144,7 @@ class Leases:
         until_s = self._loop.time() + self._timeout_s
         self._dispatch(_LeaderRequest(here, ask, parse_renewal, until_s, finish, context))
 
-    def renew_as_leader(
+    def renew_as_leader[ContextT](
         self, lease_id: int, finish: Done[ContextT, int], context: ContextT, caller: object = None
     ) -> None:
         """Renew a lease without forwarding. The outcome is NotPrimary on a follower."""
@@ -226,7 +224,7 @@ class Leases:
 
     # -- time to live ------------------------------------------------------------------------------
 
-    def time_to_live(
+    def time_to_live[ContextT](
         self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT
     ) -> None:
         """Query a lease. The outcome is (TimeToLive, attached keys) or LeaseNotFound."""
@@ -245,7 +243,7 @@ class Leases:
         until_s = self._loop.time() + self._timeout_s
         self._dispatch(_LeaderRequest(here, ask, read, until_s, finish, context))
 
-    def time_to_live_as_leader(
+    def time_to_live_as_leader[ContextT](
         self, lease_id: int, keys: bool, finish: Done[ContextT, LeaseStatus], context: ContextT
     ) -> None:
         """Query a lease without forwarding. The outcome is NotPrimary on a follower."""
@@ -309,7 +307,7 @@ class Leases:
 
     # -- forwarding to the leader ------------------------------------------------------------------
 
-    def _dispatch(self, pending: _LeaderRequest[ResultT]) -> None:
+    def _dispatch[ResultT](self, pending: _LeaderRequest[ResultT]) -> None:
         """Serve locally on the leader, or forward to the leader. Retries until the deadline."""
 
         def answered(status: int, body: bytes) -> None:
@@ -338,7 +336,7 @@ class Leases:
         else:
             self._retry_later(pending)
 
-    def _retry_later(self, pending: _LeaderRequest[ResultT]) -> None:
+    def _retry_later[ResultT](self, pending: _LeaderRequest[ResultT]) -> None:
         self._unanswered.append(pending)
         if len(self._unanswered) == 1:
             self._loop.call_later(RETRY_S, self._retry_all)
@@ -360,7 +358,7 @@ class Leases:
             self._retry_steps(retries), _raise_error, None, name="lease retries", priority=URGENT
         )
 
-    def _retry_steps(self, retries: list[_LeaderRequest[Any]]) -> Generator[None, None, None]:
+    def _retry_steps(self, retries: list[_LeaderRequest[Any]]) -> Generator[None]:
         for number, pending in enumerate(retries, 1):
             self._dispatch(pending)
             if number % steps.STEP_REQUESTS == 0 or self._scheduler.is_step_over():

@@ -13,8 +13,6 @@ the system call can get a stray file, but keeps its database and its WAL segment
 them only with a file that an earlier, separately confirmed call has created.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os
@@ -71,7 +69,7 @@ class Held:
         """
         try:
             is_in_place = self._matches(os.stat(self.path))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return "deleted, renamed or unmounted"
         except OSError:
             return ""

@@ -18,8 +18,6 @@ There is a single writer, so there are no read-write transactions or conflicts. 
 interpret the contents of the buckets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
 

@@ -13,8 +13,6 @@ bytes gives a constant, the residue. Each row's CRC also starts from the residue
 verifies any number of concatenated rows. A call per row would slow a list down by a quarter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from struct import Struct
 from typing import Final

@@ -13,8 +13,6 @@ Format 2 adds checksums to the database, and `lmdb.conversion` converts between 
 `CONTRIBUTING.md` lists the requirements for a new format.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import Final
@@ -39,7 +37,7 @@ def check_format(path: str) -> None:
     try:
         with open(format_path, "rb") as file:
             line = file.read(_LINE_BYTES_MAX).partition(b"\n")[0]
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     except OSError as error:
         raise DataDirUnusable(path, f"{format_path}: {error.strerror}") from error

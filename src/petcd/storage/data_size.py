@@ -20,8 +20,6 @@ The size is never stored. A backend counts the rows while it validates its file 
 then adds what each commit changes, so no other release or tool can leave a wrong size behind.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # The length of a revision in the key bucket. The key of a tombstone has one more byte.

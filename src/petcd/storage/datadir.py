@@ -19,8 +19,6 @@ This module does not open the WAL or the backend, and does not migrate data.
 Source: etcd's layout.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat
@@ -251,6 +249,6 @@ def has_etcd_database(member: str) -> bool:
     try:
         with open(os.path.join(member, "snap", "db"), "rb") as file:
             head = file.read(_BOLT_MAGIC_AT + len(_BOLT_MAGIC))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     return head[_BOLT_MAGIC_AT:] == _BOLT_MAGIC

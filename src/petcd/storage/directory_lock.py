@@ -16,8 +16,6 @@ The lock also anchors these directories, `member` and `member/snap`. All paths t
 lead into the directories that it has locked, even if others appear in their place (`anchors`).
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os
@@ -209,7 +207,7 @@ def _lock(fd: int, path: str) -> bool:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         # The previous holder may have removed or renamed `path` since it was opened here.
         return is_open_as(fd, os.stat(path))
-    except (BlockingIOError, FileNotFoundError):
+    except BlockingIOError, FileNotFoundError:
         return False
 
 

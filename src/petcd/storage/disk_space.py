@@ -13,8 +13,6 @@ The space goes to these uses, in order:
 estimates, which never reject a write. `reserve` has the space that a member really owns.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -5,8 +5,6 @@ because the contents of the page cache are unknown after a failed sync. The othe
 ``StorageError`` mostly mean that data on disk is corrupt, missing, in use, or not petcd's.
 """
 
-from __future__ import annotations
-
 from petcd.base.reasons import (
     DISPLACED,
     IS_CORRUPT,

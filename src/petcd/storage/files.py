@@ -13,8 +13,6 @@ There is no locking (``directory_lock`` does that) and no streaming read, since 
 read whole.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

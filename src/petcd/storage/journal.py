@@ -8,8 +8,6 @@ A journal omits the writes that a restore does not need: the rows that a compact
 member list, the alarms and the member's position in the Raft log.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.base.buckets import RowRun

@@ -4,8 +4,6 @@ Committed rows live in a separate ``MemoryStore``. To simulate a crash, discard 
 create a new one on the same store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Final

@@ -12,8 +12,6 @@ limit may have unread keys. To skip none of them, the merged chunk ends before t
 of any source, and the next chunk starts at that key.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import islice

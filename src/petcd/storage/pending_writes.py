@@ -5,8 +5,6 @@ methods. Writes go to one in-memory overlay per bucket. During a commit, reads c
 then the batch being committed, then the stored rows. The ``backend`` module defines the contract.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Final

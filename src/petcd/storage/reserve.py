@@ -17,14 +17,12 @@ A file system that allocates nothing for zeros, such as ZFS, gives the member no
 Source: the idea is CockroachDB's ballast file.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from petcd.storage.anchors import confirm
 from petcd.storage.disk_space import FULL_ERRORS
@@ -42,7 +40,6 @@ _DATA_PART: Final = 16
 _DISK_PART: Final = 10
 _LAST_PART: Final = 16
 _NO_SPACE: Final = (*FULL_ERRORS, errno.EFBIG)
-_T = TypeVar("_T")
 
 
 def working_bytes(*, data_bytes: int, disk_bytes: int) -> int:
@@ -73,7 +70,7 @@ class Reserve:
     def shrink(self, size_bytes: int) -> None:
         """Free the space beyond `size_bytes`. Blocks."""
 
-    def retry(self, write: Callable[[], _T], take: Callable[[int], None] | None = None) -> _T:
+    def retry[T](self, write: Callable[[], T], take: Callable[[int], None] | None = None) -> T:
         """Call `write` until it does not fail for space. Raises its OSError once nothing is left.
 
         `write` must be safe to repeat, so it must not sync. `take` gets the size of each released
@@ -117,7 +114,7 @@ class FileReserve(Reserve):
             self.size_bytes = min(self.size_bytes, size_bytes, os.fstat(fd).st_size)
             os.ftruncate(fd, self.size_bytes)
 
-    def retry(self, write: Callable[[], _T], take: Callable[[int], None] | None = None) -> _T:
+    def retry[T](self, write: Callable[[], T], take: Callable[[int], None] | None = None) -> T:
         """See `Reserve.retry`. Afterwards, the reserve takes back what `write` has not used."""
         try:
             return write()
@@ -137,7 +134,7 @@ class FileReserve(Reserve):
         with self._lock:
             self._is_closed = True
 
-    def _retry_with_parts(self, write: Callable[[], _T], take: Callable[[int], None] | None) -> _T:
+    def _retry_with_parts[T](self, write: Callable[[], T], take: Callable[[int], None] | None) -> T:
         part_bytes = PART_BYTES
         last_bytes = 0 if take is None else min(PART_BYTES, self.wanted_bytes // _LAST_PART)
         while True:

@@ -4,8 +4,6 @@ A check fails if it takes longer than `TIMEOUT_S` in total. Checks contact the s
 they follow no redirects and use no proxies.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import socket

@@ -10,14 +10,11 @@ never sent later, so that a slow server is measured without being overloaded.
 Latency is measured from when a client sends a request until its response has been read.
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from petcd.client.dialing import DialError, connect_any
 from petcd.client.endpoint import Endpoint
@@ -25,9 +22,7 @@ from petcd.client.errors import error_of
 from petcd.client.methods import USER_AGENT, Metadata
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
-
-if TYPE_CHECKING:
-    from petcd.client.tls import ClientTls
+lazy from petcd.client.tls import ClientTls
 
 READ_BYTES = 64 << 10
 CATCH_UP_S = 0.02

@@ -13,8 +13,6 @@ exits with an error.
 The caller must keep the lease alive, for example with `keep_lease`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

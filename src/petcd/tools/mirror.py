@@ -8,8 +8,6 @@ risk: a stalled destination member may apply the first attempt of a transaction 
 overwrite newer changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import groupby
 from math import inf

@@ -1,7 +1,5 @@
 """Checks that the data of a member that is being replaced can be moved aside."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator
@@ -57,7 +55,7 @@ def _check_owner(wal_path: str, member_id: int) -> None:
     """
     try:
         owner = Metadata.decode(read_metadata(wal_path)).NodeID
-    except (WalNotFound, OSError, DecodeError):
+    except WalNotFound, OSError, DecodeError:
         return
     if owner != member_id:
         raise ToolError(f"the data belongs to member {owner:x}, not {member_id:x}")

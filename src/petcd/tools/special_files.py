@@ -1,7 +1,5 @@
 """Detects output paths that must not be replaced by a rename: devices, pipes and stdout."""
 
-from __future__ import annotations
-
 import os
 import sys
 

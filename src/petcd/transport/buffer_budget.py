@@ -14,8 +14,6 @@ A connection is evicted only if its client has stalled (see `Progress`) while th
 memory that others need (see `MemoryBudget.choose_evictions`).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.base.memory_budget import ESSENTIAL_BYTES_MAX, Account, MemoryBudget

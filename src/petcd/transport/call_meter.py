@@ -11,8 +11,6 @@ does not depend on the number of clients, users or keys. `petcd.api.usage.traffi
 samples.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from random import random

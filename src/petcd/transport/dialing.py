@@ -7,14 +7,12 @@ the whole timeout. Go's dialer runs only one IPv4 and one IPv6 attempt in parall
 dialer can try all addresses in parallel.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from petcd.transport.name_lookups import HostAddress, NameLookups
 
@@ -47,10 +45,9 @@ class Closable(Protocol):
         """Release the resource."""
 
 
-_Closable = TypeVar("_Closable", bound=Closable)
-
-
-async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closable:
+async def race[ClosableT: Closable](
+    attempts: Sequence[Callable[[], Awaitable[ClosableT]]],
+) -> ClosableT:
     """Return the result of the first attempt that succeeds.
 
     Attempts start in order, each when the previous attempt has failed or has run for `STAGGER_S`.
@@ -58,7 +55,7 @@ async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closa
     other failures, such as an IPv6 address without a route, because it shows that the host is up.
     """
     waiting = deque(attempts)
-    running: set[asyncio.Future[_Closable]] = set()
+    running: set[asyncio.Future[ClosableT]] = set()
     failures: list[BaseException] = []
     try:
         while waiting or running:
@@ -82,7 +79,7 @@ async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closa
         await _discard(running)
 
 
-async def _discard(attempts: set[asyncio.Future[_Closable]]) -> None:
+async def _discard[ClosableT: Closable](attempts: set[asyncio.Future[ClosableT]]) -> None:
     """Cancel the attempts, and close the results of those that have already succeeded."""
     for attempt in attempts:
         if not attempt.cancel() and attempt.exception() is None:

@@ -3,8 +3,6 @@
 Source: the specification "gRPC over HTTP2". The error texts match grpc-go's.
 """
 
-from __future__ import annotations
-
 from binascii import Error as Base64Error
 from binascii import a2b_base64, b2a_base64
 

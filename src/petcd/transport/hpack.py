@@ -14,8 +14,6 @@ if a block exceeds a limit. The connection must then close, because the decoder'
 no longer match the peer's.
 """
 
-from __future__ import annotations
-
 from petcd.transport.hpack_static import STATIC_TABLE
 from petcd.transport.huffman import HuffmanError, huffman_decode
 from petcd.transport.limits import (

@@ -1,8 +1,6 @@
 """HPACK static table (RFC 7541, appendix A). Index 0 does not exist; the dynamic table begins at
 62."""
 
-from __future__ import annotations
-
 STATIC_TABLE: tuple[tuple[bytes, bytes], ...] = (
     (b"", b""),  # index 0: an error on the wire, never looked up
     (b":authority", b""),

@@ -7,8 +7,6 @@ disconnects, `respond.closed` becomes true, `respond.on_close` is called once, a
 discarded.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol

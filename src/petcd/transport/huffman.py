@@ -14,8 +14,6 @@ symbol).
 There is no encoder: petcd sends strings without Huffman coding.
 """
 
-from __future__ import annotations
-
 from petcd.transport.limits import HUFFMAN_CACHE_ENTRIES_MAX, HUFFMAN_CACHE_STRING_BYTES_MAX
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl

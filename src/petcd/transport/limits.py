@@ -3,11 +3,7 @@
 The limits that an operator can configure are in `options`.
 """
 
-from __future__ import annotations
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import Final
+lazy from typing import Final
 
 # -- fixed by HTTP/2 itself ------------------------------------------------------------------------
 DEFAULT_WINDOW: Final = 65_535

@@ -10,8 +10,6 @@ One timer serves all call deadlines. A second timer checks every connection once
 keepalive and slow-client timeouts. The HTTP engines make all protocol decisions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

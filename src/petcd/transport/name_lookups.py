@@ -14,23 +14,19 @@ If a lookup fails or takes longer than `STALE_FALLBACK_S`, the name's last known
 Results are not cached otherwise, because a name can point to a new address at any time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import chain, zip_longest
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 STALE_FALLBACK_S = 0.3
 """How long to wait for a lookup before using the last known addresses."""
 KNOWN_MAX = 1024
 """The maximum number of host names whose last known addresses are kept as a fallback for failed or
 slow lookups. A cluster typically uses a few dozen names."""
-
-_Found = TypeVar("_Found")
 
 
 class HostAddress(NamedTuple):
@@ -100,12 +96,12 @@ def look_up_in_thread(host: str) -> asyncio.Future[Sequence[HostAddress]]:
     return run_in_thread(f"look up {host}", function)
 
 
-def run_in_thread(name: str, function: Callable[[], _Found]) -> asyncio.Future[_Found]:
+def run_in_thread[Found](name: str, function: Callable[[], Found]) -> asyncio.Future[Found]:
     """Run a function in a daemon thread, and return a future of its result or its OSError."""
     loop = asyncio.get_running_loop()
-    future: asyncio.Future[_Found] = loop.create_future()
+    future: asyncio.Future[Found] = loop.create_future()
 
-    def succeed(found: _Found) -> None:
+    def succeed(found: Found) -> None:
         if not future.cancelled():
             future.set_result(found)
 
@@ -130,7 +126,7 @@ def _literal_address(host: str) -> Sequence[HostAddress]:
     """Parse a host that is an IP address literal. Return an empty sequence for a name."""
     try:
         return _getaddrinfo(host, socket.AI_NUMERICHOST)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return ()
 
 

@@ -3,8 +3,6 @@
 Times are in seconds and sizes in bytes. The fixed limits are in `limits`.
 """
 
-from __future__ import annotations
-
 from petcd.base.frozen import Frozen
 from petcd.transport.limits import UNLIMITED_STREAMS
 

@@ -4,8 +4,6 @@ A `Method` holds an RPC's path, streaming kind, handler and counters. A `Router`
 path. This module does no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 

@@ -17,8 +17,6 @@ the URGENT priority if the connection's share does not admit it. The subclass `S
 creates the engine and enforces timeouts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

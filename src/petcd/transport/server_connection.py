@@ -11,8 +11,6 @@ reading briefly after it has rejected a request, so that the client can receive 
 engines make all protocol decisions, and the `Listener` runs the timers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The body is held as a list of parts. Each part is converted and copied only when
 for it, and is freed afterwards, so sending needs little memory beyond the parts themselves.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from typing import Final
@@ -62,7 +60,7 @@ class StreamedBody:
         self._respond.start(status, headers)
         run_for(self._respond, self._write(portions), self._written, None, name="HTTP response")
 
-    def _write(self, portions: Iterable[bytes]) -> Generator[object, None, None]:
+    def _write(self, portions: Iterable[bytes]) -> Generator[object]:
         respond, drained = self._respond, Wakeup()
         respond.on_drain = drained.set
         for portion in portions:

@@ -3,8 +3,6 @@
 Accepted connections inherit the setting from the listening socket.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import sys

@@ -7,8 +7,6 @@
 | an IP address | that address |
 """
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

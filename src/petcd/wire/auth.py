@@ -7,8 +7,6 @@ requests, and are not checked for valid UTF-8.
 Source: etcd's auth.proto and rpc.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, BYTES, RAW_STRING, REPEATED, UINT64, EnumType, Message, field
 from petcd.wire.header import ResponseHeader
 

@@ -12,8 +12,6 @@ Standard clients already send that encoding, so `canonical` proves this and save
 The module avoids dynamic features so that mypyc can compile it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from petcd.wire.varint import DecodeError, read_varint
@@ -48,7 +46,7 @@ def is_canonical(tables: Tables, data: bytes) -> bool:
     """
     try:
         return _are_canonical_fields(tables, data, 0, len(data), MESSAGE_DEPTH_MAX)
-    except (DecodeError, IndexError):
+    except DecodeError, IndexError:
         return False
 
 

@@ -5,8 +5,6 @@ Members are stored and replicated in a different format, defined in the ``member
 Source: etcd's rpc.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, REPEATED, STRING, UINT64, Message, field
 from petcd.wire.header import ResponseHeader
 

@@ -47,9 +47,8 @@ Source: the Protocol Buffers encoding specification, etcd's .proto files and the
 generated code.
 """
 
-from __future__ import annotations
-
 import sys
+lazy from typing import Any, ClassVar, Self
 
 from petcd.wire import walking
 from petcd.wire.varint import DecodeError, uvarint
@@ -79,7 +78,7 @@ from petcd.wire.walking import (
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
-    from typing import Any, ClassVar, Self, dataclass_transform
+    from typing import dataclass_transform
 else:
 
     def dataclass_transform(**_):

@@ -5,8 +5,6 @@ other members. In ChildrenRequest and SearchRequest, ``key``, ``range_end`` and 
 same field numbers and meaning as in a RangeRequest.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, BYTES, INT64, REPEATED, STRING, UINT64, Message, field
 from petcd.wire.header import ResponseHeader
 from petcd.wire.maintenance import StatusResponse

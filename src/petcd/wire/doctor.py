@@ -4,8 +4,6 @@ A member serves its `MemberFacts` in `/petcd/state` and on the peer port. `Docto
 report that the console receives as JSON.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import (
     BOOL,
     INT64,

@@ -1,7 +1,5 @@
 """The header that every etcd v3 response carries (etcdserverpb.ResponseHeader)."""
 
-from __future__ import annotations
-
 from petcd.wire.codec import INT64, UINT64, Message, field
 
 

@@ -3,8 +3,6 @@
 Source: gRPC's health.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import OPTIONAL, REPEATED, STRING, EnumType, Message, field
 
 

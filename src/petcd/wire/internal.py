@@ -10,8 +10,6 @@ change the membership.
 Source: etcd's raft_internal.proto, etcdserver.proto and lease.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.auth import (
     AuthDisableRequest,
     AuthEnableRequest,

@@ -5,8 +5,6 @@ they add a plain learner, or reject the request because the peer URLs are in use
 a member because of this request.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, REPEATED, STRING, UINT64, Message, field
 
 

@@ -8,8 +8,6 @@ validate, so it accepts an empty key or an unknown enum value.
 Source: etcd's kv.proto and rpc.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, BYTES, INT64, REPEATED, EnumType, Message, field
 from petcd.wire.header import ResponseHeader
 

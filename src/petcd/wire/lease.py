@@ -5,8 +5,6 @@ TTLs are in seconds. The stored form of a lease is ``internal.StoredLease``.
 Source: etcd's rpc.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, BYTES, INT64, REPEATED, STRING, Message, field
 from petcd.wire.header import ResponseHeader
 

@@ -3,8 +3,6 @@
 Source: etcd's v3lock.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BYTES, INT64, Message, field
 from petcd.wire.header import ResponseHeader
 

@@ -8,8 +8,6 @@ same requests as etcd's clients, so all of them share one queue.
 Source: etcd 3.5.33, client/v3/concurrency.
 """
 
-from __future__ import annotations
-
 from petcd.wire.kv import (
     Compare,
     CompareTarget,

@@ -5,8 +5,6 @@ Fields added in etcd 3.6 are marked [3.6]. etcd 3.5 ignores these fields when it
 Source: etcd's rpc.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import (
     BOOL,
     BYTES,

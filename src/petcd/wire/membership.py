@@ -5,8 +5,6 @@ The member lists that clients see are defined in the ``cluster`` module.
 Source: etcd's membership.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, REPEATED, STRING, UINT64, Message, field
 
 

@@ -5,8 +5,6 @@ results come from the same revision. The `lock_queue` module describes the keys.
 its imports to a minimum, because they add to the startup time of `etcdctl lock`.
 """
 
-from __future__ import annotations
-
 from petcd.wire.kv import RequestOp, TxnRequest, TxnResponse
 from petcd.wire.lock_queue import created_at, previous_waiter
 

@@ -10,8 +10,6 @@ Source: raft.proto of etcd 3.5. ``Message.vote`` and ``Message.responses`` come 
 are never sent to another member.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import (
     ALWAYS,
     BOOL,

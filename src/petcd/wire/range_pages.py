@@ -1,7 +1,5 @@
 """The requests that read a key range in pages. The caller sends them, and sizes the pages."""
 
-from __future__ import annotations
-
 from petcd.wire.kv import RangeRequest, RangeResponse
 
 

@@ -1,8 +1,6 @@
 r"""Helpers for the end of a key range. A range [key, end) includes `key` and excludes `end`. An end
 of `\0` means that the range has no upper bound."""
 
-from __future__ import annotations
-
 FROM_KEY = b"\0"
 
 

@@ -1,7 +1,5 @@
 """What a member stores, and tells its peers, for automatic compaction (see `server.retention`)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.wire.codec import BOOL, INT64, PACKED, REPEATED, UINT64, Message, field

@@ -3,8 +3,6 @@
 Source: etcd's snap.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import ALWAYS, BYTES, OPTIONAL, UINT32, Message, field
 
 

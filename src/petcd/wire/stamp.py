@@ -67,7 +67,7 @@ def _is_field_boundary(data: bytes, boundary: int) -> bool:
         while position < boundary:
             tag, position = read_varint(data, position)
             position = skip_field(data, position, len(data), tag)
-    except (DecodeError, IndexError):
+    except DecodeError, IndexError:
         return False
     return position == boundary
 

@@ -7,10 +7,8 @@ give the same results and errors as `Message.decode` and `Message.encode`, becau
 runs of fields to the same code in `walking`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from petcd.base.steps import ITEM_BYTES, StepBudget
 from petcd.wire import walking
@@ -32,8 +30,6 @@ from petcd.wire.walking import (
     skip_field,
 )
 
-M = TypeVar("M", bound=Message)
-
 # A message with fewer fields is decoded in one step. A field has at least two bytes.
 LIGHT_FIELDS: Final = 1024
 LIGHT_BYTES: Final = 2 * LIGHT_FIELDS
@@ -50,7 +46,7 @@ def is_light(kind: type[Message], data: bytes) -> bool:
         return True
     try:
         return _items_left(kind.tables(), data, 0, len(data), LIGHT_FIELDS) > 0
-    except (DecodeError, IndexError):
+    except DecodeError, IndexError:
         return False
 
 
@@ -85,7 +81,9 @@ class _ListTooLong(Exception):
     """A list of the outermost message has exceeded the decoder's limit."""
 
 
-def decode_steps(kind: type[M], data: bytes, items_max: int = -1) -> Generator[None, None, M]:
+def decode_steps[M: Message](
+    kind: type[M], data: bytes, items_max: int = -1
+) -> Generator[None, None, M]:
     """Decode a complete message. Raises DecodeError if `data` is malformed.
 
     `items_max` is for callers that reject longer lists of strings or messages. The decoder then
@@ -115,7 +113,7 @@ class _Decoder:
         self._items_max = items_max
         self._budget = StepBudget()
 
-    def merge(self, message: Any, pos: int, end: int, depth: int) -> Generator[None, None, None]:
+    def merge(self, message: Any, pos: int, end: int, depth: int) -> Generator[None]:
         """Read the fields in `data[pos:end]` into `message`, like `walking.merge`."""
         tables: Tables = message.tables()
         while pos < end:
@@ -148,7 +146,7 @@ class _Decoder:
                     if entry is not None and entry[1] >= MESSAGE:
                         return pos
                 pos = after
-        except (DecodeError, IndexError):
+        except DecodeError, IndexError:
             return end
         return pos
 
@@ -182,7 +180,7 @@ class _Decoder:
 
     def _packed(
         self, message: Any, name: str, kind: int, pos: int, end: int, depth: int
-    ) -> Generator[None, None, None]:
+    ) -> Generator[None]:
         data = self._data
         while pos < end:
             stop = min(pos + _RUN_BYTES, end)
@@ -270,7 +268,7 @@ def _encode(message: Any, budget: StepBudget) -> Generator[None, None, list[byte
     return parts
 
 
-def release_steps(message: Any) -> Generator[None, None, None]:
+def release_steps(message: Any) -> Generator[None]:
     """Empty the lists of a decoded message, so that its objects are freed a few at a time.
 
     Freeing the largest transaction at once would take tens of milliseconds.

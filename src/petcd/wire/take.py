@@ -6,8 +6,6 @@
 `api.v3.take` has the handler. etcd and petcd before 0.7.0 respond with the status Unimplemented.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, BYTES, INT64, REPEATED, Message, field
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Compare, KeyValue, RequestOp, ResponseOp

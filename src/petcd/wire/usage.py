@@ -4,8 +4,6 @@
 etcd does not have this service. Rates are given as counts within `window_ms`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.wire.codec import BOOL, BYTES, INT64, REPEATED, STRING, UINT64, Message, field

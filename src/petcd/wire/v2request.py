@@ -14,8 +14,6 @@ requests, in fields 2 and 3.
 Source: etcd's etcdserver.proto, and the way etcd 3.5 applies an entry.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import ALWAYS, BOOL, INT64, OPTIONAL, RAW_STRING, UINT64, Message, field
 
 

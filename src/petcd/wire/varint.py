@@ -10,8 +10,6 @@ etcd's messages use no zigzag or fixed-width numbers.
 Source: the Protocol Buffers encoding specification.
 """
 
-from __future__ import annotations
-
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Final

@@ -10,8 +10,6 @@ The module avoids dynamic features so that mypyc can compile it.
 Source: the Protocol Buffers encoding specification.
 """
 
-from __future__ import annotations
-
 from petcd.wire.varint import MASK_64, SIGN_64, DecodeError, read_varint, uvarint
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl

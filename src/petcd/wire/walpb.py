@@ -5,8 +5,6 @@ The WAL modules in ``storage`` define the framing, the CRC chain and the record 
 Source: etcd's record.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import ALWAYS, BYTES, INT64, OPTIONAL, UINT32, UINT64, Message, field
 from petcd.wire.raftpb import ConfState
 

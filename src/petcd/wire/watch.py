@@ -3,8 +3,6 @@
 Source: etcd's rpc.proto.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, BYTES, INT64, PACKED, REPEATED, STRING, EnumType, Message, field
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event

@@ -117,7 +117,7 @@ class LateQueue:
     def __init__(self) -> None:
         self.jobs = [self]
 
-    def pull(self, timeout: float | None) -> "LateQueue | None":
+    def pull(self, timeout: float | None) -> LateQueue | None:
         return self.jobs.pop() if self.jobs else None
 
     def done(self) -> bool:

@@ -43,7 +43,7 @@ def test_the_message_is_the_one_that_systemd_notify_sends(supervisor, tmp_path):
     environment = {**os.environ, "NOTIFY_SOCKET": address}
     try:
         subprocess.run(command, env=environment, check=True, timeout=20, capture_output=True)
-    except (FileNotFoundError, subprocess.CalledProcessError):
+    except FileNotFoundError, subprocess.CalledProcessError:
         pytest.skip("there is no systemd-notify that runs here")
     assert READY.encode() in receiver.recv(1000).splitlines()
 

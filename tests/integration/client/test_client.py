@@ -270,7 +270,7 @@ class LateMember(VirtualIo):
     usable = True
     endpoint = None
 
-    async def connect(self, endpoints, until, wanted) -> "LateMember":
+    async def connect(self, endpoints, until, wanted) -> LateMember:
         if self.now() < 10:
             raise DialError("nobody listens")
         return self

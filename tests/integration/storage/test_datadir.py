@@ -1,7 +1,5 @@
 """The data directory is private and locked, and a foreign directory is rejected."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

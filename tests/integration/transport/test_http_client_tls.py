@@ -116,7 +116,7 @@ def test_a_chunked_body_arrives_complete_despite_backpressure(peers: Peers) -> N
     """Snapshots go this way."""
     body = [os.urandom(64 << 10) for _ in range(16)]
 
-    async def pieces() -> AsyncGenerator[bytes, None]:
+    async def pieces() -> AsyncGenerator[bytes]:
         for piece in body:
             yield piece
 

@@ -1,7 +1,5 @@
 """The listener on a fake loop and fake sockets: protocol detection, writing and timeouts."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

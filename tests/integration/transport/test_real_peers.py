@@ -3,8 +3,6 @@
 One server runs in a thread for the whole module; every wait has an end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import shutil

@@ -21,15 +21,15 @@ class FakeServer:
         self.address = ("127.0.0.1", 0)
         self.listener: Listener | None = None
 
-    def unary(self, path: bytes, handler: Handler) -> "FakeServer":
+    def unary(self, path: bytes, handler: Handler) -> FakeServer:
         self.router.add(Method(path, UNARY, handler))
         return self
 
-    def stream(self, path: bytes, handler: Handler) -> "FakeServer":
+    def stream(self, path: bytes, handler: Handler) -> FakeServer:
         self.router.add(Method(path, BIDI, handler))
         return self
 
-    def start(self, tls: ServerTls | None = None) -> "FakeServer":
+    def start(self, tls: ServerTls | None = None) -> FakeServer:
         self._run(self._start(tls))
         return self
 

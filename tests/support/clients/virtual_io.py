@@ -45,7 +45,7 @@ class VirtualIo(Io):
     def random(self) -> float:
         return 0.5
 
-    def event(self) -> "VirtualEvent":
+    def event(self) -> VirtualEvent:
         return VirtualEvent(self)
 
     def lock(self) -> Lock:
@@ -63,7 +63,7 @@ class VirtualIo(Io):
     def caller(self) -> object:
         return self._current
 
-    def spawn(self, work) -> "_Task":
+    def spawn(self, work) -> _Task:
         task = _Task(work())
         self._ready.append((task, None))
         return task

@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import queue
 from collections.abc import Callable, Iterator
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import grpc
 
@@ -18,10 +18,8 @@ from tests.support.members.aged_server import start_aged
 
 CALL_TIMEOUT_S = 20
 
-M = TypeVar("M", bound=Message)
 
-
-class Answer(NamedTuple, Generic[M]):
+class Answer[M: Message](NamedTuple):
     """What came of a call: gRPC's code and text, and the message when the code is 0."""
 
     code: int
@@ -33,7 +31,7 @@ def _metadata(token: str) -> list[tuple[str, str]] | None:
     return [("token", token)] if token else None
 
 
-def _answer(receive: Callable[[], bytes], response: type[M]) -> Answer[M]:
+def _answer[M: Message](receive: Callable[[], bytes], response: type[M]) -> Answer[M]:
     try:
         return Answer(0, "", response.decode(receive()))
     except grpc.RpcError as error:
@@ -56,7 +54,7 @@ class Peer:
         ]
         return grpc.insecure_channel(f"127.0.0.1:{self.server.port}", options)
 
-    def begin(
+    def begin[M: Message](
         self, path: str, request: Message, response: type[M], token: str = ""
     ) -> Callable[[], Answer[M]]:
         """Sends a call; what is returned waits for the response."""
@@ -64,14 +62,16 @@ class Peer:
         future = call.future(request.encode(), CALL_TIMEOUT_S, _metadata(token))
         return lambda: _answer(future.result, response)
 
-    def call(self, path: str, request: Message, response: type[M], token: str = "") -> Answer[M]:
+    def call[M: Message](
+        self, path: str, request: Message, response: type[M], token: str = ""
+    ) -> Answer[M]:
         """Makes a blocking call. It is cheaper than `begin`, for which grpcio starts a thread."""
         call = self.channel.unary_unary(path)
         return _answer(lambda: call(request.encode(), CALL_TIMEOUT_S, _metadata(token)), response)
 
-    def stream(
+    def stream[M: Message](
         self, path: str, response: type[M], token: str = "", timeout_s: float | None = None
-    ) -> "Stream[M]":
+    ) -> Stream[M]:
         return Stream(self.channel, path, response, timeout=timeout_s, metadata=_metadata(token))
 
     def restart(self) -> None:
@@ -85,7 +85,7 @@ class Peer:
         self.server.close()
 
 
-class Stream(Generic[M]):
+class Stream[M: Message]:
     """A call with messages both ways."""
 
     def __init__(

@@ -78,7 +78,7 @@ class History:
         self.compactions: set[int] = set()
         self.revisions_that_delete: set[int] = set()
 
-    def go_on_from(self, before: "History") -> None:
+    def go_on_from(self, before: History) -> None:
         """Another history ended here, and `fresh_start` comes first."""
         self.revision = self.begun_at = before.revision
         self.compacted = before.compacted

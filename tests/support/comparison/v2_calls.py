@@ -30,7 +30,7 @@ class Call(NamedTuple):
     target: str
     form: str | bytes | None = None
     headers: dict[str, str] | None = None
-    during: tuple["Call", ...] = ()
+    during: tuple[Call, ...] = ()
 
     def __str__(self) -> str:
         return f"{self.method} {self.target} {self.form or ''}".strip()

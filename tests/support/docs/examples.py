@@ -176,6 +176,6 @@ def _signal_group(group: int, number: int) -> bool:
     """Send a signal to a process group, and return whether the group still exists."""
     try:
         os.killpg(group, number)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return False
     return True

@@ -5,8 +5,6 @@ before or after that moment. Leases expire, and serializable reads see a past st
 linearizable by construction, so a test that changes a response knows what it broke.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -75,7 +75,7 @@ def _environment(directory: Path) -> dict[str, str]:
 
 
 @contextlib.contextmanager
-def running_node(directory: Path, *, dns_ttl_s: int) -> Iterator["Node"]:
+def running_node(directory: Path, *, dns_ttl_s: int) -> Iterator[Node]:
     """Run a node with its files in `directory`. The node also ends if this process is killed."""
     etcd = etcd_release("3.6") / "etcd"
     plugins = Path(shutil.which("containerd")).parents[1] / "lib" / "cni"

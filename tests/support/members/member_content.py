@@ -8,7 +8,7 @@ of the real etcd.
 import hashlib
 import socket
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from petcd.client import methods
 from petcd.client.blocking.connection import Connection
@@ -44,10 +44,7 @@ Call = Callable[[bytes, Message, type[Message]], Any]
 TTL_S = 8_000_000_000
 
 
-T = TypeVar("T")
-
-
-def ask(port: int, question: Callable[[Call], T]) -> T:
+def ask[T](port: int, question: Callable[[Call], T]) -> T:
     """What `question` gives on a connection to a member on this machine."""
     with socket.create_connection(("127.0.0.1", port)) as sock:
         sock.setblocking(False)

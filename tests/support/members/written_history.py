@@ -14,7 +14,7 @@ as a watch gives it, and demands:
 import asyncio
 import random
 from collections.abc import Awaitable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import google_crc32c
 
@@ -40,9 +40,6 @@ KEYS = 300
 VALUE_BYTES_MAX = 3_000
 STREAMS = 32
 ANSWER_TIMEOUT_S = 30
-
-
-T = TypeVar("T")
 
 
 class Operation(NamedTuple):
@@ -226,5 +223,5 @@ async def history(connection: Connection, first: int, last: int) -> list[list[Ev
     return list(by_revision.values())
 
 
-async def within(awaitable: Awaitable[T]) -> T:
+async def within[T](awaitable: Awaitable[T]) -> T:
     return await asyncio.wait_for(awaitable, ANSWER_TIMEOUT_S)

@@ -1,7 +1,5 @@
 """Random raft messages as members may send them, and the same as the general codec writes them."""
 
-from __future__ import annotations
-
 import random
 
 from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES

@@ -1,7 +1,5 @@
 """Members that are nothing but their peer port: for tests of the protocol over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A fake clock, HTTP client and responder, for unit tests of the peer transport."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, cast

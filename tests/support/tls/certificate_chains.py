@@ -64,7 +64,7 @@ class Spec:
     key_name: str | None = None
     """Certificates with the same key name and key type share their key. Defaults to `name`."""
 
-    def but(self, *extensions: x509.ExtensionType, **changes: Any) -> "Spec":
+    def but(self, *extensions: x509.ExtensionType, **changes: Any) -> Spec:
         """A copy with changed fields and added extensions, which replace any of the same type."""
         changed = replace(self, **changes)
         added = {each.oid for each in extensions}

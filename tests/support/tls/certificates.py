@@ -42,7 +42,7 @@ class Authority:
         self,
         folder: Path,
         name: str = "ca",
-        above: "Authority | None" = None,
+        above: Authority | None = None,
         days: tuple[float, float] = (-1, 1),
     ) -> None:
         self.folder = folder

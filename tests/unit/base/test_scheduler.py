@@ -1,7 +1,5 @@
 """The scheduler, on a loop and a stopwatch that advance only when the test says so."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

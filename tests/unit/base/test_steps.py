@@ -4,8 +4,6 @@ Time is counted, not measured: calls of functions, bytes read from the backend, 
 taken. Whatever pauses in the source, or has steps, has to be run by one of the rows of WORK.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

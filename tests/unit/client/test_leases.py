@@ -31,7 +31,7 @@ class FakeChannel:
         self.streams = 0
         self.left = 0
 
-    async def stream(self, path: bytes, metadata=(), until: float = 0.0, **options) -> "FakeStream":
+    async def stream(self, path: bytes, metadata=(), until: float = 0.0, **options) -> FakeStream:
         if until <= self.io.now():
             raise e.out_of_time("", unprocessed=True)
         self.streams += 1

@@ -1,7 +1,5 @@
 """If a read view cannot be opened, the caller gets the error and a later attempt works."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

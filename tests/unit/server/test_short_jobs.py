@@ -1,7 +1,5 @@
 """Short jobs do not wait for long jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any

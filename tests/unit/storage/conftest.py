@@ -11,8 +11,6 @@ Every call is recorded.  ``CrashDisk.at(n)`` is the disk after the first `n` cal
 A sync that fails leaves the data in the cache, clean: it is read back and never written again.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

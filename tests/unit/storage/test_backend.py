@@ -1,7 +1,5 @@
 """Both backends against a plain dictionary: any mix of writes, reads, commits and open scans."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from random import Random

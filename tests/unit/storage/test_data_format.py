@@ -1,7 +1,5 @@
 """The number of the format: written from now on, missing in older directories, obeyed."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

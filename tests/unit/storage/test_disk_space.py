@@ -1,7 +1,5 @@
 """What snapshots may take of a disk, by how much of it is free."""
 
-from __future__ import annotations
-
 import errno
 from typing import Any
 

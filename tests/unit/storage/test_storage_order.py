@@ -1,7 +1,5 @@
 """Log and backend together: segments go only when the backend holds their entries on the disk."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

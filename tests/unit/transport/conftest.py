@@ -3,8 +3,6 @@
 `serve` gives a `Service`: one server engine with a few methods, and an h2 client talking to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,17 +1,12 @@
 """A client must be able to detect a response that was aborted after it began."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.http2.frame_format import INTERNAL_ERROR
 from petcd.transport.options import TransportLimits
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Service
+lazy from tests.unit.transport.conftest import Service
 
 HEAD = [(":method", "GET"), (":scheme", "http"), (":path", "/"), (":authority", "h")]
 

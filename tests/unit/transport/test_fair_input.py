@@ -1,8 +1,6 @@
 """A listener's input and output within the scheduler's budgets. Each request costs 0.5 ms on a
 stopwatch that nothing else advances, so the tests count work instead of measuring time."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from typing import Any

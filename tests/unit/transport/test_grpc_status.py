@@ -1,7 +1,5 @@
 """gRPC's vocabulary: escaping of texts, timeouts, binary metadata."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The cache of request headers: a block always decodes as it would without the cache."""
 
-from __future__ import annotations
-
 import hpack
 import pytest
 from hypothesis import given, settings

@@ -1,7 +1,5 @@
 """Blocks that differ only in their timeout: a hit must be what decoding would have been."""
 
-from __future__ import annotations
-
 import hpack
 import pytest
 from hypothesis import given, settings

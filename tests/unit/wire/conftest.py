@@ -6,8 +6,6 @@ turns them into descriptors when the tests start.  ``twin`` hands the tests, for
 the two builders that make both messages of the same values.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import pkgutil

@@ -1,8 +1,6 @@
 """The general codec where random messages do not reach: modes, corruption, limits, the class
 itself."""
 
-from __future__ import annotations
-
 import pytest
 
 from petcd.wire import codec, raftpb

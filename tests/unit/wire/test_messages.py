@@ -1,7 +1,5 @@
 """Every message class against the protobuf library, which reads our bytes and we its."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Varints: every length, every edge, and what is too long or too short."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

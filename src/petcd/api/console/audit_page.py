@@ -5,8 +5,6 @@ addresses. While authentication is disabled, any client may read the log, becaus
 then read all keys and list all users anyway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.api.errors import CallError

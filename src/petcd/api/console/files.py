@@ -4,8 +4,6 @@ The headers allow only the console's own scripts, restrict connections to the co
 forbid framing. Browsers revalidate each file on every load, so an upgrade takes effect immediately.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from hashlib import sha256
 from pathlib import Path

@@ -7,8 +7,6 @@ so this module implements them with standard v3 calls, mostly sequences of Range
 charts and the audit log need a petcd member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial

@@ -43,7 +43,7 @@ def socket_owner(local: Address, remote: Address) -> int | None:
         with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
             kernel.send(_request(local, remote))
             response = kernel.recv(4096, socket.MSG_DONTWAIT)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if _HEADER.unpack_from(response)[1] != _SOCK_DIAG_BY_FAMILY:
         return None

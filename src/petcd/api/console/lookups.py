@@ -4,8 +4,6 @@ The user needs read permission for the whole requested range. Both requests are 
 so the console also works on a member that has lost quorum.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Generator
 from math import inf

@@ -5,8 +5,6 @@ response omits unreachable members. It also omits members that run etcd instead 
 etcd does not support this query.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -9,8 +9,6 @@ Cross-origin requests are always rejected, regardless of `--cors`. The `Origin` 
 this server by one of its own host names (`json_gateway.origin_policy`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ The samples are held in memory, so a restart clears them. They contain nothing t
 not also show. The `server.metrics.chart_samples` module takes the samples.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Final

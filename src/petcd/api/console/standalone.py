@@ -19,8 +19,6 @@ On any other address, the key crosses the network unencrypted. Requests are then
 forwarded, so that the members take the user only from a login.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import hmac

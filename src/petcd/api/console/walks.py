@@ -11,10 +11,8 @@ at which the client's next request continues.
                matches or scanned the maximum number of keys
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from petcd.wire.console import (
     Child,
@@ -49,8 +47,7 @@ class Read(NamedTuple):
     total: int
 
 
-T = TypeVar("T")
-Walk = Generator[RangeRequest, Read, T]
+type Walk[T] = Generator[RangeRequest, Read, T]
 
 
 def key_after(prefix: bytes) -> bytes:

@@ -1,7 +1,5 @@
 """Serves the console's CheckYaml method, on a member and in `petcd console`."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from importlib import import_module

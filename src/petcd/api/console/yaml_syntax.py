@@ -4,8 +4,6 @@ Only the parser's events are read. No object is constructed and no alias is expa
 is accepted, including an application's own, such as `!Ref`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final, cast
 
@@ -74,7 +72,7 @@ def first_error(value: bytes) -> Generator[None, None, CheckYamlResponse]:
     return CheckYamlResponse()
 
 
-def _read_events(text: str) -> Generator[None, None, None]:
+def _read_events(text: str) -> Generator[None]:
     """Parse `text`, and check the two rules that the parser does not: keys and aliases."""
     budget = StepBudget()
     anchors: set[str | None] = set()

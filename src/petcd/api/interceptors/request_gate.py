@@ -8,8 +8,6 @@ Only the canonical requests of Txn and Take can be costly. `api.v3.large_txn` an
 handle those.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator
 from typing import Any, Final
@@ -105,7 +103,7 @@ class _StreamGate:
             self._has_paused = True
             self._call.pause_reading()
 
-    def _deliver_steps(self) -> Generator[None, None, None]:
+    def _deliver_steps(self) -> Generator[None]:
         call, budget = self._call, StepBudget()
         while self._waiting and not call.has_ended:
             body = self._waiting[0]

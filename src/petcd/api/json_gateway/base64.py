@@ -5,8 +5,6 @@ the last byte are ignored. Source: the documented behaviour of Go's encoding/bas
 an etcd server.
 """
 
-from __future__ import annotations
-
 import re
 from binascii import a2b_base64
 from collections.abc import Generator
@@ -66,7 +64,7 @@ def base64_steps(text: bytes) -> Generator[None, None, bytes]:
     return bytes(decoded)
 
 
-def _check_padding(text: bytes, at: int, digits: int) -> Generator[None, None, None]:
+def _check_padding(text: bytes, at: int, digits: int) -> Generator[None]:
     """Validate the padding that starts at offset `at`. `digits` is the number of base64 characters
     that precede the padding in the last four-character group."""
     if digits < 2:

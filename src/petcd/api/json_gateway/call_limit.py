@@ -5,8 +5,6 @@ concurrent calls across all clients, and further requests wait. petcd behaves al
 number of waiting requests.
 """
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from collections import deque
 from collections.abc import Callable, Sequence

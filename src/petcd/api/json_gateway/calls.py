@@ -1,8 +1,6 @@
 """Wraps a JSON request in an object with the interface of a gRPC call, so that the handler of a
 unary gRPC method can serve the request."""
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Generator, Sequence
 from functools import partial

@@ -8,8 +8,6 @@ As in etcd 3.5, every /v3/ path is also served under /v3beta/, but not under /v3
 extensions to etcd's gateway are in the `plain_mode` module, which wraps this module.
 """
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -23,8 +23,6 @@ the store was restored from a snapshot, and its revision is lower than the clien
 Source: the section on server-sent events in the HTML standard.
 """
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from itertools import groupby
 from typing import Final

@@ -3,8 +3,6 @@
 Errors that are not listed here keep etcd's message and the gateway's HTTP status.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

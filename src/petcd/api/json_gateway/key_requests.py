@@ -7,8 +7,6 @@ Unknown parameters are rejected, because ignoring a misspelled parameter could c
 deleted.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

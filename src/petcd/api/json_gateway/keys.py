@@ -11,8 +11,6 @@ If-Match and If-None-Match turn a write into a compare-and-swap on the key's rev
 response is one line of text that says what to do.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from collections.abc import Iterator
 from typing import Final

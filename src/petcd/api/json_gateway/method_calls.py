@@ -10,8 +10,6 @@ router that forwards calls to a cluster. The gRPC methods receive the HTTP reque
 permissions, limits, the audit log and metrics apply as they do to a gRPC client.
 """
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple

@@ -6,8 +6,6 @@ what is served. `open_api_keys` describes /v3/keys.
 Source: OpenAPI 3.0.3.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ It covers the parameters that the `key_requests` module parses and the responses
 module sends.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 Part = dict[str, Any]

@@ -11,8 +11,6 @@ inside the member's network could use the member. Three headers are checked:
 Clients other than browsers are unaffected if they use the server's address or an accepted name.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -10,8 +10,6 @@ to a cluster (`petcd.api.console.forwarding`). Cross-origin requests are accepte
 explicitly allowed origins (`origin_policy`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 from urllib.parse import parse_qs

@@ -7,8 +7,6 @@ Requests may use either form. A JSON string is never interpreted as base64, so e
 exactly one form in responses, and a client can write back whatever it reads.
 """
 
-from __future__ import annotations
-
 import json
 from binascii import b2a_base64
 from typing import Any, Final

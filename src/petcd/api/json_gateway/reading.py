@@ -15,8 +15,6 @@ These functions convert a value in one step, so they are for light input (`is_li
 Source: the documented behaviour of Go's jsonpb and encoding/json, checked against an etcd server.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, Final

@@ -9,8 +9,6 @@ unary error    {"code":3,"message":"..."}
 stream error   {"error":{"code":3,"message":"..."}}
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from petcd.base.go_text.json_strings import quote_json

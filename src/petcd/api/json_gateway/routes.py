@@ -1,7 +1,5 @@
 """Connects the JSON routes of `wire.rpcs` to the methods of a router."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 from typing import Final

@@ -8,8 +8,6 @@ Each message has two shapes. The first describes the JSON of etcd's gateway. The
 mode, where bytes are written as text (see `plain_text`) and zero or empty fields are included.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from petcd.wire.auth import PermissionType

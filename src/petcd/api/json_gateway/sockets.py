@@ -10,8 +10,6 @@ WebSocket, so they pass the token as a subprotocol: `new WebSocket(url, ["Bearer
 `api.http.Origins` rejects cross-origin handshakes. Source: RFC 6455, etcd's gateway.
 """
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Sequence
 from functools import partial

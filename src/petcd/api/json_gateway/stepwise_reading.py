@@ -5,8 +5,6 @@ This module only divides long objects, arrays and strings. The rules and error m
 replaced by a short value of that type, so that `reading` reports the mismatch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, Final
 

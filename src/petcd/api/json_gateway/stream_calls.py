@@ -4,8 +4,6 @@ That interface is defined in `petcd.transport.http2.call`. This module holds the
 that does not depend on the response format.
 """
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from typing import Any

@@ -5,8 +5,6 @@ nested message. Lists and nested messages are written as they are read. Other fi
 before the first list that has a higher field number, so the output equals that of `write_message`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Final
 

@@ -13,8 +13,6 @@ watch response is therefore converted twice, part by part: first to measure it, 
 at the client's pace. Its JSON is never held in memory as a whole.
 """
 
-from __future__ import annotations
-
 from asyncio import AbstractEventLoop
 from collections import deque
 from collections.abc import Generator
@@ -215,7 +213,7 @@ class JsonStream(StreamCall):
             self._is_feeding = True
             run_for(self, self._feed_steps(), self._fed, None, name="decode JSON stream")
 
-    def _feed_steps(self) -> Generator[None, None, None]:
+    def _feed_steps(self) -> Generator[None]:
         """Pass the buffered requests to the gRPC handler, until none is left or it pauses reading.
 
         After the last request of the input, tell the handler that the client has finished sending

@@ -12,8 +12,6 @@ produce the same output.
 Source: the documented behaviour of Go's jsonpb.
 """
 
-from __future__ import annotations
-
 from binascii import b2a_base64
 from collections.abc import Generator
 from typing import Final

@@ -105,7 +105,7 @@ class Admission:
         yield from release_steps(request)
         return exceeded
 
-    def release(self) -> Generator[None, None, None]:
+    def release(self) -> Generator[None]:
         """Give up the reservations and claims."""
         budget = StepBudget()
         while self._puts:

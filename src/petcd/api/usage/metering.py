@@ -1,7 +1,5 @@
 """Connects the gRPC methods and the v2 API to a member's request sampler."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.api.usage import request_keys

@@ -4,8 +4,6 @@ This is the fallback for etcd and for older petcd members. The v3 API does not r
 the result has only live bytes. Sizes are computed as `row_scan` computes them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.api.usage.tally import LIMIT_DEFAULT, LIMIT_MAX, Greatest, Tally, as_key, bounded

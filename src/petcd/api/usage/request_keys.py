@@ -4,8 +4,6 @@ Each function is a `transport.call_meter.Describe`: it returns the key, which is
 request has none, and whether the request is a write.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
@@ -32,7 +30,7 @@ def _fields(head: bytes) -> list[tuple[int, bytes]]:
                 end = min(pos + number, len(head))
                 found.append((tag >> 3, head[pos:end]))
                 pos = end
-    except (IndexError, DecodeError):
+    except IndexError, DecodeError:
         pass
     return found
 

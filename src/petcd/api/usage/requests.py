@@ -3,10 +3,8 @@
 Any authenticated user may call the service. A user without the root role gets a restricted view.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from petcd.api.errors import CallError
 from petcd.api.service_host import Host
@@ -22,10 +20,8 @@ CALLS_MAX: Final = 16
 _TOO_LARGE: Final = f"petcd: the prefix and the separator exceed {REQUEST_BYTES_MAX} bytes"
 _TOO_MANY: Final = f"petcd: {CALLS_MAX} usage requests are in progress already; retry later"
 
-RequestT = TypeVar("RequestT", bound=Message)
 
-
-class Handler(Generic[RequestT]):
+class Handler[RequestT: Message]:
     """The handler of one method.
 
     `steps(request, who)` computes the response. `who` is the caller if the caller's view is

@@ -11,8 +11,6 @@ The revisions are read in interleaved segments. At any moment, the segments that
 are spread evenly over all revisions, so an unfinished scan gives an estimate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator
 from operator import itemgetter
 from typing import Final

@@ -8,8 +8,6 @@ is scanned completely on every call, because only a busy machine can make that s
 The method reads only local state, so it also works without quorum.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Generator
 from typing import Final

@@ -11,8 +11,6 @@ Invariants:
 Source: lossy counting (Manku and Motwani, 2002).
 """
 
-from __future__ import annotations
-
 from heapq import nlargest
 from typing import Final
 

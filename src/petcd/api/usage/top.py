@@ -5,8 +5,6 @@ user without the root role sees only that user's own requests and watches. Each 
 filter before it ranks anything, so the result does not depend on the requests of other users.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Generator
 from functools import partial

@@ -4,8 +4,6 @@ Rows are ranked by their load: the number of requests plus the number of KiB tra
 that lists large ranges therefore ranks as high as a client that sends many small requests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 from typing import Final
 

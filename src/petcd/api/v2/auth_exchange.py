@@ -74,7 +74,7 @@ class Exchange:
             text = self._body.decode("utf-8", "replace").lstrip(_BLANKS)
             found, _ = json.JSONDecoder().raw_decode(text)
             return members_of(found)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise Failure(400, "Invalid JSON in request body.") from None
 
     # -- response - ---------------------------------------------------------------------------

@@ -20,8 +20,6 @@ only then continues the walk. The listing thus learns of a file /a before it rea
 must then omit.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from heapq import heappop, heappush

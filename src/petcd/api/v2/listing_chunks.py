@@ -21,8 +21,6 @@ This module knows nothing about v2 nodes and store keys. The `listing` module co
 fragments.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from typing import Final
 

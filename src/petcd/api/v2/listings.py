@@ -12,8 +12,6 @@ cheaper than updating it.
 Invariant: every response shows the directory as of the store's current revision.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

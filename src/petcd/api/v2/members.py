@@ -140,7 +140,7 @@ def peer_urls_of(body: bytes) -> list[str]:
         fields = json.loads(body)
     except json.JSONDecodeError as error:
         raise BadPeerUrls(_why_no_json(error)) from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise BadPeerUrls("invalid character in JSON") from None
     if fields is None:
         fields = {}

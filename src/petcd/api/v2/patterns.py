@@ -73,7 +73,7 @@ class RoleAccess(NamedTuple):
         """Return the sorted patterns that have READ or WRITE access, as selected by `kind`."""
         return sorted(pattern_of(*keys) for keys, kinds in self.of.items() if kind in kinds)
 
-    def granted(self, patterns: Patterns) -> "RoleAccess":
+    def granted(self, patterns: Patterns) -> RoleAccess:
         """Return a copy of the role's permissions, with the permissions in `patterns` added.
 
         Raises AlreadyGranted if the role already has one of them, and BadPattern if a pattern is
@@ -87,7 +87,7 @@ class RoleAccess(NamedTuple):
             after[keys] = after.get(keys, _NOTHING) | {kind}
         return RoleAccess(after)
 
-    def revoked(self, patterns: Patterns) -> "RoleAccess":
+    def revoked(self, patterns: Patterns) -> RoleAccess:
         """Return a copy of the role's permissions, with the permissions in `patterns` removed.
 
         A pattern that the role does not have is ignored. Raises BadPattern if a pattern is invalid.

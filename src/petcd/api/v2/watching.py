@@ -91,7 +91,7 @@ class Watching:
         respond.on_close = lambda: self._watchers.remove(watch)
         respond.start(200, self._responses.headers(self._store.revision, more))
 
-    def recheck_permissions(self) -> Generator[None, None, None]:
+    def recheck_permissions(self) -> Generator[None]:
         """Close each watch whose user no longer has permission to watch its path.
 
         A watch that started before authentication was enabled is checked as a request without

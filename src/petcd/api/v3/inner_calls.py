@@ -6,8 +6,6 @@ The inner handlers see the client's credentials, so they check permissions as if
 called them directly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ batch of renewals with one quorum round trip. Once `PENDING_MAX` renewals are pe
 stops reading from the stream until half of them have completed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from petcd.api.errors import status_of

@@ -5,8 +5,6 @@ A service receives the changes through a callback. That callback never runs whil
 afterwards, so the callback can safely create and cancel watches.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -114,7 +114,7 @@ class LargeTxn:
             yield from self._check_revisions(request)
         return Write((yield from encode_steps(request)))
 
-    def _check_revisions(self, request: TxnRequest) -> Generator[object, None, None]:
+    def _check_revisions(self, request: TxnRequest) -> Generator[object]:
         """Raise unless the revisions of both branches are available after a linearizable read."""
         wakeup = Wakeup()
         rejections: list[Exception | None] = []
@@ -134,7 +134,7 @@ class LargeTxn:
             if revision > store.revision:
                 raise FutureRevision(revision, store.revision)
 
-    def _authorize(self, request: TxnRequest) -> Generator[None, None, None]:
+    def _authorize(self, request: TxnRequest) -> Generator[None]:
         callers, rules = self._host.callers, self._host.member.applier.access
         while callers.are_checked:
             who = callers.who(self._call)

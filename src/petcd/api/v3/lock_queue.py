@@ -23,8 +23,6 @@ This module does not keep leases alive.
 Source: etcd 3.5.33, client/v3/concurrency.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from petcd.api.errors import UNAVAILABLE, UNKNOWN, CallError, status_of

@@ -8,8 +8,6 @@ A slow client misses intermediate values but always receives the latest value. A
 stream ends with an error if the user loses read permission for the election's keys.
 """
 
-from __future__ import annotations
-
 from petcd.api.errors import PERMISSION_DENIED, CallError, status_of
 from petcd.api.v3.credentials import TokenHold
 from petcd.api.v3.header import header_message

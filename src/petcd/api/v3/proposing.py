@@ -1,6 +1,6 @@
 """Proposes a client's request to the Raft log."""
 
-from petcd.api.service_host import Applied, ContextT, Host
+from petcd.api.service_host import Applied, Host
 from petcd.core.auth.identity import NOBODY
 from petcd.core.member.errors import RequestTooLarge
 from petcd.transport.http2.call import UnaryCall
@@ -8,7 +8,7 @@ from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import TxnRequest
 
 
-def propose_body(
+def propose_body[ContextT](
     host: Host,
     call: UnaryCall,
     field_number: int,

@@ -131,7 +131,7 @@ class RangeStreamSender:
         self._resume()
         return False
 
-    def _send_chunks(self) -> Generator[None, None, None]:
+    def _send_chunks(self) -> Generator[None]:
         """Send about QUEUE_BYTES of chunks, or the rest of the range."""
         request, callers = self._request, self._host.callers
         assert request is not None

@@ -23,8 +23,6 @@ Why this is safe:
   member tracks them, and again after each wait. Losing that permission ends the wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from itertools import count
 from typing import Any, Final
@@ -117,7 +115,7 @@ class TakeService:
             del self._calls[take]
             account.charge(holder, -size_bytes)
 
-    def _recheck_steps(self) -> Generator[None, None, None]:
+    def _recheck_steps(self) -> Generator[None]:
         for number, take in enumerate(list(self._calls), 1):
             take.end_if_denied()
             if number % steps.STEP_REQUESTS == 0:

@@ -18,8 +18,6 @@ much to follow: a full window, a large revision, a snapshot. Only the current re
 compaction has no effect.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from collections import OrderedDict
 from typing import Final, NamedTuple

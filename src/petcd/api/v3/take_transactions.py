@@ -4,8 +4,6 @@ The caller's comparisons and operations stay encoded, because the Txn handler de
 them anyway. The results of the operations are not copied, because they can be of any size.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BYTES, INT64, REPEATED, Message, field
 from petcd.wire.kv import Compare, CompareResult, CompareTarget, RangeRequest, ResponseOp
 from petcd.wire.outlines import TxnParts

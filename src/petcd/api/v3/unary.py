@@ -16,7 +16,7 @@ Range, Put, DeleteRange, Txn, lease grants and revocations, logins and all strea
 
 from collections.abc import Callable, Generator
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
@@ -31,11 +31,9 @@ from petcd.wire.codec import DecodeError, Message
 from petcd.wire.rpcs import Rpc
 from petcd.wire.stepwise import encode_parts_steps, release_steps
 
-RequestT = TypeVar("RequestT")
-ResultT = TypeVar("ResultT")
 Response = Message | list[bytes]
 """A response message, or the parts of its encoding."""
-Handler = Callable[[Any, RequestT], Operation[Response]]
+type Handler[RequestT] = Callable[[Any, RequestT], Operation[Response]]
 """A coroutine function of a call and its request."""
 Status = Callable[[Exception], tuple[int, str]]
 Building = Generator[None, None, Message]
@@ -60,7 +58,7 @@ def serve_unary(
         router.serve(service, **{name: unary_handler(tasks, decode, handler, status)})
 
 
-def unary_handler(
+def unary_handler[RequestT](
     tasks: Tasks,
     decode: Callable[[bytes], RequestT],
     handler: Handler[RequestT],
@@ -119,7 +117,7 @@ async def authorize(host: Host, call: UnaryCall, check: Callable[[Identity], Non
         await admitted
 
 
-def run_steps(
+def run_steps[ResultT](
     host: Host, steps: Generator[object, None, ResultT], *, name: str, caller: object = None
 ) -> Promise[ResultT]:
     """Start `steps` with `Scheduler.run`, and return a promise of their result."""

@@ -38,7 +38,7 @@ class WatchPermissions:
         self._users = host.member.applier.users
         self.refresh = PermissionChanges(host, self._steps).refresh
 
-    def _steps(self) -> Generator[None, None, None]:
+    def _steps(self) -> Generator[None]:
         checked = 0
         for stream, call in list(self.streams.items()):
             for watch_id, key, end in stream.ranges():

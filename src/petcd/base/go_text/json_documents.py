@@ -5,8 +5,6 @@ and could be neither built nor freed in one step. A `Document` therefore represe
 span in the text, and the caller converts only the values that the caller needs.
 """
 
-from __future__ import annotations
-
 import json
 from codecs import getincrementaldecoder
 from collections.abc import Generator, Iterator

@@ -4,8 +4,6 @@ r"""Encodes strings exactly as Go's JSON encoder does.
 \u00XX, and each byte of invalid UTF-8 becomes \ufffd. U+2028 and U+2029 are escaped too.
 """
 
-from __future__ import annotations
-
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Final

@@ -10,8 +10,6 @@ values, so the scanner itself sees only the tokens of long values and the tokens
 Source: the documented messages of Go's encoding/json, checked against an etcd server.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Generator
@@ -120,7 +118,7 @@ def end_of_short(text: bytes, pos: int) -> int:
     """Return the end of the value at `pos`, or 0 if that value is invalid or not short."""
     try:
         size = _parse(text[pos : pos + SHORT_BYTES + 8].decode("latin-1"))[1]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return 0
     return pos + size if size <= SHORT_BYTES else 0
 

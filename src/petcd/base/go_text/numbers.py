@@ -6,8 +6,6 @@
 Source: the documented behaviour of Go's strconv and flag packages.
 """
 
-from __future__ import annotations
-
 from petcd.base.go_text.quoting import quote
 
 INT64_MAX = (1 << 63) - 1

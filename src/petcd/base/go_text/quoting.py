@@ -4,8 +4,6 @@ Bytes are decoded as UTF-8. Invalid bytes are written as `\xNN`, and non-printab
 `\uNNNN`. Source: the documented behaviour of Go's strconv package.
 """
 
-from __future__ import annotations
-
 _NAMED = {
     0x07: "\\a",
     0x08: "\\b",

@@ -4,8 +4,6 @@ Durations are integers in nanoseconds, written as `1h2m3.5s`, `150ms`, `1.5µs` 
 units: `25 kB`. Sources: the documented behaviour of Go's time.Duration, and etcdctl's output.
 """
 
-from __future__ import annotations
-
 from petcd.base.go_text.quoting import quote
 
 NANOSECOND = 1

@@ -1,7 +1,5 @@
 """The arguments, flags and error handling that the `petcd backup` commands share."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """`petcd backup keygen`: creates the key file for encrypted backups."""
 
-from __future__ import annotations
-
 from petcd.cli.backup.arguments import reported_errors
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session

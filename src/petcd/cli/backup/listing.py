@@ -1,7 +1,5 @@
 """`petcd backup list`: shows the restorable ranges of a backup directory."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import suppress

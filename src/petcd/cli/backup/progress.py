@@ -1,7 +1,5 @@
 """The progress bar of the `petcd backup` commands."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.output.progress import BYTES
 from petcd.cli.keys.bar import Bar

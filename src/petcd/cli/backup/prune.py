@@ -1,7 +1,5 @@
 """`petcd backup prune`: applies the retention rule to a directory that no writer maintains."""
 
-from __future__ import annotations
-
 from petcd.cli.backup.arguments import (
     KEY_FILE,
     as_owner_of_backup,

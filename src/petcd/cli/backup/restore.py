@@ -1,7 +1,5 @@
 """`petcd backup restore`: restores a revision or time to a data directory or a snapshot file."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

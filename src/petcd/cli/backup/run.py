@@ -3,8 +3,6 @@
 This module handles flags, signals and the lock on the directory. `backup_agent.loop` does the work.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """`petcd backup snapshot`: makes a running writer take a snapshot, and waits for the file."""
 
-from __future__ import annotations
-
 import os
 import time
 from typing import Final

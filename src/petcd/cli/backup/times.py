@@ -1,7 +1,5 @@
 """Parses the value of `--to-time`: an RFC 3339 time, a local time, or a time relative to now."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, time
 from typing import Final
@@ -35,7 +33,7 @@ def parse_time(text: str, now_ms: int) -> int:
         )
     try:
         time_ms = _relative(words.lower(), now_ms) or _absolute(words.upper(), now_ms)
-    except (ValueError, KeyError, OverflowError, OSError):
+    except ValueError, KeyError, OverflowError, OSError:
         time_ms = -1
     if time_ms < 0:
         raise UsageError(f"--to-time {text!r} is not a valid time; use a form such as {_FORMS}")

@@ -4,8 +4,6 @@ The command prints the difference, asks for confirmation, and then writes the ol
 revisions. `undo_plan` computes the difference, and `undo_writes` writes it.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Callable, Iterator

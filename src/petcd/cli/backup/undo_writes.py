@@ -5,8 +5,6 @@ another client has changed since is therefore never overwritten, and a transacti
 unknown can be sent again.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum

@@ -1,7 +1,5 @@
 """`petcd backup verify`: checks a backup's files, and restores the backup to compare hashes."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from petcd.base.reasons import BACKUP_FILES_BAD

@@ -1,7 +1,5 @@
 """`etcdctl alarm list` and `alarm disarm`."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command

@@ -1,7 +1,5 @@
 """`etcdctl check perf` and `check datascale`: load tests for throughput and memory use."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """`etcdctl compaction`."""
 
-from __future__ import annotations
-
 from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session

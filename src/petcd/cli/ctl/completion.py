@@ -1,7 +1,5 @@
 """The `completion` command of etcdctl, etcdutl and petcd."""
 
-from __future__ import annotations
-
 from functools import partial
 from importlib import import_module
 

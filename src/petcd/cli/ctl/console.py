@@ -8,14 +8,11 @@ contain names and errors from other users and hosts. `bytes` is stored data, whi
 is written unchanged.
 """
 
-from __future__ import annotations
+lazy from typing import BinaryIO
 
 from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.base.terminal_text import escaped_lines
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import BinaryIO
+lazy from petcd.base.go_text.redaction import redact_urls
 
 
 class Console:
@@ -47,8 +44,6 @@ class Console:
     def error_line(self, text: str) -> None:
         """Flush stdout, then write a line to stderr. The passwords of URLs are masked."""
         if "@" in text:
-            from petcd.base.go_text.redaction import redact_urls  # slow to import
-
             text = redact_urls(text)
         self._out.flush()
         self._err.write(_shown(text) + b"\n")

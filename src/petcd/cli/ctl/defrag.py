@@ -1,7 +1,5 @@
 """`etcdctl defrag`."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.endpoint import endpoints_of
 from petcd.cli.ctl.exits import ERROR, Ended
 from petcd.cli.ctl.session import Session
@@ -10,6 +8,7 @@ from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.errors import ClientError
 from petcd.wire.maintenance import DefragmentRequest, DefragmentResponse
+lazy from petcd.cli.utl.defrag import run as run_offline
 
 FLAGS = (
     Flag("cluster", BOOL, False, "defragment all members of the cluster", guard=None),
@@ -25,8 +24,6 @@ FLAGS = (
 
 def run(session: Session) -> None:
     if session.flags.string("data-dir"):
-        from petcd.cli.utl.defrag import run as run_offline  # imports LMDB
-
         run_offline(session)
         return
     session.log_in()

@@ -1,7 +1,5 @@
 """`etcdctl del`."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.get import key_range, reject_both
 from petcd.cli.ctl.session import Session

@@ -3,8 +3,6 @@
 These commands downgrade a cluster of version 3.6 or later by one minor version at a time.
 """
 
-from __future__ import annotations
-
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command

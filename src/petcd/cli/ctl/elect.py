@@ -1,7 +1,5 @@
 """`etcdctl elect`: campaigns in a leader election, or observes the election."""
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,8 +1,7 @@
 """`etcdctl endpoint health`, `status` and `hashkv`."""
 
-from __future__ import annotations
-
 import time
+lazy from concurrent.futures import ThreadPoolExecutor, as_completed
 
 from petcd.base.go_text.units import format_duration
 from petcd.cli.ctl.alarm import alarm_list
@@ -54,8 +53,6 @@ def run_health(session: Session) -> None:
 
 def probe_all(session: Session, endpoints: list[str]) -> list[Health]:
     """Probe all endpoints concurrently, and return the results in order of completion."""
-    from concurrent.futures import ThreadPoolExecutor, as_completed
-
     with ThreadPoolExecutor(len(endpoints)) as pool:
         probes = [pool.submit(probe, session, endpoint) for endpoint in endpoints]
         return [one.result() for one in as_completed(probes)]

@@ -8,12 +8,11 @@ variable or an invalid value is ignored with a warning. An empty variable counts
 `protection` adds the rules for the variables of protective flags.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from petcd.cli.framework.flags import Flag, FlagSet
 from petcd.client.log import Log
+lazy from petcd.base.go_text.redaction import redact_name
 
 PREFIX = "ETCDCTL_"
 API_VARIABLE = "ETCDCTL_API"
@@ -81,8 +80,6 @@ def apply_as_defaults(
 
 
 def _name(variable: str) -> str:
-    from petcd.base.go_text.redaction import redact_name  # slow to import
-
     return redact_name(variable)
 
 

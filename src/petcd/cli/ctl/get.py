@@ -1,7 +1,5 @@
 """`etcdctl get`."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

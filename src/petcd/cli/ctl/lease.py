@@ -1,7 +1,5 @@
 """`etcdctl lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`."""
 
-from __future__ import annotations
-
 from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
 from petcd.cli.ctl.output.simple_format import lease_text
@@ -20,6 +18,7 @@ from petcd.wire.lease import (
     LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
+lazy from petcd.client.blocking.renewer import renew, renew_once
 
 
 def _only_argument(session: Session, problem: str) -> str:
@@ -94,8 +93,6 @@ def run_list(session: Session) -> None:
 
 
 def run_keep_alive(session: Session) -> None:
-    from petcd.client.blocking.renewer import renew, renew_once
-
     lease_id = _lease_id(
         _only_argument(session, "lease keep-alive command needs lease ID as argument")
     )

@@ -1,7 +1,5 @@
 """`etcdctl lock`: acquires a distributed lock, and optionally runs a command while holding it."""
 
-from __future__ import annotations
-
 import os
 
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError

@@ -1,7 +1,5 @@
 """`etcdctl make-mirror`: continuously replicates keys from one cluster to another."""
 
-from __future__ import annotations
-
 import os
 from _thread import start_new_thread
 from time import sleep

@@ -1,7 +1,5 @@
 """`etcdctl member list`, `add`, `remove`, `update` and `promote`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.go_text.numbers import NumberFault, parse_uint

@@ -11,12 +11,9 @@ Once added, the new ID counts toward the quorum size even though the member is n
 other members must therefore form a quorum on their own, and the command checks their health first.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import closing
-from typing import TypeVar
 
 from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.endpoint import probe_all
@@ -37,8 +34,6 @@ from petcd.wire.cluster import (
 )
 from petcd.wire.codec import Message
 from petcd.wire.maintenance import StatusRequest, StatusResponse
-
-_Response = TypeVar("_Response", bound=Message)
 
 # How long to retry a membership change. A cluster rejects membership changes as "unhealthy cluster"
 # until its members have been connected to each other for a few seconds.
@@ -142,9 +137,9 @@ def _is_responsive(error: str) -> bool:
     return not error or error.startswith("Active Alarm(s): ")
 
 
-def _change(
-    session: Session, path: bytes, request: Message, response: type[_Response]
-) -> _Response:
+def _change[Response: Message](
+    session: Session, path: bytes, request: Message, response: type[Response]
+) -> Response:
     """Send a membership change, retrying for a limited time on "unhealthy cluster" errors."""
     until_s = time.monotonic() + RETRY_TIMEOUT_S
     while True:

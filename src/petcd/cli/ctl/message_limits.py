@@ -1,7 +1,5 @@
 """A channel that enforces `--max-request-bytes` and `--max-recv-bytes`, with grpc-go's errors."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 from petcd.client.blocking.channel import Channel

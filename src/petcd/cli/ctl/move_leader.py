@@ -1,7 +1,5 @@
 """`etcdctl move-leader`."""
 
-from __future__ import annotations
-
 from petcd.base.go_text.numbers import NumberFault, parse_uint
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session

@@ -3,12 +3,12 @@
 As in etcd's etcdctl, leading and trailing whitespace is not part of the password.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator
 from itertools import islice
+lazy import termios
+lazy import threading
 
 from petcd.base.go_text.strings import trim_space
 from petcd.base.saved_text import UnreadableText, lines, to_os
@@ -72,8 +72,6 @@ def _reject_other_lines(console: Console, password: str, rest: Iterator[str]) ->
     """Raise CommandError if a file or pipe has more than the password, which it may repeat."""
     if console.stdin.isatty():
         return
-    import threading
-
     found = threading.Event()
 
     def read_rest() -> None:
@@ -100,8 +98,6 @@ def _without_echo(console: Console) -> Iterator[None]:
     except OSError:
         yield
         return
-    import termios
-
     old = termios.tcgetattr(fd)
     unseen = [*old]
     unseen[3] &= ~termios.ECHO

@@ -1,13 +1,13 @@
 """Finds the mistakes in the protective settings of a connection. See `petcd.base.guards`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from petcd.base.go_text.strings import trim_space
 from petcd.base.guards import blank_text
 from petcd.cli.ctl.environment import API_VARIABLE, PREFIX, variable_of
 from petcd.cli.framework.flags import STRING, Flag, FlagSet
+lazy from petcd.base.go_text.redaction import redact_argument, redact_name
+lazy from petcd.base.near_names import nearest
 
 
 def check_variables(flags: FlagSet, inherited: Sequence[Flag], env: Mapping[str, str]) -> None:
@@ -22,9 +22,6 @@ def check_variables(flags: FlagSet, inherited: Sequence[Flag], env: Mapping[str,
                 continue
             problem = f"{name} is invalid; use true or false" if text else blank_text(name)
         else:
-            from petcd.base.go_text.redaction import redact_name  # slow to import
-            from petcd.base.near_names import nearest
-
             meant = nearest(redact_name(name), known)
             flag, problem = known.get(meant), f"{redact_name(name)} is unknown; use {meant}"
         if flag is not None and flag.name not in flags.given:
@@ -45,8 +42,6 @@ def check_plaintext(flags: FlagSet, endpoints: Sequence[str], names: Sequence[st
     plain = [text for text in endpoints if trim_space(text).startswith("http://")]
     for flag in (flags.flags[name] for name in names if plain):
         if flag.name in flags.given and flags.get(flag.name) != flag.default:
-            from petcd.base.go_text.redaction import redact_argument  # slow to import
-
             problem = f"{redact_argument(plain[0])} is reached without TLS"
             advice = f"use an https:// URL, or remove --{flag.name}"
             flags.note_mistake(flag, f"{problem}, though --{flag.name} is given; {advice}")

@@ -1,7 +1,5 @@
 """`etcdctl put`."""
 
-from __future__ import annotations
-
 import os
 
 from petcd.base.go_text.numbers import NumberFault, parse_int

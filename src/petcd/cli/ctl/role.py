@@ -3,8 +3,6 @@
 As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefinitely.
 """
 
-from __future__ import annotations
-
 import os
 
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError

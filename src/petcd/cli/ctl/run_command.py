@@ -1,7 +1,5 @@
 """Runs a user's command with additional environment variables."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

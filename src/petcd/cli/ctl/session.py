@@ -7,8 +7,6 @@ variables, `--debug`, endpoints, credentials and the output format. It does so i
 that with several invalid settings it reports the same error as etcd's etcdctl.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from petcd.base.go_text.strings import trim_space
@@ -25,14 +23,11 @@ from petcd.client.endpoint import Endpoint, parse_endpoint
 from petcd.client.errors import ClientError
 from petcd.client.log import Log, log_line, silent
 from petcd.wire.codec import DecodeError, Message
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import TypeVar
-
-    from petcd.client.tls import ClientTls
-
-    _Response = TypeVar("_Response", bound=Message)
+lazy from petcd.base.go_text.redaction import redact_urls
+lazy from petcd.cli.ctl.message_limits import LimitedChannel
+lazy from petcd.cli.ctl.password import ask_password
+lazy from petcd.client.srv import LookupFailed, discover_endpoints
+lazy from petcd.client.tls import ClientTls, TlsError
 
 TLS_FLAGS = ("cacert", "cert", "key", "insecure-transport")
 """The flags with which a user asks for TLS."""
@@ -42,8 +37,6 @@ def _masked(endpoint: str) -> str:
     """Mask the password in a URL. The commands print their endpoints, and do not use it."""
     if "@" not in endpoint or not endpoint.startswith("http"):
         return endpoint
-    from petcd.base.go_text.redaction import redact_urls  # slow to import
-
     return redact_urls(endpoint)
 
 
@@ -151,8 +144,6 @@ class Session:
 
     def _discovered(self) -> list[str]:
         """Look up the endpoints in the SRV records of `--discovery-srv`. Raises CommandError."""
-        from petcd.client.srv import LookupFailed, discover_endpoints
-
         flags = self.flags
         domain, name = flags.string("discovery-srv"), flags.string("discovery-srv-name")
         insecure = flags.boolean("insecure-discovery")
@@ -182,8 +173,6 @@ class Session:
         if not password:
             user, colon, password = user.partition(":")
             if not colon:
-                from petcd.cli.ctl.password import ask_password
-
                 password = ask_password(self.console)
         return Credentials(user=user, password=password) if password else None
 
@@ -249,8 +238,6 @@ class Session:
         limits = self._message_limits()
         kind = Channel
         if any(limits):
-            from petcd.cli.ctl.message_limits import LimitedChannel
-
             kind = LimitedChannel
         channel = kind(
             endpoints=parsed,
@@ -321,8 +308,6 @@ class Session:
         """Return the TLS settings, or None if no endpoint uses TLS. Raises CommandError."""
         if not any(endpoint.tls for endpoint in endpoints):
             return None
-        from petcd.client.tls import ClientTls, TlsError
-
         flags = self.flags
         try:
             return ClientTls(
@@ -338,16 +323,16 @@ class Session:
 
     # -- calls -------------------------------------------------------------------------------------
 
-    def call(
+    def call[Response: Message](
         self,
         path: bytes,
         request: Message,
-        response: type[_Response],
+        response: type[Response],
         *,
         repeatable: bool = False,
         timed: bool = True,
         channel: Channel | None = None,
-    ) -> _Response:
+    ) -> Response:
         """Send a unary request and return the decoded response. Raises ClientError.
 
         If `timed` is false, `--command-timeout` does not apply and the call can wait indefinitely.
@@ -363,28 +348,28 @@ class Session:
             raise
         return decode(response, body)
 
-    def try_read(
-        self, path: bytes, request: Message, response: type[_Response], timeout_s: float
-    ) -> _Response | None:
+    def try_read[Response: Message](
+        self, path: bytes, request: Message, response: type[Response], timeout_s: float
+    ) -> Response | None:
         """Send a read that serves only a hint or warning. Return None, silently, if it fails."""
         channel = self.channel
         log, channel.log = channel.log, silent
         try:
             return response.decode(channel.unary(path, request.encode(), timeout_s))
-        except (ClientError, DecodeError):
+        except ClientError, DecodeError:
             return None
         finally:
             channel.log = log
 
-    def call_endpoint(
+    def call_endpoint[Response: Message](
         self,
         endpoint: str,
         path: bytes,
         request: Message,
-        response: type[_Response],
+        response: type[Response],
         *,
         repeatable: bool = False,
-    ) -> _Response:
+    ) -> Response:
         """Send a unary request on a temporary channel to `endpoint`. Raises ClientError."""
         channel = self.open_channel([endpoint])
         try:
@@ -403,7 +388,7 @@ def _with_token(token: str) -> Credentials:
     return credentials
 
 
-def decode(response: type[_Response], body: bytes) -> _Response:
+def decode[Response: Message](response: type[Response], body: bytes) -> Response:
     """Decode a server's response. Raises CommandError if it is malformed."""
     try:
         return response.decode(body)

@@ -1,7 +1,5 @@
 """`etcdctl snapshot save`, `status` and `restore`."""
 
-from __future__ import annotations
-
 import errno
 import os
 import time

@@ -3,8 +3,6 @@
 To add a command, add an `Entry` here and a `Command` in the module that the entry names.
 """
 
-from __future__ import annotations
-
 from petcd.base.go_text.units import SECOND
 from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.cli.framework.commands import Entry, Group

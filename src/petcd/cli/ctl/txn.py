@@ -1,7 +1,5 @@
 """`etcdctl txn`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from petcd.base.go_text.strings import trim_space
@@ -14,27 +12,21 @@ from petcd.cli.framework.flags import BOOL, Flag
 from petcd.client import methods
 from petcd.wire.kv import TxnRequest, TxnResponse
 
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import TypeVar
-
-    _Item = TypeVar("_Item")
-
 FLAGS = (
     Flag("interactive", BOOL, False, "print a prompt before each block of input", "i", guard=None),
 )
 
 
-def read_block(
-    source: Iterator[bytes], parse: Callable[[str], _Item], is_last: bool = False
-) -> list[_Item]:
+def read_block[Item](
+    source: Iterator[bytes], parse: Callable[[str], Item], is_last: bool = False
+) -> list[Item]:
     """Parse each line up to the next empty line. Raises CommandError.
 
     A transaction has three such blocks: comparisons, success requests and failure requests. Only
     the last block (`is_last`) may end at the end of input instead of at an empty line. If the input
     ends in an earlier block, the transaction is incomplete and is rejected.
     """
-    items: list[_Item] = []
+    items: list[Item] = []
     for raw in source:
         line = trim_space(raw.decode("utf-8", "surrogateescape"))
         if not line:

@@ -12,8 +12,6 @@ This module does no I/O. A `put` without a value is rejected, because stdin hold
 and cannot supply the value.
 """
 
-from __future__ import annotations
-
 import re
 
 from petcd.base.go_text.numbers import NumberFault, parse_int

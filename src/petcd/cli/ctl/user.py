@@ -3,8 +3,6 @@
 As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefinitely.
 """
 
-from __future__ import annotations
-
 from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError

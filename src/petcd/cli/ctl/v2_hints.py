@@ -5,8 +5,6 @@ A hint goes to stderr, and only if stdout and stderr are terminals and `ETCDCTL_
 Scripts therefore see no additional output and cause no additional request.
 """
 
-from __future__ import annotations
-
 import time
 
 from petcd.base.go_text.quoting import quote

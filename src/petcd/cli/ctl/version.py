@@ -1,7 +1,5 @@
 """`version` and `options`, and the declaration of `help`, which `cli.etcdctl` runs."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.help_text import flag_lines

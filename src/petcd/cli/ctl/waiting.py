@@ -9,8 +9,6 @@ operation halfway, and the main thread then releases the lock. A second signal t
 process.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from _thread import start_new_thread

@@ -1,6 +1,6 @@
 """`etcdctl watch`."""
 
-from __future__ import annotations
+lazy import os
 
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import (
@@ -28,6 +28,8 @@ from petcd.client.blocking.watcher import Watcher
 from petcd.client.readiness import READ, new_poll
 from petcd.client.watch_session import Watch, WatchUpdate
 from petcd.wire.kv import Event, EventType, KeyValue
+lazy from petcd.cli.ctl.run_command import Failed, run_command
+lazy from petcd.cli.ctl.txn_input import split_words
 
 READ_BYTES = 64 << 10
 
@@ -67,8 +69,6 @@ class Watching:
 
     def _execute(self, command: list[str], revision: int, event: Event) -> None:
         """Run `command` for one event and wait for it to exit."""
-        from petcd.cli.ctl.run_command import Failed, run_command
-
         pair = event.kv or KeyValue()
         variables = {
             "ETCD_WATCH_REVISION": str(revision),
@@ -112,8 +112,6 @@ def run(session: Session) -> None:
 
 def _run_interactive(watching: Watching, env_keys: list[str]) -> None:
     """Read commands from stdin while printing events. Raises CommandError at the end of input."""
-    import os
-
     fd = watching.session.console.stdin.fileno()
     rest = b""
     while True:
@@ -151,8 +149,6 @@ def _wait_for_input(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]
 
 def _execute_line(watching: Watching, text: str, env_keys: list[str]) -> None:
     """Execute one interactive line, which starts a watch or requests a progress notification."""
-    from petcd.cli.ctl.txn_input import split_words
-
     console = watching.session.console
     words = split_words(text)
     if not words:

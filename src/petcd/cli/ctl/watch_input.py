@@ -4,8 +4,6 @@ The command line and the lines that `watch -i` reads from stdin have the same sy
 `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END` can replace the key arguments.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 

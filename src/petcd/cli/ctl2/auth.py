@@ -1,7 +1,5 @@
 """`auth enable` and `auth disable`."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.framework.commands import Command
 

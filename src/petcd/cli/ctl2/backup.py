@@ -1,7 +1,5 @@
 """`backup`: copies a data directory, for use with `etcd --force-new-cluster`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

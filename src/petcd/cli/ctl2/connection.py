@@ -4,8 +4,6 @@ A flag overrides every variable. Among flags and among variables, v2's name prec
 shell that is set up for the v3 commands therefore reaches the same cluster as the same user.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from petcd.cli.ctl.environment import variable_of

@@ -1,7 +1,5 @@
 """`exec-watch`: runs a command for each change, without waiting for earlier runs to finish."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The exit codes of the v2 commands, and the exception that makes a command exit."""
 
-from __future__ import annotations
-
 SUCCESS = 0
 ERROR = 1
 BAD_CONNECTION = 2

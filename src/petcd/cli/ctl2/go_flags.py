@@ -8,8 +8,6 @@ command's own flags before its arguments.
 Source: the documented behaviour of Go's flag package and of urfave/cli 1.22.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.go_text.flags import FlagFault, invalid_value, take_flags

@@ -1,7 +1,5 @@
 """`cluster-health`: checks the `/health` endpoint of every member."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Formats the help of the program, a group or a command, with the sections of etcd's v2 tools."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.go_text.quoting import quote

@@ -6,8 +6,6 @@ The snapshot is the etcd 0.4 store as JSON. Each node has `Path`, `Value` and `E
 directory also has `Children`, keyed by name. As in etcd, empty directories are not imported.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import threading
@@ -103,7 +101,7 @@ def run(session: Session) -> None:
         raise CommandFailed(f"cannot read snapshot file {path}: {error.strerror}", ERROR) from None
     except UnreadableText as error:
         raise CommandFailed(f"{path}: {error}", ERROR) from None
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         raise CommandFailed(f"{path} is not an etcd 0.4 snapshot", ERROR) from None
     session.console.line(f"starting to import snapshot {path} with {clients} clients")
     files = list(_chosen(root, session.flags.strings("hidden")))

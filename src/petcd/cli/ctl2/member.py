@@ -1,7 +1,5 @@
 """`member list`, `add`, `remove`, `update`."""
 
-from __future__ import annotations
-
 from petcd.base.go_text.quoting import quote
 from petcd.base.terminal_text import escaped
 from petcd.cli.ctl2.exits import ERROR, CommandFailed

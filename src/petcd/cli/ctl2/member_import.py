@@ -6,8 +6,6 @@ It never overwrites an existing key, so it is safe to repeat, and it lists the e
 values differ.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Prints responses of the keys API in the `simple`, `extended` or `json` format."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.console import Console, encoded
 from petcd.client.v2.keys import Event
 

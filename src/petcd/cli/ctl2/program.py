@@ -4,8 +4,6 @@ Global flags must precede the command name. The names of v2 commands, unlike tho
 cannot be abbreviated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from petcd.cli.ctl.console import Console
@@ -16,6 +14,8 @@ from petcd.cli.ctl2.table import HELP, ROOT
 from petcd.cli.framework.commands import Command, Entry, Group
 from petcd.cli.framework.flags import FlagError, FlagSet
 from petcd.version import ETCD_VERSION
+lazy from petcd.cli.ctl2.session import Session
+lazy from petcd.client.v2.errors import ClusterUnavailable, V2Failure
 
 HELP_NAMES = ("help", "h")
 
@@ -131,9 +131,6 @@ def _execute(
     env: Mapping[str, str],
     console: Console,
 ) -> int:
-    from petcd.cli.ctl2.session import Session
-    from petcd.client.v2.errors import ClusterUnavailable, V2Failure
-
     session = Session(flags=flags, global_flags=global_flags, env=env, console=console)
     try:
         command.run(session)

@@ -1,7 +1,5 @@
 """`get` and `ls`."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session

@@ -1,7 +1,5 @@
 """`role add`, `get`, `list`, `remove`, `grant`, `revoke`."""
 
-from __future__ import annotations
-
 import contextlib
 
 from petcd.base.terminal_text import escaped

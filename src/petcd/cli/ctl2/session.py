@@ -1,7 +1,5 @@
 """The state of one v2 command invocation: flags, arguments, streams and cluster connections."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Mapping
@@ -20,11 +18,10 @@ from petcd.client.v2.exchange import Request
 from petcd.client.v2.keys import Keys
 from petcd.client.v2.members import sync_endpoints
 from petcd.client.v2.url import Url, clean_path
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from petcd.client.tls import ClientTls
-    from petcd.client.v2.auth import Auth
+lazy from petcd.cli.ctl.password import ask_new_password, ask_password
+lazy from petcd.client.srv import LookupFailed, discover_endpoints
+lazy from petcd.client.tls import ClientTls, TlsError
+lazy from petcd.client.v2.auth import Auth
 
 DIAL_TIMEOUT_S = 30.0
 
@@ -97,8 +94,6 @@ class Session:
 
         Raises CommandFailed.
         """
-        from petcd.client.v2.auth import Auth
-
         cluster = self.synced_cluster()
         self._note(f"Cluster-Endpoints: {', '.join(cluster.endpoints)}")
         return Auth(cluster, self.deadline())
@@ -135,8 +130,6 @@ class Session:
         domain = self._connection.domain
         if not domain:
             return []
-        from petcd.client.srv import LookupFailed, discover_endpoints
-
         insecure = self.global_flags.boolean("insecure-discovery") or bool(
             self.env.get("ETCDCTL_INSECURE_DISCOVERY")
         )
@@ -164,8 +157,6 @@ class Session:
         """Split `name:password`, and prompt for the password if it is omitted."""
         name, colon, password = text.partition(":")
         if not colon:
-            from petcd.cli.ctl.password import ask_new_password, ask_password
-
             try:
                 if is_new:
                     return name, ask_new_password(self.console, "New password: ")
@@ -175,8 +166,6 @@ class Session:
         return name, password
 
     def _tls(self) -> ClientTls:
-        from petcd.client.tls import ClientTls, TlsError
-
         try:
             return ClientTls(
                 "http/1.1",

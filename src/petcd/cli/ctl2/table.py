@@ -1,7 +1,5 @@
 """The command table of etcdctl for the v2 API, and the global flags."""
 
-from __future__ import annotations
-
 from petcd.base.go_text.units import SECOND
 from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.cli.framework.commands import Entry, Group

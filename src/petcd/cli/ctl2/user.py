@@ -1,7 +1,5 @@
 """`user add`, `get`, `list`, `remove`, `grant`, `revoke`, `passwd`."""
 
-from __future__ import annotations
-
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.base.terminal_text import escaped
 from petcd.cli.ctl2.exits import CommandFailed

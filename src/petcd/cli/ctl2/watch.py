@@ -1,7 +1,5 @@
 """`watch`: prints the next change to a key, or all changes with `--forever`."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`set`, `mk` and `update` for keys; `mkdir`, `setdir` and `updatedir` for directories."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session
 from petcd.cli.framework.commands import Command

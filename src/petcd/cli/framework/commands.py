@@ -16,16 +16,12 @@ To add a command, add an `Entry` to a table and write a module with a `Command`.
 Source: the behaviour of cobra, the command library of etcd's tools.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
+lazy from typing import Any
 
 from petcd.base.go_text.quoting import quote
 from petcd.cli.framework.flags import BOOL, HELP, Flag, shown_word
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import Any
+lazy from petcd.base.near_names import distance
 
 SUGGESTION_DISTANCE_MAX = 2
 
@@ -275,6 +271,4 @@ def _is_similar(word: str, name: str) -> bool:
 
 
 def _distance(one: str, other: str) -> int:
-    from petcd.base.near_names import distance  # slow to import
-
     return distance(one, other)

@@ -11,8 +11,6 @@ A script determines the current path by scanning the words before the cursor. It
 is not a subcommand of the path so far, because that word is an argument or a flag value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple

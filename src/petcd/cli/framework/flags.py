@@ -8,9 +8,8 @@ that list flags accumulate.
 A `Flag` is only a declaration. A `FlagSet` holds the values of one invocation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
+lazy import csv
 
 from petcd.base.durations import seconds_of
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
@@ -25,6 +24,7 @@ from petcd.base.guards import (
     replaced_text,
     swallowed_text,
 )
+lazy from petcd.base.go_text.redaction import redact_argument, redact_credentials
 
 STRING, BOOL, INT, UINT, DURATION, STRINGS, STRING_ARRAY = range(7)
 
@@ -94,8 +94,6 @@ def _read_csv(text: str) -> list[str]:
         return []
     if '"' not in text:
         return text.split(",")
-    import csv
-
     try:
         return next(csv.reader([text], strict=True))
     except csv.Error:
@@ -264,12 +262,8 @@ class FlagSet:
 
 def shown_word(word: str) -> str:
     """Return an unknown word of the command line without the password that it may contain."""
-    from petcd.base.go_text.redaction import redact_credentials  # slow to import
-
     return redact_credentials(word)
 
 
 def _redacted(word: str) -> str:
-    from petcd.base.go_text.redaction import redact_argument  # slow to import
-
     return redact_argument(word)

@@ -3,8 +3,6 @@
 --name type   description (default value)
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.go_text.quoting import quote

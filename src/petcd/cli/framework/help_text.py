@@ -4,8 +4,6 @@ The sections are NAME, USAGE, VERSION (root only), API VERSION and COMMANDS (gro
 DESCRIPTION, EXAMPLES, OPTIONS and GLOBAL OPTIONS. This module does no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.go_text.quoting import quote

@@ -1,7 +1,5 @@
 """The `--write-out` flag of the `petcd` subcommands that list something."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 

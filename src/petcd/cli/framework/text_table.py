@@ -9,8 +9,6 @@
 ```
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.terminal_text import escaped_lines

@@ -1,7 +1,5 @@
 """Shows progress on stderr, but only if stderr is a terminal."""
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

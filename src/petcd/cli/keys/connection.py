@@ -1,7 +1,5 @@
 """Connects the key commands to the cluster that the global flags name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 

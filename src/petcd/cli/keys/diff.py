@@ -1,7 +1,5 @@
 """`petcd diff`: compares the keys and values of two clusters, dumps or snapshots."""
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack
 from typing import Final

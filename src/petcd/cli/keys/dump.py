@@ -1,7 +1,5 @@
 """`petcd dump`: exports keys as JSON Lines, all read at the same revision."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

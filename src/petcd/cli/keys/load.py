@@ -1,7 +1,5 @@
 """`petcd load`: writes the keys of a dump or a snapshot to a cluster."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import ExitStack, suppress

@@ -5,8 +5,6 @@ folder without returning them. With `--sizes`, the command reads all keys once, 
 the size of each key to the folders that contain it.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Creates the client for the recipe commands, and validates their common arguments."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from math import ceil

@@ -1,7 +1,5 @@
 """Prints the job counts of queues and consumer groups."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict
 

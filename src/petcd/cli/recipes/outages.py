@@ -1,7 +1,5 @@
 """Tells the user of a long-running command when its queue or topic stops working, and recovers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Event, Thread

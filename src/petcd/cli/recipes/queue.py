@@ -1,7 +1,5 @@
 """`petcd queue`: pushes, processes and inspects the jobs of a distributed work queue."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 

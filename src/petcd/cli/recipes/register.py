@@ -1,7 +1,5 @@
 """`petcd register`: keeps other processes' services registered while their health checks pass."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """`petcd topic`: publish/subscribe messaging and consumer groups."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 

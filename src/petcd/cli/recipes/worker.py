@@ -5,8 +5,6 @@ If the user gives no command, each job is printed and then acknowledged. The cur
 if stdout is closed or a signal arrives, except for SIGTERM with `--drain`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """The argument and flags that `petcd usage` and `petcd top` share."""
 
-from __future__ import annotations
-
 import os
 from typing import NamedTuple
 

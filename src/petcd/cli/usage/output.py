@@ -1,7 +1,5 @@
 """Formats the tables and the JSON of `petcd usage` and `petcd top`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Final

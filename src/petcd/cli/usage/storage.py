@@ -1,7 +1,5 @@
 """`petcd usage`: shows which prefixes and keys fill the database."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.api.usage.range_walk import RangeWalk

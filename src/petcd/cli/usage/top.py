@@ -1,7 +1,5 @@
 """`petcd top`: shows which clients, users and prefixes load the cluster."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import textwrap

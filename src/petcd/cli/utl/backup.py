@@ -1,7 +1,5 @@
 """`etcdutl backup`, which shares its implementation with the v2 `etcdctl backup`."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl2.backup import DESCRIPTION, DIRECTORY_FLAGS, WITH_V3, make_backup

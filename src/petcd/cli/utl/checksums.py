@@ -1,7 +1,5 @@
 """`etcdutl remove-checksums` and `etcdutl snapshot salvage`."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """`etcdutl defrag`."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import closing

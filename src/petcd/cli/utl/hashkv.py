@@ -1,7 +1,5 @@
 """`etcdutl hashkv`."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.output.printers import load_printer
 from petcd.cli.ctl.session import Session

@@ -1,20 +1,15 @@
 """`etcdutl --timeout`: waits for a member that is shutting down to unlock its data directory."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from petcd.cli.ctl.session import Session
 from petcd.storage.errors import DataDirLocked
 
 PAUSE_S = 0.05
 
-T = TypeVar("T")
 
-
-def when_unlocked(session: Session, action: Callable[[], T]) -> T:
+def when_unlocked[T](session: Session, action: Callable[[], T]) -> T:
     """Call `action`, and retry for up to `--timeout` while it raises DataDirLocked.
 
     A timeout of 0 retries indefinitely. etcdctl has no `--timeout`, and does not retry.

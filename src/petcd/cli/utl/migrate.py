@@ -1,8 +1,6 @@
 """`etcdutl migrate`. petcd's storage version follows the cluster version, so this command converts
 nothing. It compares the target version with the storage version of a data directory."""
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import closing

@@ -1,7 +1,5 @@
 """`etcdutl set-aside`, which empties a data directory without deleting anything."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 

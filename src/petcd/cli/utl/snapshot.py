@@ -1,7 +1,5 @@
 """`etcdutl snapshot save`, which reads the data directory of a stopped member."""
 
-from __future__ import annotations
-
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command

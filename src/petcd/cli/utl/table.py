@@ -1,7 +1,5 @@
 """The table of etcdutl's commands, and their global flags."""
 
-from __future__ import annotations
-
 from petcd.base.go_text.units import SECOND
 from petcd.cli.framework.commands import Entry, Group
 from petcd.cli.framework.flags import DURATION, STRING, Flag

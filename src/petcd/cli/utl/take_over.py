@@ -1,7 +1,5 @@
 """`etcdutl take-over`: converts an etcd data directory without starting a member."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import replace
@@ -27,6 +25,7 @@ from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import StorageError
 from petcd.transport.tls.cipher_suites import warnings_about
 from petcd.transport.tls.settings import TlsError, TlsSettings
+lazy from petcd.transport.tls import self_check
 
 # A progress line is printed each time this many database rows have been converted, which takes a
 # few seconds.
@@ -85,8 +84,6 @@ def _check_tls(session: Session) -> list[str]:
     client, peer = _tls_settings(session, ""), _tls_settings(session, "peer-")
     if not (client.cert_file or peer.cert_file):
         return ["not checked: pass the member's --cert-file, --peer-cert-file and related flags"]
-    from petcd.transport.tls import self_check  # slow to import
-
     problems = self_check.check_client_port(client) if client.cert_file else []
     if peer.cert_file:
         own = _tls_settings(session, "peer-client-")

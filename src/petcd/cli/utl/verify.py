@@ -1,12 +1,9 @@
 """`etcdutl verify` and `check v2store`, which inspect the files of a stopped member."""
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TypeVar
 
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
@@ -34,7 +31,6 @@ from petcd.storage.errors import (
 )
 from petcd.wire.codec import DecodeError
 
-T = TypeVar("T")
 UNREADABLE = (DecodeError, IndexError, LeaseRecordCorrupt, struct.error)
 """The exceptions that decoding a corrupt record can raise when the database page that holds the
 record is itself intact."""
@@ -55,7 +51,7 @@ def directories_of(session: Session) -> tuple[str, str]:
     return need_data_dir(session), session.flags.string("wal-dir")
 
 
-def _inspect(work: Callable[[str, str], T], session: Session) -> T:
+def _inspect[T](work: Callable[[str, str], T], session: Session) -> T:
     """Call `work` with the data directory and the WAL directory. Raises CommandError."""
     data_dir = need_data_dir(session)
     with reported(data_dir):

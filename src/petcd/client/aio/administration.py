@@ -6,8 +6,6 @@ most of them require the `root` role.
 `petcd.client.blocking.administration` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import inf
 from typing import Any

@@ -4,12 +4,10 @@ fails, the error is annotated with the operation that failed.
 `petcd.client.blocking.calls` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 from petcd.client import errors as e
 from petcd.client import methods
@@ -20,7 +18,6 @@ from petcd.client.requests.call import Call
 from petcd.client.settings import endpoint_of
 from petcd.wire.codec import DecodeError
 
-T = TypeVar("T")
 _LOST = (e.Unavailable, e.DeadlineExceeded, e.Cancelled, e.Internal)
 """Errors after which the client cannot know whether the server applied a request that was sent."""
 ATTEMPT_MIN_S = 0.1
@@ -36,7 +33,7 @@ class Calls:
         self.channel = channel
         self.timeout_s = timeout_s
 
-    async def send(
+    async def send[T](
         self, call: Call[T], timeout: Duration | None = None, idempotent: bool = False
     ) -> T:
         """Send a request and decode the response. Raises ClientError.
@@ -77,11 +74,11 @@ class Calls:
         except e.ClientError as error:
             raise self.annotated(error, call) from error.__cause__
 
-    async def attempt(self, call: Call[T], until: float) -> T:
+    async def attempt[T](self, call: Call[T], until: float) -> T:
         """Send an idempotent request that the caller is going to retry. Raises ClientError."""
         return await self.send(call, until - self.channel.io.now(), True)
 
-    async def retry(self, call: Call[T], until: float) -> T:
+    async def retry[T](self, call: Call[T], until: float) -> T:
         """Send an idempotent request, and `repeat` it until the deadline."""
         return await self.repeat(partial(self.attempt, call), until)
 
@@ -90,7 +87,7 @@ class Calls:
         resume_at = self.channel.io.now() + backoff.pause_s(until)
         await self.channel.sleep_until(min(resume_at, until - ATTEMPT_MIN_S / 2))
 
-    async def repeat(self, attempt: Callable[[float], Awaitable[T]], until: float) -> T:
+    async def repeat[T](self, attempt: Callable[[float], Awaitable[T]], until: float) -> T:
         """Call `attempt` with the deadline until it no longer raises a transient error.
 
         Raises any other ClientError at once. At the deadline, raises OutcomeUnknown if any attempt
@@ -124,7 +121,7 @@ class Calls:
             error = unknown
         return error.during(call.shown(), ", ".join(each.text for each in self.channel.endpoints))
 
-    async def send_to(
+    async def send_to[T](
         self, endpoint: str | None, call: Call[T], timeout: Duration | None = None
     ) -> T:
         """Send a request to one endpoint, or to any member if `endpoint` is None."""

@@ -3,15 +3,13 @@
 `petcd.client.blocking.client` is generated from this file.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
 from types import EllipsisType, TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
+from typing import Any, Literal, Self, overload
 from warnings import warn
 
 from petcd.client.aio.calls import Calls
@@ -55,24 +53,14 @@ from petcd.client.transactions import (
     SortKey,
     Txn,
 )
+lazy from petcd.client.aio.administration import AllLeases, Maintenance, Members, Roles, Users
+lazy from petcd.client.aio.recipes.context import RecipeContext
 
-if TYPE_CHECKING:
-    from petcd.client.aio.administration import (
-        AllLeases,
-        Maintenance,
-        Members,
-        Roles,
-        Users,
-    )
-    from petcd.client.aio.recipes.context import RecipeContext
-
-V = TypeVar("V")
-W = TypeVar("W")
 Text = str | bytes
 TIMEOUT_S = 5.0
 
 
-class AsyncClient(Items[V], Recipes[V]):
+class AsyncClient[V](Items[V], Recipes[V]):
     """A client for an etcd or petcd cluster.
 
     The client connects on the first request. It uses one endpoint at a time and fails over to the
@@ -172,7 +160,7 @@ class AsyncClient(Items[V], Recipes[V]):
 
     @overload
     @classmethod
-    def from_env(
+    def from_env[W](
         cls, *, codec: Codec[W], namespace: Text = ..., timeout: Duration | None = ...
     ) -> AsyncClient[W]: ...
 
@@ -860,8 +848,6 @@ class AsyncClient(Items[V], Recipes[V]):
         return watch
 
     def _recipe_context(self) -> RecipeContext[V]:
-        from petcd.client.aio.recipes.context import RecipeContext
-
         return RecipeContext(self, self._calls, self._view, self._leases)
 
     # -- administration ----------------------------------------------------------------------------
@@ -869,34 +855,24 @@ class AsyncClient(Items[V], Recipes[V]):
     @property
     def members(self) -> Members:
         """The membership API: list, add, remove, update and promote members."""
-        from petcd.client.aio.administration import Members  # Imported lazily: rarely needed.
-
         return Members(self._calls)
 
     @property
     def leases(self) -> AllLeases:
         """The API for inspecting and revoking any lease in the cluster by ID."""
-        from petcd.client.aio.administration import AllLeases
-
         return AllLeases(self._calls, self._view)
 
     @property
     def maintenance(self) -> Maintenance:
         """The maintenance API: status, alarms, snapshots, defragmentation, leadership transfer."""
-        from petcd.client.aio.administration import Maintenance
-
         return Maintenance(self._calls)
 
     @property
     def users(self) -> Users:
         """The API for managing users, and for enabling and disabling authentication."""
-        from petcd.client.aio.administration import Users
-
         return Users(self._calls)
 
     @property
     def roles(self) -> Roles:
         """The API for managing roles and their permissions (RBAC)."""
-        from petcd.client.aio.administration import Roles
-
         return Roles(self._calls)

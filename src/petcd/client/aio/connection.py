@@ -21,8 +21,6 @@ thus detected like a dead server. `Connection.check_liveness` makes that detecti
 an endpoint and reconnecting are left to `Channel`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time
@@ -166,7 +164,7 @@ class Connection(asyncio.Protocol):
                     if check is None or (now := self._loop.time()) >= until:
                         raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
                     check(now - began)
-            except (asyncio.CancelledError, ClientError):
+            except asyncio.CancelledError, ClientError:
                 call.cancel()
                 raise
             finally:

@@ -3,8 +3,6 @@
 `petcd.client.blocking.credentials` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.client.aio.io import Io

@@ -5,8 +5,6 @@ through an `Io` object, so the simulator can substitute its own `Io`. In all met
 deadline on the `now()` clock, or None for no deadline.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random
@@ -16,7 +14,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from petcd.client.aio.connection import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, Connection, connect_any
 from petcd.client.endpoint import Endpoint
@@ -25,11 +23,7 @@ from petcd.client.identity import own_identity
 from petcd.client.lease_clock import lease_time
 from petcd.transport.dialing import Dialer
 from petcd.transport.name_lookups import run_in_thread
-
-if TYPE_CHECKING:
-    from petcd.client.tls import ClientTls
-
-T = TypeVar("T")
+lazy from petcd.client.tls import ClientTls
 
 
 class Io:
@@ -153,7 +147,7 @@ class Io:
             connection.check_liveness(self.now() - began)
         return connection
 
-    async def ask(self, function: Callable[[], T]) -> T:
+    async def ask[T](self, function: Callable[[], T]) -> T:
         """Run a blocking function in a thread and return its result. Raises OSError."""
         return await run_in_thread("petcd client", function)
 

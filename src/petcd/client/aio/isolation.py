@@ -11,8 +11,6 @@ second copy of the request would double the load of a cluster that is already sl
 `petcd.client.blocking.isolation` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from petcd.client import errors as e

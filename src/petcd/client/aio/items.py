@@ -16,16 +16,12 @@ from contextvars import copy_context
 from inspect import isawaitable, iscoroutinefunction
 from math import inf
 from types import TracebackType
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from petcd.client.aio.io import Io
 
-V = TypeVar("V")
-F = TypeVar("F", bound=Callable[..., Any])
-M = TypeVar("M", bound=AbstractAsyncContextManager[Any])
 
-
-class Items(Generic[V]):
+class Items[V]:
     """The methods that only the asyncio client has. In the blocking client, the class of the same
     name provides the `client["key"]` syntax."""
 
@@ -36,7 +32,7 @@ class Items(Generic[V]):
         await cast("Any", self).close()
 
 
-class Entered(Generic[M]):
+class Entered[M: AbstractAsyncContextManager[Any]]:
     """Wraps a coroutine whose result is an async context manager, such as a lease. If a method `f`
     returns an `Entered`, callers can write either `async with f() as result:` or `result = await
     f()`."""
@@ -149,7 +145,7 @@ async def run_task(task: Callable[[Any], object], leadership: object) -> None:
     await call_back(running.result)
 
 
-def guarded_exit(method: F) -> F:
+def guarded_exit[F: Callable[..., Any]](method: F) -> F:
     """Return the `__aexit__` method unchanged. asyncio cancels a task only where the task awaits,
     so an `async with` statement always calls the method."""
     return method

@@ -11,18 +11,14 @@ role is granted again, a quota is raised, a cluster is restored.
 `petcd.client.blocking.lifecycle` is generated from this file.
 """
 
-from __future__ import annotations
+lazy from typing import Literal
 
 from petcd.client import errors as e
 from petcd.client.aio.io import Io
 from petcd.client.backoff import Backoff
 
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import Literal
-
-    State = Literal["starting", "running", "recovering", "draining", "closed"]
-    Status = tuple[State, e.ClientError | None]
+type State = Literal["starting", "running", "recovering", "draining", "closed"]
+type Status = tuple[State, e.ClientError | None]
 
 NEVER = float("inf")
 

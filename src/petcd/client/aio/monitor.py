@@ -3,8 +3,6 @@
 `petcd.client.blocking.monitor` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Concurrent requests also share one connection attempt. A client that is used fro
 loop, or from a forked child, opens a new connection and sends nothing on the old ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from petcd.client.aio.connection import Connection

@@ -3,8 +3,6 @@
 `petcd.client.blocking.relisting` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 
@@ -55,7 +53,7 @@ class Listing:
                 self.pairs, self._pages = [], self._first_page()
             except e.DeadlineExceeded:
                 self._page_s = min(2 * self._page_s, PAGE_MAX_S)
-            except (e.Unavailable, e.Cancelled, e.Overloaded):
+            except e.Unavailable, e.Cancelled, e.Overloaded:
                 resume_at = io.now() + self._backoff.pause_s()
                 await self._channel.sleep_until(min(resume_at, until), wanted)
             if io.now() >= until:

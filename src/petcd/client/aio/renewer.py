@@ -14,8 +14,6 @@ respond is kept. All times in this module are on the clock of `Io.lease_time`.
 `petcd.client.blocking.renewer` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator
 

@@ -8,8 +8,6 @@ A lease that is only lost is not revoked: its holder may still be inside a criti
 `petcd.client.blocking.revocations` is generated from this file.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from petcd.client import errors as e

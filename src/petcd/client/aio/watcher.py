@@ -18,8 +18,6 @@ for update in await watcher.wait(): ...
 `petcd.client.blocking.watcher` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.client import errors as e

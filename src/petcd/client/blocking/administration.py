@@ -6,8 +6,6 @@ These methods raise the same errors as the client's other requests. If authentic
 most of them require the `root` role.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import inf
 from typing import Any

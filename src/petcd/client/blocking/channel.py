@@ -29,8 +29,6 @@ The connection pool decides how many requests share a connection. The channel do
 Source: the behavior of etcd's client/v3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from petcd.client import errors as e
@@ -47,10 +45,7 @@ from petcd.client.liveness import Check, LongPoll
 from petcd.client.log import Log, silent
 from petcd.client.methods import Metadata
 from petcd.version import CLUSTER_VERSION
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from petcd.client.blocking.monitor import Monitor
+lazy from petcd.client.blocking.monitor import Monitor
 
 RETRIES_MAX = 100
 """Maximum attempts per request, as in etcd's Go client."""
@@ -601,7 +596,7 @@ class Channel:
             try:
                 self._renew(logins, until)
             # The member is restarting, or an election is in progress.
-            except (e.Unavailable, e.DeadlineExceeded):
+            except e.Unavailable, e.DeadlineExceeded:
                 self._pause(self._outage, until, wanted=wanted)
 
     def distrust_token(self, logins: int) -> None:

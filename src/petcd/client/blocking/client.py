@@ -2,15 +2,13 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The public client class: key-value operations, leases, watches and access to the other APIs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
 from types import EllipsisType, TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
+from typing import Any, Literal, Self, overload
 from warnings import warn
 
 from petcd.client.blocking.calls import Calls
@@ -54,24 +52,14 @@ from petcd.client.transactions import (
     SortKey,
     Txn,
 )
+lazy from petcd.client.blocking.administration import AllLeases, Maintenance, Members, Roles, Users
+lazy from petcd.client.blocking.recipes.context import RecipeContext
 
-if TYPE_CHECKING:
-    from petcd.client.blocking.administration import (
-        AllLeases,
-        Maintenance,
-        Members,
-        Roles,
-        Users,
-    )
-    from petcd.client.blocking.recipes.context import RecipeContext
-
-V = TypeVar("V")
-W = TypeVar("W")
 Text = str | bytes
 TIMEOUT_S = 5.0
 
 
-class Client(Items[V], Recipes[V]):
+class Client[V](Items[V], Recipes[V]):
     """A client for an etcd or petcd cluster.
 
     The client connects on the first request. It uses one endpoint at a time and fails over to the
@@ -169,7 +157,7 @@ class Client(Items[V], Recipes[V]):
 
     @overload
     @classmethod
-    def from_env(
+    def from_env[W](
         cls, *, codec: Codec[W], namespace: Text = ..., timeout: Duration | None = ...
     ) -> Client[W]: ...
 
@@ -856,8 +844,6 @@ class Client(Items[V], Recipes[V]):
         return watch
 
     def _recipe_context(self) -> RecipeContext[V]:
-        from petcd.client.blocking.recipes.context import RecipeContext
-
         return RecipeContext(self, self._calls, self._view, self._leases)
 
     # -- administration ----------------------------------------------------------------------------
@@ -865,34 +851,24 @@ class Client(Items[V], Recipes[V]):
     @property
     def members(self) -> Members:
         """The membership API: list, add, remove, update and promote members."""
-        from petcd.client.blocking.administration import Members  # Imported lazily: rarely needed.
-
         return Members(self._calls)
 
     @property
     def leases(self) -> AllLeases:
         """The API for inspecting and revoking any lease in the cluster by ID."""
-        from petcd.client.blocking.administration import AllLeases
-
         return AllLeases(self._calls, self._view)
 
     @property
     def maintenance(self) -> Maintenance:
         """The maintenance API: status, alarms, snapshots, defragmentation, leadership transfer."""
-        from petcd.client.blocking.administration import Maintenance
-
         return Maintenance(self._calls)
 
     @property
     def users(self) -> Users:
         """The API for managing users, and for enabling and disabling authentication."""
-        from petcd.client.blocking.administration import Users
-
         return Users(self._calls)
 
     @property
     def roles(self) -> Roles:
         """The API for managing roles and their permissions (RBAC)."""
-        from petcd.client.blocking.administration import Roles
-
         return Roles(self._calls)

@@ -15,8 +15,6 @@ When the connection is lost, its calls fail with Unavailable and it stays `close
 that uses it then opens a new connection.
 """
 
-from __future__ import annotations
-
 import struct
 import time
 from collections.abc import Callable

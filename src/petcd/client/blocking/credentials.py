@@ -2,8 +2,6 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A user's credentials and current auth token."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.client.blocking.io import Io

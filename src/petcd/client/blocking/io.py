@@ -10,12 +10,11 @@ A signal handler can raise an exception in the main thread between any two opera
 internal lock that such an exception or a fork could leave locked.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 import time
 from collections.abc import Callable, Sequence
+lazy from threading import Thread
 
 from petcd.base.durations import DURATION_S_MAX
 from petcd.client.blocking.connection import Connection, hello
@@ -25,15 +24,7 @@ from petcd.client.errors import CONTEXT_DEADLINE, ClientError
 from petcd.client.identity import own_identity
 from petcd.client.lease_clock import lease_time
 from petcd.client.methods import USER_AGENT
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from threading import Thread
-    from typing import TypeVar
-
-    from petcd.client.tls import ClientTls
-
-    T = TypeVar("T")
+lazy from petcd.client.tls import ClientTls
 
 
 class Io:
@@ -146,7 +137,7 @@ class Io:
             if not left:
                 raise DialError(fault, connected=True)
 
-    def ask(self, function: Callable[[], T]) -> T:
+    def ask[T](self, function: Callable[[], T]) -> T:
         """Call a blocking function and return its result. Raises OSError."""
         return function()
 
@@ -310,7 +301,6 @@ class Job:
         _thread.start_new_thread(self._start_thread, ())
 
     def _start_thread(self) -> None:
-        from threading import Thread
         from weakref import ref
 
         thread = Thread(target=self._run, name="petcd client", daemon=True)

@@ -11,8 +11,6 @@ A time limit per attempt would instead fail every request that needs most of its
 second copy of the request would double the load of a cluster that is already slow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from petcd.client import errors as e

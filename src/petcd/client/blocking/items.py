@@ -3,26 +3,22 @@
 `petcd.client.aio.items` defines the same names for the asyncio client.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 import time
 from collections.abc import Callable
 from functools import partial
 from inspect import iscoroutine, iscoroutinefunction
-from typing import Any, Generic, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 from weakref import ref
 
 from petcd.client.blocking.io import Io
 from petcd.client.results import DeleteResult, KeyValue, PutResult
 
-F = TypeVar("F", bound=Callable[..., Any])
-V = TypeVar("V")
 Text = str | bytes
 
 
-class _KeyValueClient(Protocol[V]):
+class _KeyValueClient[V](Protocol):
     """The methods that a subclass of `Items` must provide."""
 
     def get(self, key: Text) -> KeyValue[V] | None: ...
@@ -32,7 +28,7 @@ class _KeyValueClient(Protocol[V]):
     def delete(self, key: Text) -> DeleteResult[V]: ...
 
 
-class Items(Generic[V]):
+class Items[V]:
     """A mixin for dictionary access. Each operation is a request with the client's timeout."""
 
     __slots__ = ()
@@ -162,7 +158,7 @@ class _GuardedExit:
         return result
 
 
-def guarded_exit(method: F) -> F:
+def guarded_exit[F: Callable[..., Any]](method: F) -> F:
     """Decorate `__exit__`, so that `__enter__` can use `guard_block`."""
     return cast("F", _GuardedExit(method))
 
@@ -184,7 +180,7 @@ def guard_block(manager: object, io: Io, cleanup: Callable[[], None]) -> None:
         if process == os.getpid():
             try:
                 io.finish_later(cleanup)
-            except (RuntimeError, ImportError):
+            except RuntimeError, ImportError:
                 pass  # The interpreter is exiting, which ends all renewals.
 
     _guards[statement] = ref(call, ended)

@@ -22,14 +22,12 @@ code that the application's thread runs here takes no lock, because a signal han
 exception at any point.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import Self
 from warnings import warn
 from weakref import ref
 
@@ -46,9 +44,7 @@ from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.renewal_session import RenewalSession
 from petcd.client.requests import leases as requests
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
+lazy from petcd.client.blocking.lifecycle import Status
 
 SLOW_GRANT_SHARE = 0.1
 """A grant is slow if it takes more than this fraction of the TTL."""

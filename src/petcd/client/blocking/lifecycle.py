@@ -11,18 +11,14 @@ backoff and jitter until the object or its client is closed, because any cause c
 role is granted again, a quota is raised, a cluster is restored.
 """
 
-from __future__ import annotations
+lazy from typing import Literal
 
 from petcd.client import errors as e
 from petcd.client.backoff import Backoff
 from petcd.client.blocking.io import Io
 
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import Literal
-
-    State = Literal["starting", "running", "recovering", "draining", "closed"]
-    Status = tuple[State, e.ClientError | None]
+type State = Literal["starting", "running", "recovering", "draining", "closed"]
+type Status = tuple[State, e.ClientError | None]
 
 NEVER = float("inf")
 

@@ -2,8 +2,6 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """Logs what happens to a client's connection, and tells the application's listeners."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ number of concurrent requests. After a fork, both processes have the same socket
 parent uses them.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 from collections import deque

@@ -2,8 +2,6 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The reads of a watch whose history may be gone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 
@@ -54,7 +52,7 @@ class Listing:
                 self.pairs, self._pages = [], self._first_page()
             except e.DeadlineExceeded:
                 self._page_s = min(2 * self._page_s, PAGE_MAX_S)
-            except (e.Unavailable, e.Cancelled, e.Overloaded):
+            except e.Unavailable, e.Cancelled, e.Overloaded:
                 resume_at = io.now() + self._backoff.pause_s()
                 self._channel.sleep_until(min(resume_at, until), wanted)
             if io.now() >= until:

@@ -14,8 +14,6 @@ keeps its stream, and hedges: it sends the renewals to the next member as well. 
 respond is kept. All times in this module are on the clock of `Io.lease_time`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 

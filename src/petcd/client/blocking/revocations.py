@@ -8,8 +8,6 @@ block their former owner, and everybody else, for a whole TTL after the outage.
 A lease that is only lost is not revoked: its holder may still be inside a critical section.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from petcd.client import errors as e

@@ -18,8 +18,6 @@ for update in watcher.wait(): ...
 | The stream fails with another error | All watches end | Likewise |
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.client import errors as e

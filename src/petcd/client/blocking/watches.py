@@ -26,15 +26,13 @@ read was interrupted, by a signal handler or by a fork in another thread, starts
 last event that it had completely processed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
+from typing import Any, Self
 from warnings import warn
 
 from petcd.client import errors as e
@@ -49,12 +47,9 @@ from petcd.client.watch_session import Watch as WatchState
 from petcd.client.watch_session import WatchUpdate
 from petcd.wire.kv import Event
 from petcd.wire.watch import FilterType, WatchCreateRequest
+lazy from petcd.client.blocking.lifecycle import Status
 
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
-
-T = TypeVar("T")
-Read = Callable[[Sequence[Event]], Sequence[T]]
+type Read[T] = Callable[[Sequence[Event]], Sequence[T]]
 
 ROLLED_BACK = "the cluster was reset or restored to an earlier revision; read the keys again"
 KEPT_EVENTS_MAX = 10_000
@@ -75,7 +70,7 @@ class Watches:
         """The feeds (watch streams) that have at least one active watch."""
         self._shared = Feed(channel, self._feeds) if channel.io.shares_connections else None
 
-    def open(
+    def open[T](
         self,
         request: WatchCreateRequest,
         read: Read[T],
@@ -240,7 +235,7 @@ class Feed:
         self.watcher.close()
 
 
-class Watch(Stateful, Generic[T]):
+class Watch[T](Stateful):
     """An iterator over the events of a watch, returned by `client.watch`.
 
     Entering the watch as a context manager waits until the server has created it, so no later

@@ -1,16 +1,12 @@
 """An encoded request together with the decoder for its response."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from petcd.client.liveness import LongPoll
 
-T = TypeVar("T")
 
-
-class Call(NamedTuple, Generic[T]):
+class Call[T](NamedTuple):
     """One unary request, ready to send.
 
     Attributes:

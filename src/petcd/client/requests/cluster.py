@@ -1,7 +1,5 @@
 """Builds the requests of the membership API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from petcd.client import methods

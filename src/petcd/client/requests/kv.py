@@ -1,9 +1,7 @@
 """Builds the requests that read, write and compact keys."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from petcd.client import methods
 from petcd.client.errors import invalid
@@ -22,7 +20,6 @@ from petcd.wire.kv import (
     SortTarget,
 )
 
-V = TypeVar("V")
 Fields = dict[str, Any]
 """The argument of `Message.encode_fields`."""
 
@@ -35,7 +32,7 @@ _TARGETS = {
 }
 
 
-def get(
+def get[V](
     view: View[V], key: Text, revision: int = 0, serializable: bool = False
 ) -> Call[KeyValue[V] | None]:
     """Read one key."""
@@ -47,14 +44,14 @@ def get(
     return Call(methods.RANGE, request, view.got, True, "get", serializable, key)
 
 
-def page(view: View[V], wanted: Get) -> Call[Page[V]]:
+def page[V](view: View[V], wanted: Get) -> Call[Page[V]]:
     """Read a range of keys."""
     request = RangeRequest.encode_fields(range_fields(view, wanted))
     what = f"range {shown(wanted)}"
     return Call(methods.RANGE, request, partial(read_page, view), True, what, wanted.serializable)
 
 
-def read_page(view: View[V], response: bytes) -> Page[V]:
+def read_page[V](view: View[V], response: bytes) -> Page[V]:
     """Decode a RangeResponse to a `Page`."""
     revision, pairs, more, count = read_range(response)
     return Page([view.kv(pair) for pair in pairs], revision=revision, count=count, more=more)
@@ -98,7 +95,7 @@ def shown(wanted: Get | Delete) -> str:
     return " ".join(f"{name}={text!r:.80}" for name, text in words if text is not None)
 
 
-def put(view: View[V], wanted: Put) -> Call[PutResult[V]]:
+def put[V](view: View[V], wanted: Put) -> Call[PutResult[V]]:
     """Build a put request. Unlike `put_value`, this function supports every option of `Put`."""
     if wanted.value is ... or wanted.keep_lease or wanted.previous:
         request = PutRequest.encode_fields(put_fields(view, wanted))
@@ -106,7 +103,7 @@ def put(view: View[V], wanted: Put) -> Call[PutResult[V]]:
     return put_value(view, wanted.key, wanted.value, wanted.lease)
 
 
-def put_value(
+def put_value[V](
     view: View[V], key: Text, value: Any, lease: HasId | int | None
 ) -> Call[PutResult[V]]:
     """Write a key with only a value and an optional lease. This is the fast path for most puts."""
@@ -139,7 +136,7 @@ def lease_id(lease: HasId | int | None) -> int:
     return lease if isinstance(lease, int) else lease.id
 
 
-def delete(view: View[V], wanted: Delete) -> Call[DeleteResult[V]]:
+def delete[V](view: View[V], wanted: Delete) -> Call[DeleteResult[V]]:
     """Delete a key, or the keys of a range."""
     request = DeleteRangeRequest.encode_fields(delete_fields(view, wanted))
     decode = partial(_delete_result, view)
@@ -154,11 +151,11 @@ def delete_fields(view: View[Any], wanted: Delete) -> Fields:
     return {"key": key, "range_end": end, "prev_kv": wanted.previous}
 
 
-def _delete_result(view: View[V], response: bytes) -> DeleteResult[V]:
+def _delete_result[V](view: View[V], response: bytes) -> DeleteResult[V]:
     return read_deletion(view, DeleteRangeResponse.decode(response))
 
 
-def read_deletion(view: View[V], response: DeleteRangeResponse) -> DeleteResult[V]:
+def read_deletion[V](view: View[V], response: DeleteRangeResponse) -> DeleteResult[V]:
     """Convert a DeleteRangeResponse to a `DeleteResult`."""
     previous = [view.kv(pair_of(kv)) for kv in response.prev_kvs]
     revision = 0 if response.header is None else response.header.revision

@@ -1,7 +1,5 @@
 """Builds the unary lease requests. Renewal uses a stream, and is implemented in `aio.renewer`."""
 
-from __future__ import annotations
-
 from functools import partial
 from math import ceil, inf
 from typing import Any

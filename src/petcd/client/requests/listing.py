@@ -20,10 +20,7 @@ server look up every key in the range. The key counts of different folders may t
 different revisions.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import Generic, TypeVar
 
 from petcd.client.codecs import to_bytes, to_text
 from petcd.client.errors import invalid
@@ -34,8 +31,6 @@ from petcd.client.results import Child, Children, KeyValue, Page
 from petcd.client.transactions import Get
 from petcd.wire.ranges import FROM_KEY, prefix_end
 
-V = TypeVar("V")
-
 PAGE_KEYS = 100
 """The number of keys in the first page of a listing. The server reads this many keys in about the
 time of one network round trip."""
@@ -44,7 +39,7 @@ PAGE_KEYS_MAX = 5_000
 whose last key is not inside a folder."""
 
 
-class Listing(Generic[V]):
+class Listing[V]:
     """The state of one listing.
 
     The caller sends the request in `call` and passes the result to `received`, until `call` is
@@ -156,7 +151,7 @@ def folder_of(key: bytes, start: int, separator: bytes) -> bytes:
     return b"" if found < 0 else key[: found + step]
 
 
-def _key_after(child: Child[V]) -> bytes:
+def _key_after[V](child: Child[V]) -> bytes:
     """Return the key at which the listing continues after `child`. If `child` is a folder, this
     skips all keys in the folder."""
     return prefix_end(child.raw_key) if child.is_folder else child.raw_key + b"\0"

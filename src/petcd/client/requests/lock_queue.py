@@ -4,10 +4,8 @@ Callers must pass keys that already include the client's namespace. The messages
 `petcd.wire.lock_queue`, which `etcdctl` also uses and which does not add a namespace.
 """
 
-from __future__ import annotations
-
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from petcd.client import methods
 from petcd.client.codecs import to_text
@@ -27,8 +25,6 @@ from petcd.wire.kv import (
     TxnResponse,
 )
 from petcd.wire.lock_queue import created_at, first_waiter, join_request, joined_at, previous_waiter
-
-V = TypeVar("V")
 
 
 def join(key: bytes, value: bytes, lease_id: int) -> Call[int]:
@@ -89,7 +85,7 @@ def _position(created: int, response: bytes) -> Position:
     return Position(is_queued, [kv.key for kv in ahead], leases, txn.header.revision)
 
 
-def leader(view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:
+def leader[V](view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:
     """Read the oldest waiter key of the election `name`, which is the leader's key.
 
     The result is that key (None if there are no waiters) and the store revision of the read.

@@ -3,8 +3,6 @@
 Except for the alarm requests, each request applies only to the member that receives it.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from petcd.client import methods

@@ -1,9 +1,6 @@
 """Reads a range of any size in pages, all at the same revision."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import Generic, TypeVar
 
 from petcd.client import methods
 from petcd.client.requests.call import Call
@@ -13,8 +10,6 @@ from petcd.client.results import Page
 from petcd.client.transactions import Get
 from petcd.wire.range_pages import RangePages
 
-V = TypeVar("V")
-
 PAGE_BYTES = 1 << 20
 """Target size of a page. A larger page works too, but uses more memory."""
 FIRST_KEYS = 50
@@ -23,7 +18,7 @@ how large the values are."""
 KEYS_MAX = 10_000
 
 
-class Scan(Generic[V]):
+class Scan[V]:
     """The state of one scan.
 
     The caller sends the request in `call` and passes the result to `received`, until `call` is

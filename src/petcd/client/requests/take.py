@@ -1,7 +1,5 @@
 """Builds the request that lets a petcd member claim the first free key of a range."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from math import ceil

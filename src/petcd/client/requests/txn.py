@@ -1,10 +1,8 @@
 """Builds transaction requests from the objects in `petcd.client.transactions`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from petcd.client import methods
 from petcd.client.codecs import Codec
@@ -30,8 +28,6 @@ from petcd.wire.kv import (
     TxnResponse,
 )
 
-V = TypeVar("V")
-
 _RELATIONS = {
     "==": CompareResult.EQUAL,
     "!=": CompareResult.NOT_EQUAL,
@@ -47,7 +43,7 @@ _ASPECTS: dict[str, tuple[int, str, Callable[[Codec[Any], Any], int | bytes]]] =
 }
 
 
-def transaction(view: View[V], txn: Txn) -> Call[TransactionResult[V]]:
+def transaction[V](view: View[V], txn: Txn) -> Call[TransactionResult[V]]:
     """Run a transaction. Raises TypeError or InvalidArgument if it cannot be encoded."""
     request = TxnRequest.encode_fields(txn_fields(view, txn))
     decode = partial(_decoded, view, txn)
@@ -127,11 +123,11 @@ def _operation(view: View[Any], wanted: Operation) -> Fields:
 # -- responses -------------------------------------------------------------------------------------
 
 
-def _decoded(view: View[V], txn: Txn, response: bytes) -> TransactionResult[V]:
+def _decoded[V](view: View[V], txn: Txn, response: bytes) -> TransactionResult[V]:
     return _result(view, txn, TxnResponse.decode(response))
 
 
-def _result(view: View[V], txn: Txn, response: TxnResponse) -> TransactionResult[V]:
+def _result[V](view: View[V], txn: Txn, response: TxnResponse) -> TransactionResult[V]:
     branch: Sequence[Operation] = txn.then if response.succeeded else txn.otherwise
     responses = read_responses(view, branch, response.responses)
     return TransactionResult(response.succeeded, responses, _revision(response))

@@ -1,7 +1,5 @@
 """Builds the requests for users, roles and authentication settings."""
 
-from __future__ import annotations
-
 from petcd.client import methods
 from petcd.client.codecs import BYTES, to_text
 from petcd.client.errors import invalid

@@ -11,22 +11,17 @@
 The namespace is removed from keys in responses. Keys outside the namespace are unreachable.
 """
 
-from __future__ import annotations
-
-from typing import Generic, TypeVar
-
 from petcd.client.codecs import Codec, to_bytes
 from petcd.client.errors import invalid
 from petcd.client.results import KeyValue, PutResult
 from petcd.wire.fast.hot_client import Pair, read_put, read_range
 from petcd.wire.ranges import FROM_KEY, prefix_end
 
-V = TypeVar("V")
 Text = str | bytes
 FIRST_KEY = b"\0"
 
 
-class View(Generic[V]):
+class View[V]:
     """Translates keys and values between the application and the server."""
 
     __slots__ = ("codec", "end", "namespace")

@@ -1,9 +1,7 @@
 """Builds watch requests, and converts their events to the public `Event` type."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from petcd.client.requests.view import Text, View
 from petcd.client.results import Event, KeyValue
@@ -11,7 +9,6 @@ from petcd.wire import kv as wire
 from petcd.wire.fast.hot_client import pair_of
 from petcd.wire.watch import FilterType, WatchCreateRequest
 
-V = TypeVar("V")
 Kind = Literal["put", "delete"]
 
 
@@ -43,12 +40,12 @@ def watch_message(
     )
 
 
-def events(view: View[V], messages: Sequence[wire.Event]) -> list[Event[V]]:
+def events[V](view: View[V], messages: Sequence[wire.Event]) -> list[Event[V]]:
     """Convert wire events, applying the namespace and the codec."""
     return [_event(view, message) for message in messages]
 
 
-def reset(view: View[V], revision: int) -> Event[V]:
+def reset[V](view: View[V], revision: int) -> Event[V]:
     """Build the "reset" event that a watch delivers when it recovers from a compaction.
 
     The watch follows this event with a put for each watched key that exists at `revision`.
@@ -56,7 +53,7 @@ def reset(view: View[V], revision: int) -> Event[V]:
     return Event("reset", KeyValue((b"", 0, revision, 0, b"", 0), view.codec))
 
 
-def _event(view: View[V], message: wire.Event) -> Event[V]:
+def _event[V](view: View[V], message: wire.Event) -> Event[V]:
     kv = view.kv(pair_of(message.kv or wire.KeyValue()))
     previous = None if message.prev_kv is None else view.kv(pair_of(message.prev_kv))
     return Event("delete" if message.type == wire.EventType.DELETE else "put", kv, previous)

@@ -1,7 +1,5 @@
 """The v2 auth API: users and roles under `/v2/auth`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from petcd.client.v2.cluster import Cluster, checked, json_object

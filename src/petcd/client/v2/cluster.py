@@ -9,8 +9,6 @@ retried on another endpoint if it fails. Redirects are followed.
 `members.sync_endpoints` replaces the endpoints with the client URLs that the members advertise.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time
@@ -29,11 +27,8 @@ from petcd.client.v2.errors import (
 )
 from petcd.client.v2.exchange import HttpConnection, Request, Response, TimeUp
 from petcd.client.v2.url import Url
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from petcd.client.endpoint import Endpoint
-    from petcd.client.tls import ClientTls
+lazy from petcd.client.endpoint import Endpoint
+lazy from petcd.client.tls import ClientTls
 
 REDIRECTS_MAX = 10
 HAS_NO_LEADER = (500, 503)
@@ -268,7 +263,7 @@ def json_object(body: bytes) -> dict[str, object]:
     """Parse a response body as a JSON object. Raises InvalidResponse."""
     try:
         found = json.loads(body.decode("utf-8", "replace"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidResponse from None
     if not isinstance(found, dict):
         raise InvalidResponse

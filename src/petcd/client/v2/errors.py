@@ -9,8 +9,6 @@ V2Failure
 ```
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

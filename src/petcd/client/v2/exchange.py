@@ -5,21 +5,16 @@ Deadlines are monotonic times, or None for no deadline. Failures raise EndpointF
 messages as Go's HTTP client.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Mapping
+lazy import socket
 
 from petcd.base.durations import SIGNAL_WAIT_S_MAX, SOCKET_WAIT_S_MAX
 from petcd.base.go_text.quoting import quote
 from petcd.client.dialing import error_text
 from petcd.client.v2.errors import EndpointFailure
 from petcd.transport.http1.response import MalformedResponse, ResponseReader
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    import socket
 
 RECEIVE_BYTES = 64 * 1024
 

@@ -1,19 +1,11 @@
 """The v2 keys API: requests to `/v2/keys`, and the nodes in their responses."""
 
-from __future__ import annotations
-
 from petcd.base.go_text.json_strings import json_string
 from petcd.base.go_text.numbers import is_digits
 from petcd.client.v2.cluster import Cluster, json_object
 from petcd.client.v2.errors import InvalidResponse, KeysError, Refused
 from petcd.client.v2.exchange import Request, Response
 from petcd.client.v2.url import Url, clean_path, escape_form, escape_path
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import TypeVar
-
-    _Kind = TypeVar("_Kind")
 
 TOO_LARGE = 413
 FORM = "application/x-www-form-urlencoded"
@@ -80,7 +72,7 @@ class Event:
         return f'{{"action":{action},"node":{self.node.json()},"prevNode":{previous}}}'
 
 
-def _typed(value: object, kind: type[_Kind]) -> _Kind:
+def _typed[Kind](value: object, kind: type[Kind]) -> Kind:
     if not isinstance(value, kind):
         raise InvalidResponse
     return value

@@ -1,7 +1,5 @@
 """The v2 members API: `/v2/members`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

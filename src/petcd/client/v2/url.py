@@ -5,8 +5,6 @@ default scheme is http. Text is converted to UTF-8 before it is percent-encoded.
 valid UTF-8, which Python represents as surrogate escapes, are sent with their original values.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 Where protobuf rejects `None` or another false value, the value counts as omitted here.
 """
 
-from __future__ import annotations
-
 import logging
 import operator
 import re

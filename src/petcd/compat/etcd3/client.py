@@ -1,9 +1,7 @@
 """`Etcd3Client`, with the methods, parameters and results of python-etcd3 0.12."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, BinaryIO, Self, TypeVar
+from typing import Any, BinaryIO, Self
 
 from petcd.client import methods
 from petcd.client.settings import Tls
@@ -51,7 +49,6 @@ _TARGETS = {
     "value": kv.SortTarget.VALUE,
 }
 _ALARMS = {"none": maintenance.AlarmType.NONE, "no space": maintenance.AlarmType.NOSPACE}
-M = TypeVar("M", bound=Message)
 Cancel = Callable[[], None]
 
 
@@ -178,7 +175,7 @@ class Etcd3Client:
     def __exit__(self, *args: object) -> None:
         self.close()
 
-    def _call(self, path: bytes, request: Message, response: type[M]) -> M:
+    def _call[M: Message](self, path: bytes, request: Message, response: type[M]) -> M:
         return self._transport.call(path, request, response, self.timeout)
 
     # -- reading -----------------------------------------------------------------------------------

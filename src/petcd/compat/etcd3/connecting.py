@@ -4,14 +4,11 @@ Applications written for python-etcd3 expect `ConnectionFailedError` if no membe
 and many set no timeout. petcd's own client would wait for a member to come back instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from math import inf
 from os.path import exists
-from typing import TYPE_CHECKING, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.calls import Calls
@@ -30,11 +27,8 @@ from petcd.compat.etcd3.exceptions import translated
 from petcd.compat.etcd3.proxy import ProxiedRace
 from petcd.compat.etcd3.watching import Watches
 from petcd.wire.codec import Message
+lazy from petcd.client.tls import ClientTls
 
-if TYPE_CHECKING:
-    from petcd.client.tls import ClientTls
-
-M = TypeVar("M", bound=Message)
 CONNECT_S = 20.0
 """Time limit for connecting to a member. grpcio, which python-etcd3 uses, has the same limit."""
 
@@ -122,7 +116,9 @@ class Transport:
         self.channel.dial_first_s = inf  # `FailFastIo` makes one attempt, with its own limit.
         self.watches = Watches(watch_channel)
 
-    def call(self, path: bytes, request: Message, response: type[M], timeout: float | None) -> M:
+    def call[M: Message](
+        self, path: bytes, request: Message, response: type[M], timeout: float | None
+    ) -> M:
         """Send a unary request and return its response. Raises Etcd3Exception.
 
         The request does not require the member to have a leader, so a member that has lost its

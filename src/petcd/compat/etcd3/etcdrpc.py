@@ -3,8 +3,6 @@
 The module `messages` gives them protobuf's methods.
 """
 
-from __future__ import annotations
-
 import sys
 
 from petcd.compat.etcd3.messages import Enum, Message, Repeated

@@ -1,7 +1,5 @@
 """The events and responses that watches deliver."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from petcd.compat.etcd3 import etcdrpc

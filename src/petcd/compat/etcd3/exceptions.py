@@ -1,7 +1,5 @@
 """The exceptions of python-etcd3, and the mapping from petcd's exceptions to them."""
 
-from __future__ import annotations
-
 import sys
 from enum import Enum, IntEnum
 

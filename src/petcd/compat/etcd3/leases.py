@@ -1,7 +1,5 @@
 """The lease class of the python-etcd3 API. The application must renew these leases itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Protocol, cast
 

@@ -3,8 +3,6 @@
 A lock held through either library therefore also blocks users of the other library.
 """
 
-from __future__ import annotations
-
 import os
 import time
 import uuid

@@ -1,7 +1,5 @@
 """The member and alarm classes of the python-etcd3 API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Protocol, cast
 

@@ -12,16 +12,13 @@ apart in protobuf, so applications written for python-etcd3 have no reason to co
 Source: the reference of protobuf's Python generated code, and its text format specification.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
-from typing import Any, ClassVar, Self, TypeVar
+from typing import Any, ClassVar, Self
 
 from petcd.wire import codec
 from petcd.wire.codec import Field
 
-M = TypeVar("M", bound="Message")
 _CLASSES: dict[str, type[Message]] = {}
 _ESCAPES = {
     **{byte: f"\\{byte:03o}" for byte in range(256) if not 32 <= byte < 127},
@@ -68,7 +65,7 @@ class Enum(codec.EnumType):
         return [(name, number) for number, name in cls.names().items()]
 
 
-class Repeated(list[M]):
+class Repeated[M: Message](list[M]):
     """A repeated field of messages."""
 
     def __init__(self, kind: type[M], messages: Iterable[M] = ()) -> None:
@@ -299,7 +296,7 @@ class Message:
         return cls._wire.tables()
 
 
-def from_wire(cls: type[M], wire: codec.Message) -> M:
+def from_wire[M: "Message"](cls: type[M], wire: codec.Message) -> M:
     """Wrap a wire message, which then belongs to the result."""
     message = cls.__new__(cls)
     message.__dict__["_source"] = wire

@@ -3,8 +3,6 @@
 The environment never selects a proxy. It can only exempt hosts from the option `http_proxy`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """The comparisons and operations for `Etcd3Client.transaction`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The conversion functions of python-etcd3's `utils` module, which applications import by name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from petcd.compat.etcd3.arguments import to_lease_id as lease_to_id

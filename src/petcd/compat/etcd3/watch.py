@@ -3,8 +3,6 @@
 The module `watching` reads the stream and calls the callbacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import count
 from threading import Event as Signal

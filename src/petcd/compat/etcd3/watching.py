@@ -16,8 +16,6 @@ reader. `cancel` takes no lock, so signal handlers and finalizers may call it. A
 its own threads: its inherited iterators continue, and its inherited callbacks are not called.
 """
 
-from __future__ import annotations
-
 import queue
 import socket
 import weakref
@@ -25,7 +23,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from petcd.client import errors as e
 from petcd.client.blocking.channel import Channel
@@ -50,7 +48,7 @@ EVENT_BYTES = 8192
 also bounds its memory."""
 Callback = Callable[[WatchResponse | Exception], Any]
 Item = WatchUpdate | e.ClientError
-Inbox: TypeAlias = "queue.SimpleQueue[tuple[Subscription, Item] | None]"
+type Inbox = "queue.SimpleQueue[tuple[Subscription, Item] | None]"
 
 
 class Subscription:

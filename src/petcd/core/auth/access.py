@@ -73,13 +73,13 @@ class AccessRules:
         """Check the comparisons and both branches, because the branch to run is not known yet."""
         finish(self.check_txn_steps(who, request))
 
-    def check_txn_steps(self, who: Identity, request: TxnRequest) -> Generator[None, None, None]:
+    def check_txn_steps(self, who: Identity, request: TxnRequest) -> Generator[None]:
         """Run the checks of `check_txn` in short steps."""
         return self._txn_steps(who, request, StepBudget(), {0})
 
     def _txn_steps(
         self, who: Identity, request: TxnRequest, budget: StepBudget, checked_leases: set[int]
-    ) -> Generator[None, None, None]:
+    ) -> Generator[None]:
         for compare in request.compare:
             self.check_range(who, compare.key, compare.range_end)
             if budget.spend(_CHECK_ITEMS):

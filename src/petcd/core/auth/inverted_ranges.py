@@ -14,8 +14,6 @@ Source: red-black insertion (Cormen et al., Introduction to Algorithms, 13.3), a
 search behavior of etcd 3.5's interval tree.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from petcd.core.auth.key_ranges import Range

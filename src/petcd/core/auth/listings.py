@@ -1,7 +1,6 @@
 """Reads users and roles in short steps, however many there are and however large each is."""
 
 from collections.abc import Callable, Generator
-from typing import TypeVar
 
 from petcd.base import steps
 from petcd.core.auth.store import ROLES, USERS, AuthStore
@@ -10,13 +9,10 @@ from petcd.wire.codec import Message
 from petcd.wire.stepwise import decode_steps, is_light
 from petcd.wire.walking import bytes_text
 
-T = TypeVar("T")
-M = TypeVar("M", bound=Message)
-
 ATTEMPTS_MAX = 4
 
 
-def at_one_revision(
+def at_one_revision[T](
     users: AuthStore, build: Callable[[], Generator[None, None, T]]
 ) -> Generator[None, None, T]:
     """Run the generator `build()`, and start over if users or roles changed between its steps.
@@ -55,7 +51,9 @@ def role_steps(users: AuthStore, name: str) -> Generator[None, None, Role | None
     return _record_steps(Role, users.record(ROLES, name))
 
 
-def _record_steps(kind: type[M], record: bytes | None) -> Generator[None, None, M | None]:
+def _record_steps[M: Message](
+    kind: type[M], record: bytes | None
+) -> Generator[None, None, M | None]:
     if record is None:
         return None
     if is_light(kind, record):

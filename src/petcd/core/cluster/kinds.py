@@ -19,8 +19,6 @@ that member could not be committed and would block all later entries. In that ca
 until the member starts. All other writes wait too, because there is no quorum until then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Protocol
 

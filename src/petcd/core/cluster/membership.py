@@ -89,7 +89,7 @@ class MemberInfo:
         return json.dumps(fields, separators=(",", ":")).encode()
 
     @classmethod
-    def from_json(cls, data: bytes) -> "MemberInfo":
+    def from_json(cls, data: bytes) -> MemberInfo:
         """Decode etcd's JSON. Raises ValueError unless it is an object with an integer ID."""
         fields = json.loads(data)
         if not isinstance(fields, dict) or not isinstance(fields.get("id"), int):
@@ -123,7 +123,7 @@ def annotation(body: bytes, name: str) -> int | None:
     """Return the field that `annotated` added to `body`, or None if there is none."""
     try:
         fields = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     value = fields.get(name) if isinstance(fields, dict) else None
     return value if isinstance(value, int) else None

@@ -86,7 +86,7 @@ def is_outdated(body: bytes, members: Iterable[MemberInfo]) -> bool:
         return False
     try:
         fields = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return isinstance(fields, dict) and fields.get(_CHECKED_WITH) != _ids(members)
 

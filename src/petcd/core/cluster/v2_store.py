@@ -16,8 +16,6 @@ database, and etcd 3.8 sends no tree.
 Source: etcd 3.5's api/v2store (the JSON) and api/membership (the paths).
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -11,8 +11,6 @@ only a marker. The marker is written in the same transaction as the cluster vers
 Source: etcd's etcdserver/version and storage/schema packages.
 """
 
-from __future__ import annotations
-
 import json
 import re
 

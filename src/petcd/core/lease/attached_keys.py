@@ -1,7 +1,5 @@
 """The keys of one lease, in ascending order, so that no operation has to sort them all at once."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 
 from petcd.base.untracked import untracked

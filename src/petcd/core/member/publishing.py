@@ -5,8 +5,6 @@ the field shows which members run petcd. This matters because petcd keeps v2 and
 store, whereas etcd keeps them separate.
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, STRING, UINT64, Message, field
 from petcd.wire.membership import Attributes
 

@@ -1,12 +1,9 @@
 """The result of starting to apply a Raft entry that needs more than one step."""
 
 from collections.abc import Generator
-from typing import Generic, TypeVar
-
-_OutcomeT = TypeVar("_OutcomeT")
 
 
-class Unfinished(Generic[_OutcomeT]):
+class Unfinished[OutcomeT]:
     """A partly applied entry. `steps` applies the rest, and returns the entry's outcome.
 
     Each step takes a few milliseconds. A rejection is returned as the outcome; any exception that
@@ -16,5 +13,5 @@ class Unfinished(Generic[_OutcomeT]):
 
     __slots__ = ("steps",)
 
-    def __init__(self, steps: Generator[None, None, _OutcomeT]) -> None:
+    def __init__(self, steps: Generator[None, None, OutcomeT]) -> None:
         self.steps = steps

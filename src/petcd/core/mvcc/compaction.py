@@ -42,8 +42,6 @@ also delete a tombstone exactly at C. HashKV excludes that tombstone, so petcd's
 older and newer etcd versions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 
 from petcd.base import steps
@@ -80,7 +78,7 @@ class Compactor:
     def __init__(self, space: KeySpace, hash_compactions: bool) -> None:
         self._space = space
         self._hashes_on = hash_compactions
-        self._steps: Generator[None, None, None] | None = None
+        self._steps: Generator[None] | None = None
         self._sums = RowSums()
         self._failure: Exception | None = None
         # The revision of the last finished compaction. A compaction is running while this is below
@@ -156,7 +154,7 @@ class Compactor:
         """Return whether all rows that a compaction at ``revision`` deletes are gone."""
         return revision <= self._trimmed
 
-    def _trim_and_hash_steps(self, before: int, revision: int) -> Generator[None, None, None]:
+    def _trim_and_hash_steps(self, before: int, revision: int) -> Generator[None]:
         """Compact from the previous compact revision ``before``, and record the hash.
 
         No hash is recorded if ``revision`` deleted the last key. etcd then records a hash that
@@ -176,7 +174,7 @@ class Compactor:
         crc = join_sums(join_sums(sum_of(KEY_BUCKET), older), newer)[0]
         self.hashes = [*self.hashes, HashKV(crc, before, revision)][-HASHES_MAX:]
 
-    def _trim_steps(self, revision: int) -> Generator[None, None, None]:
+    def _trim_steps(self, revision: int) -> Generator[None]:
         """Delete the rows up to ``revision``, in passes that go as far as readers allow."""
         budget = StepBudget(steps.STEP_KEYS)
         while self._trimmed < revision:

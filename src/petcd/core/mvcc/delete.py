@@ -6,8 +6,6 @@ at once. The caller completes the revision with ``KeySpace.publish``.
 Source: etcd's server/mvcc/kvstore_txn.go (deleteRange) and server/lease/lessor.go (Revoke).
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 
 from petcd.base import steps

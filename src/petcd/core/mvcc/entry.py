@@ -10,8 +10,6 @@ Otherwise it takes 48 bytes. Numbers that do not fit this layout, such as the re
 large ``--bump-revision``, are stored as a byte string of four 64-bit numbers.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final
 

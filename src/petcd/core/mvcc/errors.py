@@ -6,8 +6,6 @@ same error for the same log entry. The store raises them before it starts writin
 request changes nothing.
 """
 
-from __future__ import annotations
-
 
 class MvccError(Exception):
     """Base class of all errors that the store raises to reject a request."""

@@ -20,8 +20,6 @@ The Hash RPC, which covers all buckets, is implemented elsewhere.
 Source: etcd's server/mvcc/hash.go (3.5.33).
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final
 

@@ -16,8 +16,6 @@ Which rows are hidden is tracked only in memory. The v2 API layer (``petcd.core.
 which rows to hide, and hides them again after a restart.
 """
 
-from __future__ import annotations
-
 from sortedcontainers import SortedList
 
 from petcd.core.mvcc.index import KeyIndex

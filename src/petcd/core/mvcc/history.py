@@ -8,8 +8,6 @@ not below ``compact_revision``.
 The watch modules decide which changes a watcher receives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Final
 

@@ -31,8 +31,6 @@ The index does not read or write rows, track leases or decide when to trim.
 Source: the semantics follow etcd's server/mvcc/key_index.go; the data layout is petcd's own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from struct import Struct
 from typing import Final
@@ -137,7 +135,7 @@ class KeyIndex:
         main, sub = unpack_revision(old)
         self._append(key, _pack(main, sub << 1))
 
-    def finish_load_steps(self) -> Generator[None, None, None]:
+    def finish_load_steps(self) -> Generator[None]:
         """Build the sorted lists of live and deleted keys after all rows are loaded, in steps."""
         sample = self.live.chunks(steps.STEP_ITEMS, key_map.SAMPLE_SHARDS)
         yield from _fill_steps(self.ordered, self.live.chunks(steps.STEP_ITEMS), sample)
@@ -310,7 +308,7 @@ class KeyIndex:
 
 def _fill_steps(
     keys: SortedKeys, chunks: Iterator[list[bytes]], sample_chunks: Iterator[list[bytes]]
-) -> Generator[None, None, None]:
+) -> Generator[None]:
     """Fill ``keys`` from the chunks of a `KeyMap`. ``sample_chunks`` are those of its sample."""
     sample = SortedKeys()
     for number, chunk in enumerate(sample_chunks):

@@ -12,15 +12,11 @@ A dict keeps its table when entries are removed, so each dict is rebuilt after m
 The iteration order is arbitrary and differs between processes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, islice
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from petcd.base.untracked import untracked
-
-_V = TypeVar("_V")
 
 SHARDS: Final = 384
 # The first `SAMPLE_SHARDS` dicts hold one in `SAMPLE_SHARE` keys.
@@ -40,11 +36,11 @@ def _shard_of(key: bytes) -> int:
     return number * (number + 2 * _PRIME) >> 25
 
 
-class KeyMap(Generic[_V]):
+class KeyMap[V]:
     """Maps keys to integers or byte strings. `size` is the number of keys."""
 
     def __init__(self) -> None:
-        self._shards: list[dict[bytes, _V]] = [untracked({}) for _ in range(SHARDS)]
+        self._shards: list[dict[bytes, V]] = [untracked({}) for _ in range(SHARDS)]
         self._removals = [0] * SHARDS  # since each dict was last rebuilt
         self.size = 0
 
@@ -57,20 +53,20 @@ class KeyMap(Generic[_V]):
     def __contains__(self, key: bytes) -> bool:
         return key in self._shards[_shard_of(key)]
 
-    def __getitem__(self, key: bytes) -> _V:
+    def __getitem__(self, key: bytes) -> V:
         return self._shards[_shard_of(key)][key]
 
-    def __setitem__(self, key: bytes, value: _V) -> None:
+    def __setitem__(self, key: bytes, value: V) -> None:
         shard = self._shards[_shard_of(key)]
         if key not in shard:
             self.size += 1
         shard[key] = value
 
-    def replace(self, key: bytes, value: _V) -> None:
+    def replace(self, key: bytes, value: V) -> None:
         """Change the value of a key that is present."""
         self._shards[_shard_of(key)][key] = value
 
-    def add(self, key: bytes, value: _V) -> _V | None:
+    def add(self, key: bytes, value: V) -> V | None:
         """Add the key if it is absent, and return None. Otherwise return its unchanged value."""
         shard = self._shards[_shard_of(key)]
         size = len(shard)
@@ -98,11 +94,11 @@ class KeyMap(Generic[_V]):
         count = min(self.size, SHARDS)
         return [self._shards[first::count] for first in range(count)]
 
-    def get(self, key: bytes) -> _V | None:
+    def get(self, key: bytes) -> V | None:
         """Return the key's value, or None if the key is absent."""
         return self._shards[_shard_of(key)].get(key)
 
-    def pop(self, key: bytes) -> _V | None:
+    def pop(self, key: bytes) -> V | None:
         """Remove the key and return its value, or return None if the key is absent."""
         number = _shard_of(key)
         shard = self._shards[number]
@@ -116,7 +112,7 @@ class KeyMap(Generic[_V]):
         return value
 
 
-def _shrink(shard: dict[bytes, _V]) -> None:
+def _shrink[V](shard: dict[bytes, V]) -> None:
     """Give the dict the smallest table for its entries. Its identity and order stay the same."""
     kept = dict(shard)
     shard.clear()

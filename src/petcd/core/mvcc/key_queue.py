@@ -1,7 +1,5 @@
 """A FIFO queue of keys that is stored in blocks, so that it can be freed one block at a time."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from petcd.base.untracked import untracked

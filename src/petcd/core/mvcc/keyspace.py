@@ -22,8 +22,6 @@ Invariants:
 The callers check requests and implement transactions.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The part of the lessor's interface that the store uses."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 

@@ -15,8 +15,6 @@ compaction deleted. Their revisions must not be assigned again.
 The caller resumes an interrupted compaction, using the compaction revisions read here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final
 
@@ -42,7 +40,7 @@ def read_mark(backend: Buckets, name: bytes) -> int:
     return -1 if value is None else int(unpack_row(value)[0])
 
 
-def load_steps(space: KeySpace) -> Generator[int, None, None]:
+def load_steps(space: KeySpace) -> Generator[int]:
     """Fill an empty keyspace from its backend, yielding the number of rows read so far."""
     count = 0
     for rows in space.backend.scan_chunks(KEY_BUCKET, b"", None, CHUNK_ROWS):
@@ -60,7 +58,7 @@ def load_steps(space: KeySpace) -> Generator[int, None, None]:
     space.index.ordered.touch_all(space.revision)
 
 
-def attach_steps(space: KeySpace) -> Generator[None, None, None]:
+def attach_steps(space: KeySpace) -> Generator[None]:
     """Attach the loaded keys to their leases, in steps."""
     chunk_rows = CHUNK_ROWS
     for count, key in enumerate(space.lease_of, 1):

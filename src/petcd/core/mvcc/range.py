@@ -34,8 +34,6 @@ elsewhere.
 Source: etcd's server/etcdserver/apply.go (Range) and server/mvcc/kvstore_txn.go (rangeKeys).
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Generator, Iterator
 from heapq import merge
@@ -348,7 +346,7 @@ class _Reader:
         hidden = self._space.hidden
         return [e for e in entries if not hidden.has(e[4], e[2])] if hidden.revisions else entries
 
-    def _in_key_order(self, wanted: int) -> Generator[None, None, None]:
+    def _in_key_order(self, wanted: int) -> Generator[None]:
         """Append the KeyValues of the range's first ``wanted`` keys to the result.
 
         The range must contain at least ``wanted`` keys.
@@ -506,13 +504,13 @@ class _Reader:
         )
         return value
 
-    def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
+    def _emit(self, entries: list[Entry]) -> Generator[None]:
         """Append each entry's encoded KeyValue to the result."""
         if self._request.keys_only:
             return self._emit_keys(entries)
         return self._emit_rows([row_key(entry[2], entry[3]) for entry in entries])
 
-    def _emit_rows(self, rows: list[bytes]) -> Generator[None, None, None]:
+    def _emit_rows(self, rows: list[bytes]) -> Generator[None]:
         """Append the rows' KeyValues, and yield after each ``STEP_BYTES`` that are read."""
         while True:
             kvs = self._space.backend.get_many(KEY_BUCKET, rows)
@@ -522,7 +520,7 @@ class _Reader:
             rows = rows[len(kvs) :]
             yield
 
-    def _emit_keys(self, entries: list[Entry]) -> Generator[None, None, None]:
+    def _emit_keys(self, entries: list[Entry]) -> Generator[None]:
         """Append each entry's KeyValue without its value. Only past versions need a row."""
         space = self._space
         kvs: list[bytes] = []

@@ -10,8 +10,6 @@ request's ``limit`` across all chunks, and counts the keys beyond that limit. So
 are not supported.
 """
 
-from __future__ import annotations
-
 from petcd.base import steps
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.range import RANGE_KVS, kv_from_memory, open_end, resolve_revision

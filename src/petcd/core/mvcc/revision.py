@@ -12,8 +12,6 @@ revisions in the meta bucket use the same row key format.
 Source: etcd's server/mvcc/revision.go and kvstore.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 from typing import Final

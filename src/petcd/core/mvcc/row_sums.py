@@ -13,8 +13,6 @@ revisions, whose rows never change. The caller reports each deleted row to `RowS
 Source: zlib combines two CRCs with the same algebra.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Generator
 from typing import Final

@@ -19,8 +19,6 @@ The caller must ensure that an added key is not already in the set. A caller tha
 ``changed``, ``by_age`` or ``notes`` must write only through the methods that take a revision.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Generator, Iterable, Iterator
@@ -215,7 +213,7 @@ class SortedKeys:
 
     def fill_steps(
         self, chunks: Iterable[list[bytes]], sample: SortedKeys, sample_share: int
-    ) -> Generator[None, None, None]:
+    ) -> Generator[None]:
         """Fill an empty set with the keys of ``chunks``, in steps.
 
         ``sample`` holds a random selection of one in ``sample_share`` of these keys. The bounds are
@@ -361,7 +359,7 @@ class SortedKeys:
 
 def _distribute_steps(
     chunks: Iterable[list[bytes]], bounds: list[bytes], fresh: list[list[bytes]]
-) -> Generator[None, None, None]:
+) -> Generator[None]:
     """Append each key to the list in ``fresh`` that ``bounds`` selects.
 
     The bounds and lists of ten million keys do not fit in the CPU cache. The keys are therefore

@@ -31,11 +31,8 @@ headers are also outside the store.
 Source: etcd's server/mvcc and server/etcdserver/apply.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import islice
-from typing import TypeVar
 
 from petcd.base import steps
 from petcd.base.buckets import Buckets
@@ -70,8 +67,6 @@ from petcd.core.mvcc.txn_response import (
 from petcd.wire.fast.hot import decode_kv_meta, kv_value
 from petcd.wire.fast.hot_txn import Puts
 from petcd.wire.kv import DeleteRangeRequest, RangeRequest, TxnRequest
-
-_T = TypeVar("_T")
 
 
 class PutOutcome:
@@ -147,7 +142,7 @@ class Store:
         assert units > 0 and not self._space.sub, (units, self._space.sub)
         self._space.step_work = units
 
-    def load(self) -> Generator[int, None, None]:
+    def load(self) -> Generator[int]:
         """Rebuild the store from the backend, yielding the number of rows read so far.
 
         The leases must be loaded first. If a compaction was interrupted, ``compacting`` is true
@@ -182,19 +177,19 @@ class Store:
         self._attach(space)
         return old
 
-    def _while_current(self, steps: Generator[None, None, _T]) -> Generator[None, None, _T]:
+    def _while_current[T](self, steps: Generator[None, None, T]) -> Generator[None, None, T]:
         """Run the generator ``steps``, and raise StoreReplaced if `adopt` is called meanwhile."""
         return self._steps_on(self._space, steps)
 
-    def _steps_on(
-        self, space: KeySpace, steps: Generator[None, None, _T]
-    ) -> Generator[None, None, _T]:
+    def _steps_on[T](
+        self, space: KeySpace, steps: Generator[None, None, T]
+    ) -> Generator[None, None, T]:
         try:
             while self._space is space:
                 try:
                     next(steps)
                 except StopIteration as end:
-                    result: _T = end.value
+                    result: T = end.value
                     return result
                 yield
         finally:
@@ -488,7 +483,7 @@ class Store:
 
     def delete_keys_steps(
         self, key: bytes, range_end: bytes, lease: int, budget: StepBudget
-    ) -> Generator[None, None, None]:
+    ) -> Generator[None]:
         """Delete a range and the keys of ``lease`` in key order, under one revision.
 
         ``key`` and ``range_end`` select nothing if both are empty, and ``lease`` may be 0.
@@ -584,7 +579,7 @@ class Store:
         """
         return self._compactor.step()
 
-    def compaction_steps(self) -> Generator[None, None, None]:
+    def compaction_steps(self) -> Generator[None]:
         """Run ``compact_step`` until the compaction is finished, yielding after each step."""
         while self._compactor.step():
             yield

@@ -34,8 +34,6 @@ through Raft.
 Source: etcd's server/etcdserver/apply.go (Txn, compareToPath, checkRequests, applyTxn).
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final
 

@@ -7,8 +7,6 @@ followed by its selected operations and by NESTED_END. The ``txn`` module execut
 Source: etcd's server/etcdserver/apply.go (compareToPath, checkRequests).
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final
 
@@ -121,7 +119,7 @@ class Planner:
             number = lease
         return _relates(compare.result, number, _operand(compare)), cost
 
-    def check(self) -> Generator[None, None, None]:
+    def check(self) -> Generator[None]:
         """Raise the error of the first put that would fail, or else that of the first range.
 
         The errors are KeyNotFound and LeaseNotFound, and then FutureRevision and Compacted.

@@ -15,8 +15,6 @@ the request performs these deferred reads; the other members discard the respons
 The ``txn`` module decides which reads can be deferred.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final
 

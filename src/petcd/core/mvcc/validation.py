@@ -16,8 +16,6 @@ store executes the conflicting operations of such a transaction in their listed 
 Unknown sort options are rejected, as in etcd 3.6. etcd 3.5 either crashes on them or ignores them.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Generator, Iterator
 from typing import Final
@@ -45,7 +43,7 @@ from petcd.wire.kv import (
     TxnRequest,
 )
 
-_Steps = Generator[None, None, None]
+_Steps = Generator[None]
 _RankedDelete = tuple[int, DeleteRangeRequest]
 
 # The default of --max-txn-ops.

@@ -10,8 +10,6 @@ are in memory at once, as they are in etcd.
 The caller selects the keys and reads their rows for the response.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from heapq import heappop, heappush, heapreplace
 from operator import itemgetter

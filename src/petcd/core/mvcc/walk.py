@@ -11,8 +11,6 @@ The `range` module applies filters, sort order and limit to the candidates as to
 so a candidate too many never changes a result.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The role that collects votes for one election (section 3.4) or one pre-vote (section 9.6)."""
 
-from __future__ import annotations
-
 from petcd.core.raft.kinds import MessageType
 from petcd.core.raft.state import State
 from petcd.core.raft.types import Message

@@ -9,8 +9,6 @@ change. Two rules keep the configurations of competing members at most one chang
 * A member campaigns only after it has applied every change that it knows to be committed (`node`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from petcd.core.raft.errors import broken

@@ -1,7 +1,5 @@
 """The role that accepts a leader's log, and forwards requests to that leader."""
 
-from __future__ import annotations
-
 from petcd.base.reasons import ENTRIES_LOST
 from petcd.core.raft import history
 from petcd.core.raft.configuration import Configuration

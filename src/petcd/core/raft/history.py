@@ -20,8 +20,6 @@ the last stamps of one history equal. Each node knows the exact value or none, s
 value of its compacted part: in memory, in the WAL's snapshot record, and in a snapshot's message.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.core.raft.errors import OtherHistory

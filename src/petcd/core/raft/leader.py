@@ -4,8 +4,6 @@ Events only update the leader's state. `send_due` then derives the messages from
 number of proposals, acknowledgements and reads share one append and one heartbeat per follower.
 """
 
-from __future__ import annotations
-
 from petcd.core.raft import history, two_voters
 from petcd.core.raft.errors import ProposalDropped
 from petcd.core.raft.kinds import NONE, EntryType, MessageType

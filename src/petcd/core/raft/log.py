@@ -11,8 +11,6 @@ A leader's snapshot replaces the whole log. Until the snapshot is installed, `ap
 below `compacted`, and nothing more can be applied.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import deque
 from operator import attrgetter

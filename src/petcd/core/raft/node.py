@@ -7,8 +7,6 @@ Follower ----------> Candidate (pre-vote) ----------> Candidate (election) -----
               a later term, a leader of this term, a lost vote, or a lost quorum
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.core.raft import two_voters

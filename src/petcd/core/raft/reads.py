@@ -12,8 +12,6 @@ term when the request arrived, and the follower ignores the response if it is in
 moments are after the read began.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, NamedTuple
 

@@ -10,8 +10,6 @@ A follower never requests entries. After a lost append or response, its next hea
 therefore makes the leader send an append again.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from enum import Enum, auto
 from typing import Final

@@ -1,7 +1,5 @@
 """The state that a node has in every role, and its outboxes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.core.raft.configuration import Configuration

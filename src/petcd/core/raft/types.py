@@ -4,8 +4,6 @@ The log, the messages and the WAL share entries, so nothing modifies an entry af
 IDs, terms and indexes are unsigned 64-bit integers on the wire, and 0 means none.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES, ConfChangeType, EntryType, MessageType

@@ -1,7 +1,5 @@
 """The voter's side of an election: when it gives up on a leader, and whom it votes for."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.core.raft.kinds import NONE, MessageType

@@ -7,8 +7,6 @@ applied twice. A proxy therefore never passes these two codes on before the call
 Source: the retry interceptor of go.etcd.io/etcd/client/v3.
 """
 
-from __future__ import annotations
-
 from petcd.transport.grpc_status import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE
 
 CLOCK_ERROR_S = 0.002

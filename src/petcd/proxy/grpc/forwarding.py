@@ -16,8 +16,6 @@ the call fails and the proxy is certain that the member did not process it, the 
 messages to the next member. Any other failure is returned to the client.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType

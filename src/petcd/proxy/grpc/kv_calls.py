@@ -13,8 +13,6 @@ any client of the proxy has seen. If a member answers a serializable read with a
 the proxy retries the read as a linearizable read. RangeStream is forwarded unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 
@@ -337,7 +335,7 @@ def revision_of(response: bytes) -> int:
             value, pos = read_varint(response, pos + 1)
             if tag == _REVISION:
                 return value
-    except (IndexError, DecodeError):
+    except IndexError, DecodeError:
         pass
     return 0
 

@@ -11,8 +11,6 @@ else                                                  --> read the ownership key
 ```
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

@@ -25,8 +25,6 @@ Invariants:
 Source: the `leasing` package of etcd's Go client.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable

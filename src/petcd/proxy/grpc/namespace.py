@@ -11,8 +11,6 @@ As in etcd, the methods that are GLOBAL in `wire.rpcs` apply to the whole cluste
 proxy rejects all other methods, because they could return keys from outside the namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.proxy.grpc.rewriting import Rewriting, unchanged

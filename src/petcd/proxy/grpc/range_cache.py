@@ -11,8 +11,6 @@ Invariants:
 * Entries are keyed by the client's credentials, because permissions differ between users.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import NamedTuple

@@ -12,8 +12,6 @@ its `opened` callback. An error that every member would return, such as an inval
 unknown service, ends the stream permanently.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from functools import partial

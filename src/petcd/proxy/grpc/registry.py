@@ -6,8 +6,6 @@ Each proxy watches the other proxies' keys. The key of a proxy that crashes disa
 lease expires. The format is that of etcd's Go client, so its resolvers can read these keys too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket
@@ -128,7 +126,7 @@ def member_of(value: bytes) -> Member | None:
     try:
         entry = json.loads(value)
         address, name = entry["Addr"], json.loads(entry["Metadata"]).get("name", "")
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return None
     if not isinstance(address, str) or not isinstance(name, str):
         return None

@@ -9,8 +9,6 @@ Clients with auth tokens get their own streams (`grpc.forwarding`), because a me
 renewal for lack of permission ends the whole stream.
 """
 
-from __future__ import annotations
-
 from petcd.proxy.grpc.forwarding import PROXIED
 from petcd.proxy.grpc.reconnecting_stream import ReconnectingStream
 from petcd.proxy.member_connections import MemberConnections

@@ -1,7 +1,5 @@
 """Types for the functions that modify a method's messages as a proxy forwards them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@
 metrics, and `/proxy/health` reports the proxy as healthy if a member is healthy.
 """
 
-from __future__ import annotations
-
 import socket
 from urllib.parse import urlsplit
 

@@ -8,8 +8,6 @@
 | all others | forwarded to a member individually, unless `namespace` excludes them |
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Sequence

@@ -26,8 +26,6 @@ Invariants:
 streams.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple, Protocol

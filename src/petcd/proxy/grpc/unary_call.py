@@ -5,8 +5,6 @@ If a member certainly did not process the request, the request goes to the next 
 failure is returned to the client.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.client.aio.connection import Connection

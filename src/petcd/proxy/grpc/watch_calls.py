@@ -4,8 +4,6 @@ Clients share a stream if they are routed to the same member and have the same t
 members check permissions by the stream's token.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from math import inf

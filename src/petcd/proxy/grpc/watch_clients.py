@@ -6,8 +6,6 @@ client reads too slowly, its watches are paused until the send buffer drains, an
 where they stopped.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

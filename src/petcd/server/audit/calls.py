@@ -5,8 +5,6 @@ operation still took effect. On streams, the log records each watch creation, th
 each lease, and the end of any other stream.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterable

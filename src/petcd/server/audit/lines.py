@@ -11,8 +11,6 @@ keys have a `request` field instead. A key that is not valid UTF-8 appears as `k
 Invariant: a line never contains a value, password or token.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections.abc import Callable, Iterator
@@ -127,7 +125,7 @@ def plain_rest(call: Answered) -> str:
                     f',"keys":[{{"op":"put","key":{_quote(key.decode())}}}],'
                     f'"outcome":"OK","revision_before":{after - 1},"revision_after":{after}}}\n'
                 )
-    except (DecodeError, UnicodeDecodeError):
+    except DecodeError, UnicodeDecodeError:
         pass
     return ""
 

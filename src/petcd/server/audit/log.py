@@ -127,12 +127,12 @@ class AuditLog:
             lambda done: self._loop.call_soon_threadsafe(self._written, done)
         )
 
-    def _submit_batch(self) -> "Future[tuple[int, str]]":
+    def _submit_batch(self) -> Future[tuple[int, str]]:
         entries, lost = self._entries, self._lost
         self._entries, self._size_bytes, self._lost = [], 0, 0
         return self._worker.submit(self._file.write, entries, lost)
 
-    def _written(self, done: "Future[tuple[int, str]]") -> None:
+    def _written(self, done: Future[tuple[int, str]]) -> None:
         missing, reason = done.result()
         self._lost += missing
         if missing and not self._is_failing:  # log only the first failure in a row
@@ -160,7 +160,7 @@ class AuditLog:
             )
 
     def _read(
-        self, read: "Future[AuditLogResponse]", done: Callable[[AuditLogResponse | OSError], None]
+        self, read: Future[AuditLogResponse], done: Callable[[AuditLogResponse | OSError], None]
     ) -> None:
         self._readers -= 1
         error = read.exception()
@@ -171,7 +171,7 @@ class AuditLog:
         """Reopen the file by its path, after log rotation has moved the old file away."""
         self._worker.submit(self._file.reopen).add_done_callback(self._reopened)
 
-    def _reopened(self, done: "Future[None]") -> None:
+    def _reopened(self, done: Future[None]) -> None:
         error = done.exception()
         if error is not None:
             self._log.error(_CANNOT_REOPEN, error=error)

@@ -13,8 +13,6 @@ Lines that are longer than SCAN_BYTES, incomplete, or not audit records are skip
 occur if the file is corrupt, or if another log writes to the same file.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from base64 import b64decode
@@ -106,7 +104,7 @@ def _matches(wanted: AuditLogRequest, line: bytes) -> bool:
             and (not wanted.key or any(_concerns(op, wanted.key) for op in fields.get("keys", ())))
             and not (wanted.is_refused and "lost" in fields)
         )
-    except (ValueError, TypeError, AttributeError, RecursionError):  # not an audit record
+    except ValueError, TypeError, AttributeError, RecursionError:  # not an audit record
         return False
 
 

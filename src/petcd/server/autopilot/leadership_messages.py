@@ -3,8 +3,6 @@
 Only members with feature level 4 or higher serve the request (see `petcd.core.cluster.kinds`).
 """
 
-from __future__ import annotations
-
 from petcd.wire.codec import BOOL, OPTIONAL, PACKED, UINT64, Message, field
 
 LEADERSHIP_PATH = "/petcd/leadership"

@@ -1,7 +1,5 @@
 """The settings for `--enable-log-rotation`."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final, NamedTuple
 

@@ -22,7 +22,7 @@ from collections import deque
 from itertools import chain, islice
 from typing import Final
 
-from petcd.api.service_host import ContextT, Done
+from petcd.api.service_host import Done
 from petcd.base.scheduler import CLIENT, URGENT
 from petcd.core.member import Member
 from petcd.core.member.errors import Stopped, TimedOut
@@ -98,7 +98,9 @@ class LinearReads:
         self._asked_id = 0
         self._leader_id = 0
 
-    def read(self, serve: Done[ContextT, None], context: ContextT, caller: object = None) -> None:
+    def read[ContextT](
+        self, serve: Done[ContextT, None], context: ContextT, caller: object = None
+    ) -> None:
         """Call `serve` once a linearizable read may be served. See `Host.read`."""
         if self._member.read_is_confirmed():
             serve(context, None)
@@ -109,7 +111,7 @@ class LinearReads:
         else:
             add_by_connection(self._join().of_clients, Read(serve, context, caller=caller))
 
-    def confirm(
+    def confirm[ContextT](
         self, serve: Done[ContextT, None], context: ContextT, caller: object = None
     ) -> None:
         """Like `read`, but wait only for a leadership confirmation, and not for any entry."""

@@ -187,7 +187,7 @@ class PendingRequests:
             oldest.append(proposal)
         return oldest
 
-    def _expiry_steps(self) -> Generator[None, None, None]:
+    def _expiry_steps(self) -> Generator[None]:
         while self._is_expiring:
             now_s = self._now_s()
             late = self._oldest(now_s - self._timeout_s)
@@ -210,7 +210,7 @@ class PendingRequests:
         if lost:
             self._run("leader change", self._lost_steps(lost))
 
-    def _lost_steps(self, lost: list[Proposal]) -> Generator[None, None, None]:
+    def _lost_steps(self, lost: list[Proposal]) -> Generator[None]:
         for position, proposal in enumerate(lost):
             if position and position % steps.STEP_REQUESTS == 0:
                 yield
@@ -223,7 +223,7 @@ class PendingRequests:
         if self.by_id:
             self._run("shutdown", self._stop_steps())
 
-    def _stop_steps(self) -> Generator[None, None, None]:
+    def _stop_steps(self) -> Generator[None]:
         while self.by_id:
             for proposal in self._oldest(float("inf")):
                 if proposal.stage != DONE:
@@ -231,7 +231,7 @@ class PendingRequests:
             if self.by_id:
                 yield
 
-    def _run(self, name: str, steps: Generator[None, None, None]) -> None:
+    def _run(self, name: str, steps: Generator[None]) -> None:
         self._scheduler.run(steps, self._ended, None, name=name, priority=RAFT)
 
     def _ended(self, context: None, outcome: object) -> None:

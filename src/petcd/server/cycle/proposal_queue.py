@@ -20,8 +20,6 @@ paused, a lane with waiting proposals has an active proposal, whose end admits t
 Proposals that belong to no connection, such as the member's own, never wait.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final

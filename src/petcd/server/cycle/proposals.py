@@ -14,7 +14,7 @@ requested, which a forced recovery does not count as writes.
 from contextlib import suppress
 from typing import Final
 
-from petcd.api.service_host import Applied, ContextT
+from petcd.api.service_host import Applied
 from petcd.base.scheduler import CallerGone
 from petcd.core.cluster import kinds
 from petcd.core.member import Member
@@ -77,7 +77,7 @@ class Proposals:
 
     # -- accepting ---------------------------------------------------------------------------------
 
-    def propose(
+    def propose[ContextT](
         self,
         request_id: int,
         data: bytes,
@@ -90,7 +90,7 @@ class Proposals:
             data += CLIENT_MARK
         self._enqueue(self._new(request_id, data, finish, context, caller))
 
-    def propose_own(
+    def propose_own[ContextT](
         self, request_id: int, data: bytes, finish: Applied[ContextT], context: ContextT
     ) -> None:
         """Like `propose`, for a request that this member makes without a client."""
@@ -105,7 +105,7 @@ class Proposals:
         self.pending.enqueue(proposal)
         self._trigger.request()
 
-    def propose_change(
+    def propose_change[ContextT](
         self,
         change: ConfChange,
         finish: Applied[ContextT],
@@ -143,7 +143,7 @@ class Proposals:
         with suppress(NoLeader, Stopped):
             self._append(payloads)
 
-    def decide_as_leader(
+    def decide_as_leader[ContextT](
         self, request_id: int, data: bytes, finish: Applied[ContextT], context: ContextT
     ) -> None:
         """Like `propose_as_leader`, for one payload whose outcome is passed to `finish`.
@@ -160,7 +160,7 @@ class Proposals:
         self._follow_leader()
         self._mark_proposed(proposal, stamped)
 
-    def _new(
+    def _new[ContextT](
         self,
         request_id: int,
         data: bytes,

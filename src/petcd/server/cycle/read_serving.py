@@ -69,7 +69,7 @@ class ReadServing:
                 cancellable=False,
             )
 
-    def _steps(self, reads: list[Read], error: Exception | None) -> Generator[None, None, None]:
+    def _steps(self, reads: list[Read], error: Exception | None) -> Generator[None]:
         served = 0
         for read in reads:
             if served and (served == steps.STEP_REQUESTS or self._scheduler.is_step_over()):

@@ -15,13 +15,11 @@ size before it is sorted, so that a new connection rarely costs a sort.
 import math
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from petcd.doctor.checks import CERTIFICATE_WARNING_S
 from petcd.wire.doctor import ClientCertificate
-
-if TYPE_CHECKING:
-    from petcd.transport.tls.certificate import Certificate
+lazy from petcd.transport.tls.certificate import Certificate
 
 IDLE_S_MAX = 3600.0
 TRACKED_MAX = 256
@@ -58,7 +56,7 @@ class _Use:
             return self.expiry_s - self.opened_s < quarter_s
         return left_s < quarter_s
 
-    def follows(self, earlier: "_Use") -> bool:
+    def follows(self, earlier: _Use) -> bool:
         """Return whether this certificate looks like the scheduled renewal of `earlier`."""
         has_same_lifetime = math.isclose(self.lifetime_s, earlier.lifetime_s, rel_tol=0.1)
         return has_same_lifetime and self.expiry_s - earlier.expiry_s > self.lifetime_s / 10
@@ -72,7 +70,7 @@ class ClientCertificates:
         self._uses: dict[_Key, _Use] = {}
         self._by_connection: dict[Hashable, _Use] = {}
 
-    def opened(self, connection: Hashable, address: str, certificate: "Certificate") -> None:
+    def opened(self, connection: Hashable, address: str, certificate: Certificate) -> None:
         """Record a connection with a verified certificate."""
         name = certificate.identity.common_name[:_NAME_CHARACTERS_MAX]
         key = _Key(int(certificate.not_after.timestamp()), name, address.rpartition(":")[0])

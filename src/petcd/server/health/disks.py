@@ -12,7 +12,6 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from glob import glob
-from typing import Generic, TypeVar
 
 from petcd.base.data_faults import REPAIRS_FILE, Fault
 from petcd.base.recent_growth import RecentGrowth
@@ -24,8 +23,6 @@ from petcd.server.observability.log import LogLines
 from petcd.storage.datadir import OLD_PREFIX, DataDir
 from petcd.storage.files import replace_file
 from petcd.wire.doctor import DiskFacts, SelfRepair, Volume
-
-SampleT = TypeVar("SampleT")
 
 PAUSE_S_MIN = 2.0
 PAUSE_S_MAX = 120.0
@@ -45,7 +42,7 @@ _SET_ASIDE = (
 )
 
 
-class Sampler(Generic[SampleT]):
+class Sampler[SampleT]:
     """Calls `sample` on a thread until `close`, less often if that is costly."""
 
     def __init__(self, sample: Callable[[], SampleT]) -> None:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from petcd.api.console.doctor import MEMBER_TIMEOUT_S
 from petcd.api.v3.maintenance import status_message
@@ -62,9 +62,7 @@ from petcd.wire.doctor import (
     ScrubFacts,
     Setting,
 )
-
-if TYPE_CHECKING:
-    from petcd.server.backup.service import BackupService
+lazy from petcd.server.backup.service import BackupService
 
 FACTS_PATH = "/petcd/facts"
 
@@ -145,7 +143,7 @@ class Running(NamedTuple):
     engine: Engine
     network: PeerNetwork
     notices: ExitNotices
-    backup: "BackupService | None"
+    backup: "BackupService | None"  # noqa: UP037  (a dataclass would resolve the lazy import)
 
 
 class OwnFacts:

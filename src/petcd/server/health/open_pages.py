@@ -145,7 +145,7 @@ async def _fetch(client: HttpClient, url: str) -> MemberFacts | TimeoutError | s
         return "connection refused"
     except TlsFailed:
         return "tls: a certificate was rejected"
-    except (ExchangeFailed, OSError):
+    except ExchangeFailed, OSError:
         return TimeoutError(f"no response within {MEMBER_TIMEOUT_S:g}s")
     if response.status not in (200, 404):  # etcd lacks the page.
         return f"HTTP status {response.status}"

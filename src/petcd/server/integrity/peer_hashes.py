@@ -56,7 +56,7 @@ def asked_revision(body: bytes) -> int | None:
     """Return the revision in a request body, or None if the body is invalid."""
     try:
         fields = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     revision = fields.get("revision", 0) if isinstance(fields, dict) else None
     return revision if isinstance(revision, int) and abs(revision) < 1 << 63 else None

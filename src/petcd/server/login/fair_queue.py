@@ -8,16 +8,14 @@ at a time, because if one of them fails, the next must wait for a backoff delay.
 """
 
 from collections import OrderedDict, deque
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 # The maximum numbers of queued logins, per address and in total. etcd has no limit.
 ADDRESS_MAX: Final = 10_000
 ALL_MAX: Final = 50_000
 
-LoginT = TypeVar("LoginT")
 
-
-class _Address(Generic[LoginT]):
+class _Address[LoginT]:
     """The queued logins of one address.
 
     `ready` holds the users with queued logins, in round-robin order. `held` holds the users that
@@ -36,7 +34,7 @@ class _Address(Generic[LoginT]):
         self.count = 0
 
 
-class FairQueue(Generic[LoginT]):
+class FairQueue[LoginT]:
     """The queue of logins that wait for a password check."""
 
     def __init__(self) -> None:

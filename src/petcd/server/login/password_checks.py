@@ -112,7 +112,7 @@ class PasswordChecks:
         against = stored or self._dummy_hash()
         worker = self._idle.pop()
 
-        def done(future: "Future[bool]") -> None:
+        def done(future: Future[bool]) -> None:
             self._idle.append(worker)
             if future.result() and stored is not None:
                 self._remember(user, self._digest(stored, login.password))

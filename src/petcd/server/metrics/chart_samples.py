@@ -24,11 +24,11 @@ class _Durations(NamedTuple):
     sum_s: float
 
     @classmethod
-    def of(cls, histograms: Iterable[Histogram]) -> "_Durations":
+    def of(cls, histograms: Iterable[Histogram]) -> _Durations:
         parts = [(sum(one.counts), one.sum) for one in histograms]
         return cls(sum(number for number, _ in parts), sum(sum_s for _, sum_s in parts))
 
-    def mean_us(self, before: "_Durations") -> int:
+    def mean_us(self, before: _Durations) -> int:
         """Return the mean of the durations observed since `before`, or 0 if there were none."""
         number = self.number - before.number
         return max(1, round((self.sum_s - before.sum_s) / number * 1e6)) if number else 0

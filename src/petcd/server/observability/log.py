@@ -144,7 +144,7 @@ class Logger:
             try:
                 file.write(line if file in self._journals else line.partition(">")[2])
                 file.flush()
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue  # a full or closed log must not stop the server
 
     def _sampled(self, message: str) -> bool:
@@ -180,7 +180,7 @@ def _is_journal(file: TextIO | RotatedFile) -> bool:
         return False
     try:
         status = os.fstat(file.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return stream == f"{status.st_dev}:{status.st_ino}"
 

@@ -7,8 +7,6 @@ and vice versa. Background threads compress and delete old files, one rotation a
 process does not wait for these threads at exit; the next start finishes their work.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import re

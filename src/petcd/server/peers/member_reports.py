@@ -74,7 +74,7 @@ async def _fetch(client: HttpClient, url: str, target: str, timeout_s: float) ->
         return Silence(f"HTTP status {response.status}: {text}")
     try:
         return _report(json.loads(response.body))
-    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError:
         return Silence("the response is not a member's state")
 
 

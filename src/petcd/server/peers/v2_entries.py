@@ -17,8 +17,6 @@ A committed entry that carries a learner limit above 1 is withheld in the same w
 from petcd before feature level 5. Their own `--max-learners` could make them reject the entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

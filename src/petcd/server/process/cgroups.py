@@ -73,5 +73,5 @@ def numbers(file: Path) -> list[int]:
             return [int(word) for word in os.read(descriptor, 4096).split()]
         finally:
             os.close(descriptor)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []

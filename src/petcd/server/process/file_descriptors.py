@@ -45,7 +45,7 @@ def _raise_soft_limit() -> None:
 def _try_limit(soft: int, hard: int) -> bool:
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

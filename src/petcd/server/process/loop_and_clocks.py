@@ -7,11 +7,9 @@ a seed fully determines the behaviour of a simulated member.
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from petcd.base.frozen import Frozen
-
-ResultT = TypeVar("ResultT")
 
 
 class Handle(Protocol):
@@ -96,7 +94,7 @@ class EndingLoop:
 class Worker(Protocol):
     """Runs functions off the loop, typically in a thread. A subset of `Executor`."""
 
-    def submit(self, work: Callable[..., ResultT], /, *args: Any) -> "Future[ResultT]":
+    def submit[ResultT](self, work: Callable[..., ResultT], /, *args: Any) -> Future[ResultT]:
         """Start `work(*args)` and return a future for its result."""
 
 

@@ -13,16 +13,14 @@ import datetime
 import ipaddress
 import os
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+
+lazy from cryptography import x509
 
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import DataDirError
 from petcd.storage.files import OsFiles, replace_file
 from petcd.transport.tls.contexts import TlsError
 from petcd.transport.tls.identity import unmapped
-
-if TYPE_CHECKING:
-    from cryptography import x509
 
 YEAR = datetime.timedelta(days=365)
 
@@ -72,7 +70,7 @@ def _has_expired(path: str, now: datetime.datetime) -> bool:
     return False
 
 
-def alternative_names(hosts: Sequence[str]) -> "x509.SubjectAlternativeName":
+def alternative_names(hosts: Sequence[str]) -> x509.SubjectAlternativeName:
     """The subject alternative names for these host names and IP addresses."""
     from cryptography import x509
 

@@ -114,7 +114,7 @@ def is_freshly_restored(data_dir: str, wal_dir: str) -> bool:
             return False
         record = max(valid_snapshots(wal), key=lambda record: record.index)
         replay = read_wal(wal, (record.index, record.term))
-    except (StorageError, OSError, ValueError):
+    except StorageError, OSError, ValueError:
         return False
     return record.term == replay.hard_state.term == 1 and not replay.entries
 

@@ -7,8 +7,6 @@
 etcd stores v2 keys separately from v3 keys: in memory, and as requests in its WAL.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from contextlib import suppress

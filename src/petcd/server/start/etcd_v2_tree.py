@@ -11,8 +11,6 @@ contents to the model.
 Source: the v2 store of etcd 3.4 and 3.5.
 """
 
-from __future__ import annotations
-
 import heapq
 import json
 from collections.abc import Iterator

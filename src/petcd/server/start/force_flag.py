@@ -67,7 +67,7 @@ async def _why_ignored(
 ) -> str:
     try:
         stored = read_members(data_dir, log)
-    except (BackendCorrupt, WalCorrupt):  # An ordinary start may be able to repair that.
+    except BackendCorrupt, WalCorrupt:  # An ordinary start may be able to repair that.
         return "the member list is unreadable"
     if stored.is_alone:
         return "there is no other member to remove"

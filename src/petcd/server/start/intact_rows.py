@@ -62,7 +62,7 @@ def differing_revision(path: str, copy: Backend) -> int:
     """
     try:
         file = CorruptFile(path)
-    except (BackendCorrupt, OSError):
+    except BackendCorrupt, OSError:
         return 0
     compacted = (copy.get(META, SCHEDULED_COMPACT) or b"")[:_REVISION_BYTES]
     with closing(file):

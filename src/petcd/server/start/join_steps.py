@@ -29,7 +29,7 @@ import json
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from petcd.base.reasons import NO_PEER_RESPONDS, TIMED_OUT, WAITS_FOR_VOLUME
 from petcd.client import errors, methods
@@ -78,8 +78,6 @@ _URLS_IN_USE = "etcdserver: Peer URLs already exists"
 _UNHEALTHY = "etcdserver: unhealthy cluster"
 _NOT_READY = "etcdserver: can only promote a learner member which is in sync with leader"
 _DENIED = (errors.PERMISSION_DENIED, errors.USER_EMPTY, "etcdserver: user name not found")
-
-_Response = TypeVar("_Response", bound=Message)
 
 
 class JoinRecord(NamedTuple):
@@ -264,7 +262,7 @@ class Joining:
         )
         return FirstStart(Metadata(NodeID=member_id, ClusterID=cluster_id), (), tuple(members))
 
-    async def promote(self, learner: "Learner") -> bool:
+    async def promote(self, learner: Learner) -> bool:
         """Wait until this member has caught up, and has become a voter.
 
         Returns whether a request of this call was the cause of the promotion.
@@ -325,7 +323,9 @@ async def list_members(link: Link) -> tuple[int, list[MemberInfo]]:
     return response.header.cluster_id, [_info(member) for member in response.members]
 
 
-async def _call(link: Link, path: bytes, request: Message, response: type[_Response]) -> _Response:
+async def _call[Response: Message](
+    link: Link, path: bytes, request: Message, response: type[Response]
+) -> Response:
     try:
         return response.decode(await link.call(path, request.encode()))
     except DecodeError as error:

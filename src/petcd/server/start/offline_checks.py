@@ -4,8 +4,6 @@ The checks modify no data: they never commit a write to a member's database, and
 snapshot into a separate database in the system's temporary directory.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from contextlib import closing, suppress

@@ -9,7 +9,6 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
-from typing import TypeVar
 
 from petcd.base.data_faults import Fault
 from petcd.base.frozen import Frozen
@@ -35,8 +34,6 @@ from petcd.server.start.salvage import with_losses
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, WalCorrupt
 from petcd.transport.http1.client import HttpClient
-
-ResultT = TypeVar("ResultT")
 
 
 class Restart(Frozen):
@@ -163,7 +160,7 @@ def closed_by(files: ExitStack, opened: Opened) -> Opened:
     return opened
 
 
-async def in_thread(work: Callable[[], ResultT]) -> ResultT:
+async def in_thread[ResultT](work: Callable[[], ResultT]) -> ResultT:
     """Run `work` in a thread. A cancellation waits for `work`, which needs the directory's lock."""
     with ThreadPoolExecutor(1, "loading") as thread:
         return await asyncio.wrap_future(thread.submit(work))

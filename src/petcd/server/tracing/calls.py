@@ -6,8 +6,6 @@ If a client sends `traceparent`, that header decides whether the call is sampled
 wrapped in a `TracedCall`, and any other call is passed on unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, Protocol

@@ -10,8 +10,6 @@ These markers carry the ages over a restart. A marker only ever stands for a low
 marker that is missing, outdated or from another writer cannot expire a file early.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import time

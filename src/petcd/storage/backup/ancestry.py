@@ -12,12 +12,10 @@ A file that the reader cannot decrypt is in no branch, but may be of any. Like a
 therefore keeps a restore from mistaking an earlier state for the latest state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from petcd.storage.backup.catalog import Timeline, read_timeline, require_catalog
 from petcd.storage.backup.encryption import Keys
@@ -30,10 +28,9 @@ from petcd.storage.backup.samples import read_sample
 
 # How often to list a directory again when files vanish because a writer merges or expires them.
 LISTINGS_MAX: Final = 5
-_Result = TypeVar("_Result")
 
 
-def with_relisting(list_and_read: Callable[[], _Result]) -> _Result:
+def with_relisting[Result](list_and_read: Callable[[], Result]) -> Result:
     """Call `list_and_read`, and call it again if a listed file has vanished."""
     for _ in range(LISTINGS_MAX - 1):
         with suppress(FileNotFoundError):

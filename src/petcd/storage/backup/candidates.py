@@ -1,7 +1,5 @@
 """Describes the states between which a user must choose. Each is read to count its keys."""
 
-from __future__ import annotations
-
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import Ambiguous, BackupError, Candidate
 from petcd.storage.backup.names import format_time

@@ -4,8 +4,6 @@ A state is restorable if a snapshot and an unbroken series of segments lead to i
 overlap, and may come from different writers. Files with other names are ignored.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
@@ -139,7 +137,7 @@ def read_timeline(directory: str, name: str) -> Timeline:
     """List one timeline, which is empty if it does not exist. Raises OSError."""
     try:
         names = os.listdir(os.path.join(directory, name))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         names = []
     files = _parse_all(names)
     return Timeline(

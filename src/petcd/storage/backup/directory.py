@@ -4,8 +4,6 @@ After a file system is unmounted, its mount point is an ordinary directory on an
 that continued there would fill the wrong disk, and its backups would disappear at the next mount.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 

@@ -9,8 +9,6 @@ tags the last message. Modified, reordered and truncated streams are therefore d
 Source: the `crypto_secretstream` API of libsodium.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The exceptions of the backup package. Their messages are written for users."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -11,8 +11,6 @@ checksums cover the ciphertext. A file can therefore be checked without its key,
 never mistaken for corruption.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Generator, Iterator
 from struct import Struct
@@ -67,7 +65,7 @@ class FrameWriter:
         self.size += self._file.write(payload)
 
 
-def read_messages(path: str, keys: Keys | None) -> Generator[bytes, None, None]:
+def read_messages(path: str, keys: Keys | None) -> Generator[bytes]:
     """Yield the messages of a file, each only after it has been checked.
 
     Raises CorruptFile, WrongKey, BackupError for a newer format, and OSError.

@@ -4,8 +4,6 @@ The command runs without a shell, on its own thread, one file at a time. A faili
 command delays only later runs of the command, never the backup.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

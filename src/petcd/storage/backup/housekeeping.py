@@ -6,8 +6,6 @@ file is durable, so every state stays restorable throughout. A merge never chang
 state needs: segments from before a change of the key stay as they are.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time

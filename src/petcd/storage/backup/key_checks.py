@@ -6,8 +6,6 @@ reader and writer then works with the files that it can decrypt (see `ancestry`)
 or removes the other files.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Iterable
@@ -120,6 +118,6 @@ def _can_decrypt(path: str, keys: Keys | None) -> bool | None:
         read_start(path, keys)
     except WrongKey:
         return False
-    except (BackupError, FileNotFoundError):
+    except BackupError, FileNotFoundError:
         return None
     return True

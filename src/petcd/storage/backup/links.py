@@ -1,7 +1,5 @@
 """Names the missing files of a timeline, from the links in end records and from markers."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable
 from contextlib import suppress

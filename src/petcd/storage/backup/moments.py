@@ -7,8 +7,6 @@ The backup cannot tell whether a clock was right before or after a step. The tim
 therefore read twice, as recorded and as corrected by the step, and both results must agree.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import Final, NamedTuple
 

@@ -15,8 +15,6 @@ overlooking them.
 A name describes the file's contents, so listing a backup needs neither reads nor the key.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple

@@ -8,8 +8,6 @@ gap lacks the history of users and leases, so it is the last choice.
 A target that cannot be reached is an error. The planner never substitutes an older state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple

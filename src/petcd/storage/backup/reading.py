@@ -1,7 +1,5 @@
 """Reads the records of a snapshot or segment, one record at a time."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Generator
 from contextlib import closing
@@ -19,7 +17,7 @@ def read_records(
     *,
     with_rows: bool = True,
     on_read: Callable[[int], None] = lambda size: None,
-) -> Generator[Record, None, None]:
+) -> Generator[Record]:
     """Yield the records of a backup file. The file is only known to be intact after the last one.
 
     Args:

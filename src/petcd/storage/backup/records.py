@@ -4,8 +4,6 @@ The encoding is part of the backup format (contributing/backup-files.md).
 The `framing` module adds lengths, checksums and encryption.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Sequence

@@ -6,15 +6,13 @@ restore is planned again without that file. The key bucket is never copied to th
 each later pass streams its rows from the backup, and omits the rows that a compaction would delete.
 """
 
-from __future__ import annotations
-
 import os
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from hashlib import sha256
 from tempfile import TemporaryDirectory
-from typing import Final, TypeVar
+from typing import Final
 
 import lmdb
 
@@ -71,7 +69,6 @@ _ALARM_BUCKET: Final = b"alarm"
 _PENDING_BYTES_MAX: Final = 16 << 20
 _PENDING_ROWS_MAX: Final = 50_000
 
-_Result = TypeVar("_Result")
 Progress = Callable[[int, int], None]
 """Receives the bytes read so far and the total bytes to read. May raise to cancel."""
 # Longer keys are replaced by their digest, because LMDB limits the length of keys.
@@ -422,9 +419,9 @@ def check_restorable(directory: str, target: Target, keys: Keys | None) -> None:
     _use_intact_plan(directory, target, keys, read)
 
 
-def _use_intact_plan(
-    directory: str, target: Target, keys: Keys | None, use: Callable[[Plan], _Result]
-) -> tuple[_Result, list[str]]:
+def _use_intact_plan[Result](
+    directory: str, target: Target, keys: Keys | None, use: Callable[[Plan], Result]
+) -> tuple[Result, list[str]]:
     """Plan again until `use` succeeds. Return its result, and why files were skipped."""
     corrupt: dict[str, str] = {}
     listings = 0

@@ -8,8 +8,6 @@ early, and a backup that has stopped shrinks only for lack of space (`shortage`)
 be decrypted are in no branch: they add neither an age nor a snapshot, and are never removed.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Container
 from contextlib import suppress
@@ -118,7 +116,7 @@ def _is_intact(path: str, keys: Keys | None) -> bool:
     try:
         for _ in read_records(path, keys, with_rows=False):
             pass
-    except (BackupError, FileNotFoundError):
+    except BackupError, FileNotFoundError:
         return False
     return True
 

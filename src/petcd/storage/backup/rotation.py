@@ -3,8 +3,6 @@
 A segment is opened only when there is something to write, so an idle cluster only renews a marker.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -5,8 +5,6 @@ Two histories that have diverged therefore differ in these rows, unless both hav
 same last `REVISIONS` writes at the same revisions.
 """
 
-from __future__ import annotations
-
 import os
 import zlib
 from bisect import bisect_left

@@ -9,8 +9,6 @@ as the retention permits. Either way, `retention.expire` removes only files of t
 branch, before an intact snapshot.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -12,8 +12,6 @@ removable, so a backup whose only chain fills the disk could never continue. The
 This module only estimates, from names and sizes. `retention` decides what is safe to remove.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import time

@@ -5,8 +5,6 @@ A writer continues a timeline only after comparing histories, and otherwise take
 existing ones. If two writers take that number at once, `ancestry` separates their files.
 """
 
-from __future__ import annotations
-
 import os
 
 from petcd.storage.backup.names import WATCH_WRITER

@@ -19,5 +19,5 @@ def is_unencrypted_backup(directory: str) -> bool:
             for each in newest
             if each.last_file is not None
         )
-    except (OSError, BackupError):
+    except OSError, BackupError:
         return False

@@ -9,8 +9,6 @@ Files that cannot be decrypted fail the verification only if they have retained 
 other files do not restore.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import closing, suppress

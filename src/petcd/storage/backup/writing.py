@@ -8,8 +8,6 @@ segments of a run also form a hash chain, which `replay` checks.
 A failed write raises OSError. The caller must then call `abort` on the file.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import secrets

@@ -19,8 +19,6 @@ element. If the rows do not fit, the page continues over `overflow` more pages.
 Source: bbolt's file format, version 2.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

@@ -11,8 +11,6 @@ The reader does not write or repair files, does not support nested buckets (etcd
 not wait for another process that has the file open.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import struct

@@ -14,8 +14,6 @@ least two children. The output is deterministic.
 The writer does not sort rows (unsorted rows are an error), modify existing files, or sync.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import BinaryIO, Final

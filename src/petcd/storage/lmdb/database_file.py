@@ -6,8 +6,6 @@ starts the next. LMDB's own compacting copy is not used: it drops free pages, bu
 as they are, and LMDB merges a page only when it is less than a quarter full.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator

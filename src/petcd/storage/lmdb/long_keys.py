@@ -11,8 +11,6 @@ prefix and its value does not start with a zero byte. A database in which no nam
 therefore contains no packed rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import groupby
 from struct import Struct

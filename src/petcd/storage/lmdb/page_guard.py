@@ -10,8 +10,6 @@ that is in the free list's tree after two consecutive commits is therefore uncha
 read again.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import threading
@@ -113,7 +111,7 @@ class PageGuard:
         try:
             data = self._read(number, value_bytes or self._page_bytes)
             below = [] if value_bytes else _pages_below(data)
-        except (struct.error, OverflowError):
+        except struct.error, OverflowError:
             raise self._verifier.corrupt(f"page {number} of the free list is corrupt") from None
         return _Page(number, len(data), google_crc32c.value(data), below)
 

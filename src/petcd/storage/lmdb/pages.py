@@ -34,8 +34,6 @@ on a file in use (`page_guard` does).
 Source: the data format of LMDB 0.9.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 from collections.abc import Callable

@@ -6,8 +6,6 @@ then overwrite those pages. The reader detects that the lock file was replaced a
 ReadInterrupted.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ therefore loses no rows. If the newest commit's list of trees is unreadable, the
 used. `pages` describes the file format.
 """
 
-from __future__ import annotations
-
 import mmap
 import struct
 from collections.abc import Iterator

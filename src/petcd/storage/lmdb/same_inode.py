@@ -9,16 +9,15 @@ The new file then has no protection against a second open, like every file in py
 import sys
 import threading
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from petcd.storage.errors import DataDirUnusable
 from petcd.storage.lmdb.database_file import LOCK
 
-_T = TypeVar("_T")
 _RETRYING: Final = threading.Lock()
 
 
-def open_replacement(path: str, open_file: Callable[[], _T]) -> _T:
+def open_replacement[T](path: str, open_file: Callable[[], T]) -> T:
     """Return `open_file()`. The caller has just replaced the database `path` and its lock file."""
     identities: Any = sys.modules.get("lmdb._envid")
     try:

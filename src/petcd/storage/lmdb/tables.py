@@ -11,8 +11,6 @@ The row is named ``key``, so a release without checksums fails to open its ``key
 misreading the file.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import islice

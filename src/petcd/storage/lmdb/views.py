@@ -1,7 +1,5 @@
 """Read views of an LMDB file, which outlive later commits and even the file's replacement."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

@@ -14,8 +14,6 @@ Callers set the membership when they restore.
 Source: etcd's snapshots, and etcdutl 3.5 for the status and hash rules.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

@@ -15,8 +15,6 @@ member's next start deletes a spool file that an exit has left.
 Invariant: the unread bytes of the spool file precede the bytes in the socket pair.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import threading

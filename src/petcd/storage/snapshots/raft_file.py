@@ -9,8 +9,6 @@ petcd never writes these files, because it stores the Raft position, the members
 in its database. As in etcd, a corrupt file is skipped in favor of the next older file.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 
@@ -68,7 +66,7 @@ def _read(path: str) -> RaftSnapshot | None:
         if envelope.data is None or crc_of(envelope.data) != envelope.crc:
             return None
         snapshot = Snapshot.decode(envelope.data)
-    except (FileNotFoundError, DecodeError):
+    except FileNotFoundError, DecodeError:
         return None
     if snapshot.metadata is None:
         return None

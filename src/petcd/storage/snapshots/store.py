@@ -25,8 +25,6 @@ open until the transfer ends. Between petcd members, the body can also be a copy
 Callers decide whether to accept a snapshot, write the WAL, and reload the state machines.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import threading

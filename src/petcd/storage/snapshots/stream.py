@@ -15,8 +15,6 @@ The `snapshots.store` module chooses between a stream and a file. This module ha
 callers must close a stream whose receiver has stopped reading.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

@@ -26,8 +26,6 @@ if necessary into its reserve. No spare is created if it would leave less than o
 of free space. The `wal` module names the segments and decides when to rotate.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -23,8 +23,6 @@ Reading modifies nothing, so tools can read the WAL of a running member. The cal
 start position and truncates any torn tail.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from typing import Final

@@ -27,8 +27,6 @@ the generic codec. Other modules handle files, record order and corruption.
 Source: etcd's record.proto and raft.proto, and the framing that etcd's WAL tools read.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Final

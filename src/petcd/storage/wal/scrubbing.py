@@ -6,8 +6,6 @@ CRCs omit. Synced bytes never change, so appends and rotations cannot cause a fa
 resets `synced` before it removes a segment.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

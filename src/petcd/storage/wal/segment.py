@@ -16,8 +16,6 @@ segment's first padded record.
 Source: etcd's naming and framing.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import struct

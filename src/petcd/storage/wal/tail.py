@@ -24,8 +24,6 @@ Source: the rules for a clean end and a torn tail are etcd's, with 512-byte sect
 later records is petcd's addition.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -10,7 +10,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from petcd.tools import ToolError
@@ -26,7 +25,6 @@ from petcd.tools.cluster_files.settings_file import SettingsFile
 from petcd.tools.cluster_files.stamp import STAMP
 from petcd.tools.cluster_files.versions import settings_of
 
-T = TypeVar("T")
 _RETIRED_TIMEOUT_S = 60.0
 _CONNECTIONS_MAX = 8
 _RECOVERING = ".recovering"
@@ -93,7 +91,7 @@ class Site:
         address = self._addresses[target.host]
         return replace(self._login, host=target.host, user=user, address=address)
 
-    def _connect(self, target: Target, use: Callable[[Login], T]) -> T:
+    def _connect[T](self, target: Target, use: Callable[[Login], T]) -> T:
         """Without --ssh, fall back to root, the only login that scripts for 0.5.0 have set up.
 
         The user has not asked for root, so that attempt never prompts.
@@ -190,7 +188,7 @@ def _target(name: str, peer_url: str) -> Target:
     return Target(name, urlsplit(peer_url).hostname or "", peer_url)
 
 
-def for_each(function: Callable[[Target], T], targets: Iterable[Target]) -> dict[Target, T]:
+def for_each[T](function: Callable[[Target], T], targets: Iterable[Target]) -> dict[Target, T]:
     """Call `function` for all targets concurrently, and return the results in their order."""
     wanted = list(targets)
     with ThreadPoolExecutor(_CONNECTIONS_MAX) as pool:

@@ -15,14 +15,14 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from typing import IO, TypeAlias
+from typing import IO
 
 from petcd.base.ssh_config import connect_timeout_s, keepalive_options, read_ssh_config
 from petcd.tools import ToolError
 from petcd.tools.apply import scripts
 from petcd.tools.apply.ssh_command import Output, command_line
 
-_Process: TypeAlias = "subprocess.Popen[bytes]"
+type _Process = "subprocess.Popen[bytes]"
 
 _SSH_FAILED = 255
 _CONNECT_TIMEOUT_S = 10
@@ -270,7 +270,7 @@ def _advised(problem: str, advice: str) -> str:
 def _lock_owner() -> str:
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):  # A container's user may have no name.
+    except KeyError, OSError:  # A container's user may have no name.
         user = "a user"
     since = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime())
     return f"{user} on {socket.gethostname()}, since {since}"

@@ -5,8 +5,6 @@ up. A thread therefore reads the cluster's current revision several times per se
 written after the last read that did not see it, and before the first read that did.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -4,8 +4,6 @@ The events of a revision arrive in the order of their sub revisions. A fragmente
 in the middle of a revision, so the last revision of a fragment is held back until it is complete.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final, NamedTuple

@@ -9,8 +9,6 @@ In the files of `backup run`, the index of a position equals its revision. The R
 as the row `consistent_index` of the `meta` bucket, which a restore ignores.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

@@ -10,8 +10,6 @@ watch leads back to the check, so two histories never mix in one timeline. A ste
 also ends the watch, and the backup resumes from its files with a new run.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 Invariant: between two calls, the open segment ends with a mark, so it can be finished at any time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import groupby
 from typing import Final

@@ -4,8 +4,6 @@ The download goes to a temporary file without a name, so that neither a crash no
 the backup directory leaves a partial or unencrypted snapshot behind.
 """
 
-from __future__ import annotations
-
 import hashlib
 import tempfile
 import threading

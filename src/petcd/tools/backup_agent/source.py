@@ -4,13 +4,11 @@ All requests work with petcd and with etcd. Every method raises ClientError if i
 and may be called from any thread.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import time
 from collections.abc import Generator
-from typing import Final, TypeVar
+from typing import Final
 from zlib import crc32
 
 from petcd.client import methods
@@ -40,7 +38,6 @@ from petcd.wire.maintenance import (
 from petcd.wire.retention import BACKUP_HEADER
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
-_Response = TypeVar("_Response", bound=Message)
 SLOW_TIMEOUT_S: Final = 300.0
 """How long a member may take to hash its database, or to send the next chunk of a snapshot."""
 POLL_S: Final = 0.2
@@ -116,7 +113,7 @@ class Source:
             return None
         return Hash(revision, max(found.compact_revision, 0), found.hash)
 
-    def snapshot_chunks(self) -> Generator[bytes, None, None]:
+    def snapshot_chunks(self) -> Generator[bytes]:
         """Yield a snapshot of one member in chunks, with an empty chunk after each `POLL_S` in
         which no data has arrived."""
         stream = self._open(methods.SNAPSHOT)
@@ -152,15 +149,15 @@ class Source:
         until = time.monotonic() + self._timeout_s
         return self._channel.stream(path, methods.REQUIRE_LEADER, until)
 
-    def _call(
-        self, path: bytes, request: Message, response: type[_Response], timeout_s: float = 0.0
-    ) -> _Response:
+    def _call[Response: Message](
+        self, path: bytes, request: Message, response: type[Response], timeout_s: float = 0.0
+    ) -> Response:
         timeout_s = timeout_s or self._timeout_s
         body = self._channel.unary(path, request.encode(), timeout_s, methods.REQUIRE_LEADER, True)
         return decode(response, body)
 
 
-def decode(response: type[_Response], body: bytes) -> _Response:
+def decode[Response: Message](response: type[Response], body: bytes) -> Response:
     """Decode a response. Raises Internal if the response is malformed."""
     try:
         return response.decode(body)

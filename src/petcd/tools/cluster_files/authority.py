@@ -58,7 +58,7 @@ class Identity(NamedTuple):
     others: tuple[x509.Certificate, ...] = ()
 
     @staticmethod
-    def read(pem: bytes) -> "Identity":
+    def read(pem: bytes) -> Identity:
         """Parse a PEM file. Raises Unusable."""
         found = _KEY.search(pem)
         if found is None:
@@ -120,7 +120,7 @@ class Authority:
         self.former = tuple(each for each in others if each.subject != own.subject)
 
     @staticmethod
-    def make(name: str, now: datetime.datetime) -> "Authority":
+    def make(name: str, now: datetime.datetime) -> Authority:
         """Create a self-signed CA. Its common name is `name`, followed by the date and eight random
         hex digits."""
         key, serial = ec.generate_private_key(ec.SECP256R1()), x509.random_serial_number()
@@ -130,7 +130,7 @@ class Authority:
         builder = builder.serial_number(serial).issuer_name(subject)
         return Authority(Identity(key, builder.sign(key, hashes.SHA256())))
 
-    def successor(self, name: str, now: datetime.datetime) -> "Authority":
+    def successor(self, name: str, now: datetime.datetime) -> Authority:
         """Create the CA that replaces this CA. This CA cross-signs the new CA's certificate, unless
         this CA has expired."""
         new, own = Authority.make(name, now), self.identity.certificate
@@ -144,14 +144,14 @@ class Authority:
         cross_certificate = builder.sign(self.identity.key, hashes.SHA256())
         return Authority(Identity(key, certificate, (cross_certificate, own)))
 
-    def predecessor(self, pem: bytes) -> "Authority | None":
+    def predecessor(self, pem: bytes) -> Authority | None:
         """Return the old CA, if this CA's file `pem` has its key. Files of 0.6.0 do not."""
         for key in _KEY.findall(pem)[1:]:
             with contextlib.suppress(Unusable):
                 return Authority(Identity.read(key + _pem(*self.former[:1])))
         return None
 
-    def without_former(self) -> "Authority":
+    def without_former(self) -> Authority:
         """Return a copy of this CA without the two certificates that only a CA rotation needs: the
         cross-signed certificate and the previous CA's certificate."""
         return Authority(self.identity._replace(others=()))
@@ -198,7 +198,7 @@ class Authority:
         """Return whether this CA issued the identity's certificate."""
         try:
             identity.certificate.verify_directly_issued_by(self.identity.certificate)
-        except (ValueError, TypeError, InvalidSignature):
+        except ValueError, TypeError, InvalidSignature:
             return False
         return True
 

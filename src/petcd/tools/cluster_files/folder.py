@@ -173,7 +173,7 @@ class Folder:
         members: Sequence[PlannedMember],
         clients: Sequence[str],
         hosts: Hosts,
-        extend: Callable[["Folder"], None] = lambda part: None,
+        extend: Callable[[Folder], None] = lambda part: None,
     ) -> None:
         """Create all files of a new cluster, or none of them if a step fails.
 

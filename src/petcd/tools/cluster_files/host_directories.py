@@ -110,7 +110,7 @@ def _is_unclaimed(path: str) -> bool:
     """Whether `make_owned` would create a directory, or give it to the service."""
     try:
         return os.stat(path).st_uid == 0 and set(os.listdir(path)) <= {"lost+found"}
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return True
 
 

@@ -171,7 +171,7 @@ def check_program(program: str, owner: Owner | None) -> None:
     """Refuse a program that the service, or a user that is yet to be created, could not run."""
     try:
         run(program, "--version", owner=owner or _NOBODY)
-    except (InstallError, OSError):
+    except InstallError, OSError:
         raise InstallError(
             f"the user {USER} cannot run {program}; install petcd in a directory that all users "
             "can read, such as /opt/petcd"

@@ -389,7 +389,7 @@ def read_source(source: str) -> SettingsFile:
     new = SettingsFile(path, read(path))
     try:
         is_valid = bool(new.values["name"]) and os.path.isabs(directory_of(new.values))
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         is_valid = False
     if not is_valid:
         raise InstallError(f"{path} lacks the member's name, or the path of its peer certificate")

@@ -94,7 +94,7 @@ def _unpacked(archive: bytes) -> dict[str, bytes]:
                 name = os.path.normpath(entry.name)
                 if entry.isfile() and "/" not in name and (file := tar.extractfile(entry)):
                     files[name] = file.read()
-    except (tarfile.TarError, EOFError):
+    except tarfile.TarError, EOFError:
         raise InstallError(
             "the standard input is not a complete tar archive; pass `tar -C members/NAME -c .`"
         ) from None

@@ -32,11 +32,11 @@ class Stamp:
     description: Mapping[str, Any] = field(default_factory=dict)
 
     @classmethod
-    def parse(cls, data: bytes | str, path: str = STAMP) -> "Stamp":
+    def parse(cls, data: bytes | str, path: str = STAMP) -> Stamp:
         """Decode the file `path`. Raises ValueError."""
         try:
             values = json.loads(data)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             values = None
         match values:
             case {"cluster": str(cluster), "history": [*history], "description": dict(description)}:
@@ -48,7 +48,7 @@ class Stamp:
         """Return the content of the file."""
         return json.dumps(asdict(self), indent=1, sort_keys=True).encode() + b"\n"
 
-    def relation_to(self, installed: "Stamp") -> Relation:
+    def relation_to(self, installed: Stamp) -> Relation:
         """Compare this version with the version that a host has."""
         if self.cluster != installed.cluster:
             return "foreign"
@@ -60,7 +60,7 @@ class Stamp:
             return "stale"
         return "newer" if self.has_had(installed) else "diverged"
 
-    def has_had(self, installed: "Stamp") -> bool:
+    def has_had(self, installed: Stamp) -> bool:
         """Whether this history has had the content of `installed` since the two histories parted.
 
         An earlier version with that content does not count: the host has returned to it since.

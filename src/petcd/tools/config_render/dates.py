@@ -8,8 +8,6 @@ cannot call them either.
 Source: the documentation of Go's `time` package.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Final
@@ -36,7 +34,7 @@ def go_time(unix_ns: int, zone: tzinfo | None = None) -> Record:
     """Return a `time.Time` in `zone`, or in the local time zone if None. Raises Fault."""
     try:
         moment = (_EPOCH + timedelta(seconds=unix_ns // SECOND)).astimezone(zone)
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         raise Fault(_OUT_OF_RANGE) from None
     ns = unix_ns % SECOND
     shown = _formatted(moment, ns, "2006-01-02 15:04:05.999999999 -0700 MST")
@@ -120,7 +118,7 @@ def _add_date(moment: datetime, zone: tzinfo | None, years: int, months: int, da
     try:
         first = moment.replace(year=year, month=month + 1, day=1, tzinfo=zone)
         return int((first + timedelta(days=moment.day - 1 + days)).timestamp())
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         raise Fault(_OUT_OF_RANGE) from None
 
 

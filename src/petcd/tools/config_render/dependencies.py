@@ -16,8 +16,6 @@ The dependency lasts until one of the files is up to date. Other resources stay 
 that one broken virtual host does not stop the updates of a web server's other files.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Set
 

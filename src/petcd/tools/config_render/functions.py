@@ -5,8 +5,6 @@ being rendered, with the resource's prefix removed. With the prefix `/app`, `get
 key `/app/port`. Key patterns follow Go's `path.Match`, in which `*` does not match a slash.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json
@@ -255,7 +253,7 @@ def _addresses(host: str) -> list[str]:
     """
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
     return sorted({str(address[0]) for *_, address in found})
 

@@ -4,8 +4,6 @@ A function result that is a struct in Go templates becomes a mapping, so a key-v
 `kv.Key` and `kv.Value`. An undefined name is an error.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Callable, Mapping
 from typing import Any

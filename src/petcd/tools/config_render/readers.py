@@ -12,8 +12,6 @@ Both readers recover from lost connections, lost members and compacted history: 
 the caller reads all keys again.
 """
 
-from __future__ import annotations
-
 import posixpath
 import time
 from collections.abc import Callable, Sequence

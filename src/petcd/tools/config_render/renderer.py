@@ -8,8 +8,6 @@ its check, because the checks and templates of later resources may read it. If a
 the files that depend on it (see `dependencies`) are restored, and the others are still updated.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -12,8 +12,6 @@ encode them with the locale's encoding, so convert them with `to_os` when passin
 operating system.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import pwd

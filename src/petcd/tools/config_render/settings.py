@@ -7,8 +7,6 @@ read the wrong keys and overwrite a good file.
 Source: confd's configuration guide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

@@ -11,8 +11,6 @@ If the owner or the group cannot be set, the file is still written, with a warni
 its setuid or setgid bit, which would otherwise apply to another account.
 """
 
-from __future__ import annotations
-
 import difflib
 import errno
 import os

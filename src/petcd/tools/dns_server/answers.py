@@ -21,8 +21,6 @@ An answer has all matching records, in key order. `ordering` and `encoding` choo
 response contains.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence

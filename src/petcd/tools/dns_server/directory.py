@@ -11,8 +11,6 @@ Each record is also indexed under every parent domain of its name, so that a que
 dictionary lookup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -8,8 +8,6 @@ Targets are therefore compressed only if the response would otherwise be truncat
 response has the TC flag even if every record now fits, so those resolvers still retry over TCP.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Container, Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Limits the warnings that queries cause, so that clients cannot fill the log."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -4,8 +4,6 @@ Over TCP, each message has a length prefix and a connection may carry several qu
 is closed after `IDLE_S` without a query, or immediately if too many are already open.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Hashable
 from contextlib import suppress

@@ -7,8 +7,6 @@ last known records until the outage exceeds the time limit of `OutageTracker`. A
 keys are read again, because the cluster may have been restored to an older state.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Sequence
 from threading import Event, Thread

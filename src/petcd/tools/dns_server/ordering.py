@@ -9,8 +9,6 @@ rotated within each priority. SRV records with weight 0 count as a later priorit
 them no requests, so a truncated response with only those records would leave it without a server.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import repeat

@@ -9,8 +9,6 @@ A query for `web.services.petcd.local` returns all records under that name; `dir
 lookup. An instance with an IP address is stored one level lower, under its port: `80.10-0-0-7.web`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re
@@ -295,7 +293,7 @@ def _fields(value: bytes) -> dict[str, Any]:
     JSON field names case-insensitively."""
     try:
         fields = json.loads(value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     if not isinstance(fields, dict):
         raise BadRecord('the value is not a JSON object such as {"host": "10.0.0.7", "port": 80}')

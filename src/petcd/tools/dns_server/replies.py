@@ -18,8 +18,6 @@ response is cached too, for its query and its first record. If the other records
 the response is large, only its header and question are cached.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence

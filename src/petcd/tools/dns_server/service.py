@@ -1,8 +1,6 @@
 """Assembles the DNS server from its parts: a `Mirror` that watches each key prefix, the `Directory`
 of records, and the UDP and TCP listeners."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

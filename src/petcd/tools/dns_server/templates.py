@@ -5,13 +5,11 @@ encode each order, and too much to cache each one. An encoded record can move un
 pointer refers to it, so a template is encoded without pointers to its movable records.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Hashable
 from itertools import accumulate, pairwise
 from random import random
-from typing import Final, TypeVar
+from typing import Final
 
 from petcd.tools.dns_server.answers import Answer
 from petcd.tools.dns_server.encoding import ANSWER, HEADER_BYTES, Sections, encode
@@ -123,9 +121,6 @@ class Rotated:
         return b"".join([*parts, wire[copied:]]), self._body[1]
 
 
-Template = TypeVar("Template", Shuffled, Rotated)
-
-
 class Templates:
     """Caches templates. They do not depend on the case of the question's name.
 
@@ -172,7 +167,7 @@ class Templates:
             block = BLOCK_RECORDS if block > BLOCK_RECORDS else shorter
             self._blocks[ordering, size] = block
 
-    def _keep(
+    def _keep[Template: (Shuffled, Rotated)](
         self, cache: dict[Hashable, Template], key: Hashable, template: Template, per_round: int
     ) -> None:
         """Cache a template, unless the cache would be cleared before the next round uses it."""

@@ -6,8 +6,6 @@ length is not a multiple of that number needs several zones: 10.0.0.0/23 is 0.0.
 1.0.10.in-addr.arpa.
 """
 
-from __future__ import annotations
-
 import ipaddress
 
 from dns.name import Name

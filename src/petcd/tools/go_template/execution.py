@@ -3,8 +3,6 @@
 The output is returned only when it is complete, so a failing template never yields half a file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NoReturn
 

@@ -4,8 +4,6 @@
 token records whether whitespace precedes it: `.a.b` is one operand, but `.a .b` is two.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,8 +1,6 @@
 """The syntax tree of a template. A node's `offset` is its position in the template's source text,
 which error messages report."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

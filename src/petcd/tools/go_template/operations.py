@@ -4,8 +4,6 @@
 must not evaluate the arguments after the one that decides the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Parses tokens into nodes, and rejects undefined functions and variables before execution."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final, NoReturn
 

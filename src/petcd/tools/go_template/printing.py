@@ -6,8 +6,6 @@ string "hi" prints `%!d(string=hi)`.
 Source: the documentation of Go's fmt package.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,8 +1,6 @@
 """The value types that templates need beyond Python's built-in types: Go structs (`Record`),
 callable template functions and template errors."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

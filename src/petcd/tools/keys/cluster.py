@@ -6,13 +6,11 @@ more time because a busy etcd with a million keys takes seconds to return one pa
 is that slow because it also counts all the keys after the page.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from petcd.client import methods
 from petcd.client.blocking.calls import Calls
@@ -40,7 +38,6 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.varint import read_varint
 
-T = TypeVar("T")
 SCAN_FACTOR: Final = 4
 """`Cluster.existing` looks up N keys by scanning the range that contains them. After the scan has
 returned about `SCAN_FACTOR` * N keys, the method stops scanning and reads the remaining keys one by
@@ -66,7 +63,7 @@ class Cluster:
         """The timeout of the next request, in seconds."""
         return self._calls.timeout_s
 
-    def _send(self, call: Call[T]) -> T:
+    def _send[T](self, call: Call[T]) -> T:
         response = self._calls.send(call)
         self._calls.timeout_s = self._later_timeout_s
         return response

@@ -14,8 +14,6 @@ looks exactly like keys with empty values, so `allow_empty_values` decides wheth
 any values is accepted.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import tempfile
@@ -161,7 +159,7 @@ def _object(value: Any, where: str, known: tuple[str, ...]) -> dict[str, Any]:
 def _base64(fields: dict[str, Any], field: str, where: str) -> bytes:
     try:
         return b64decode(fields.get(field, ""), validate=True)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ValueError(f"the {field} of {where} is not base64") from None
 
 

@@ -5,8 +5,6 @@ pipe is therefore copied to a temporary file. The reader accepts byte-order mark
 empty lines and a missing final newline.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import shutil

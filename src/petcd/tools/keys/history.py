@@ -9,8 +9,6 @@ records that the v2 API stores for its writes. A `Note` describes the v2 write o
 records are also stored in revision order, so they are read alongside the rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 from struct import Struct

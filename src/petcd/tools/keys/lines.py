@@ -21,8 +21,6 @@ seconds:
 An unknown field is an error, because a misspelled field would otherwise be dropped silently.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode, b64encode
 from typing import Any, Final, NamedTuple

@@ -12,8 +12,6 @@ A key that already matches the dump counts as loaded. The command is therefore i
 be run again after any interruption.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Formats keys and values for display, quoting them if they are not printable."""
 
-from __future__ import annotations
-
 from petcd.base.go_text.quoting import quote
 from petcd.client.codecs import to_text
 

@@ -1,7 +1,5 @@
 """Reads the current keys and leases of a snapshot file, without restoring the snapshot."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

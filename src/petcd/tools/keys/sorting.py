@@ -5,8 +5,6 @@
 If several rows have the same key, the last row wins.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterable, Iterator
 from heapq import merge

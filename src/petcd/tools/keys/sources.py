@@ -1,7 +1,5 @@
 """The inputs of `petcd diff`: a cluster, a dump or a snapshot, each read in key order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from typing import Final, NamedTuple

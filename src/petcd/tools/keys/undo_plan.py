@@ -8,8 +8,6 @@ Invariant: no step turns a leased key into a permanent key. A key keeps the leas
 backup, and is skipped if that lease has expired. `undo_writes` carries out the steps.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from enum import IntEnum

@@ -5,8 +5,6 @@ the store. Hidden nodes, whose names start with `_`, are not listed by the v2 AP
 dumped.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Final

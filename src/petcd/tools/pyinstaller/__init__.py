@@ -4,8 +4,6 @@ petcd imports its public classes and its commands by name. PyInstaller also cann
 of a compiled module, among them the shared library that holds the code of all compiled modules.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from importlib.machinery import EXTENSION_SUFFIXES

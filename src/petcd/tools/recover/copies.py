@@ -72,7 +72,7 @@ class Copies:
     is_half_recovered: bool = False
 
     @classmethod
-    def parse(cls, values: Mapping[str, Any]) -> "Copies":
+    def parse(cls, values: Mapping[str, Any]) -> Copies:
         """Convert the JSON form. Raises KeyError and TypeError."""
         log = values["log"]
         return cls(

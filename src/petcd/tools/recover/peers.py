@@ -152,7 +152,7 @@ async def _accepts(client: HttpClient, url: str) -> bool:
     try:
         host, port, _ = address_of(url)
         (await client.connect((host, port, False))).close()
-    except (ExchangeFailed, OSError):
+    except ExchangeFailed, OSError:
         return False
     return True
 

@@ -7,8 +7,6 @@ extensions and trailers are limited in size and discarded. Violations raise `Htt
 9112, sections 6 and 7.
 """
 
-from __future__ import annotations
-
 from petcd.transport.http1.head import HttpError
 from petcd.transport.limits import CHUNK_LINE_BYTES_MAX, TRAILER_BYTES_MAX
 

@@ -15,8 +15,6 @@ TLS, pass an `ssl.SSLContext` or a `ClientTls`. A `ClientTls` reloads its certif
 they change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncGenerator, Sequence
@@ -205,7 +203,7 @@ class HttpClient:
         target: str,
         headers: Sequence[Header],
         length: int,
-        pieces: AsyncGenerator[bytes, None],
+        pieces: AsyncGenerator[bytes],
         stall_s: float,
         answer_s: float,
     ) -> Response:

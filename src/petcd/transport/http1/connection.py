@@ -8,8 +8,6 @@
 To send a request body in chunks, call `write`, and await `writable` while the socket is full.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

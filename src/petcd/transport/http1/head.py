@@ -9,8 +9,6 @@ The functions are pure and raise `HttpError` for invalid input. A client's heade
 between requests, so callers may cache a `HeaderSection` by its bytes. Source: RFC 9112.
 """
 
-from __future__ import annotations
-
 import re
 
 from petcd.transport.http import Header, target_text

@@ -6,8 +6,6 @@ the responses in request order and hands them to the driver, the code that owns 
 RFC 9110, RFC 9112.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

@@ -9,8 +9,6 @@ This module does not write requests, decompress bodies or follow redirects. It r
 `MalformedResponse`. Source: RFC 9112.
 """
 
-from __future__ import annotations
-
 import re
 
 from petcd.transport.http import Header

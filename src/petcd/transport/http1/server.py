@@ -20,8 +20,6 @@ This engine has the same interface as the HTTP/2 server engine, so one driver ca
 9110, RFC 9112.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.transport.buffer_budget import BufferBudget

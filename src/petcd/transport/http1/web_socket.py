@@ -8,8 +8,6 @@ A protocol violation raises `WebSocketError` with the status for the close frame
 including compression, are not supported. Source: RFC 6455.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from hashlib import sha1
 from typing import Final

@@ -3,8 +3,6 @@
 The caller passes in the time. A violation raises `Http2Error` with ENHANCE_YOUR_CALM.
 """
 
-from __future__ import annotations
-
 from petcd.transport.http2.frame_format import ENHANCE_YOUR_CALM, Http2Error
 from petcd.transport.limits import (
     PING_IDLE_INTERVAL_S,

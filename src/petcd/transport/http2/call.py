@@ -13,8 +13,6 @@ still open.
 The `responses` module encodes the frames.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol

@@ -20,8 +20,6 @@ does not retry or choose endpoints. Importing this module must stay cheap, becau
 tools load it at startup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.transport import grpc_status as status

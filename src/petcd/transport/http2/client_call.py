@@ -3,8 +3,6 @@
 The `client` module parses responses. Retries and deadlines are left to the engine's driver.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ uses the HPACK dynamic table, so each part can be cached. A proxy passes on the 
 of its callers, so the number and the size of the cached parts are limited.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.transport.grpc_status import encode_binary, format_timeout

@@ -3,8 +3,6 @@
 The size limit is enforced during decompression, so a small message cannot exhaust memory.
 """
 
-from __future__ import annotations
-
 import zlib
 
 from petcd.transport.grpc_status import INTERNAL, RESOURCE_EXHAUSTED

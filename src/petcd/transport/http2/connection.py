@@ -23,8 +23,6 @@ This module has no socket and no clock: the driver passes in the current time as
 9113.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from petcd.transport.hpack import Field, HpackDecoder, HpackError

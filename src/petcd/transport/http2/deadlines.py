@@ -5,8 +5,6 @@ Most calls finish long before their deadline, so nothing is recorded when a call
 still open to a heap. `armed` is true while a timer is set to run `expire`.
 """
 
-from __future__ import annotations
-
 from heapq import heappop, heappush
 
 from petcd.base import steps

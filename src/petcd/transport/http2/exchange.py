@@ -5,8 +5,6 @@ all buffered requests of a connection must together fit within `KEPT_BYTES_MAX`.
 normal flow control. `Exchanges` limits how many requests are served per event-loop iteration.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final

@@ -5,8 +5,6 @@ bytes can be copied from input to output without conversion and work as a dictio
 big-endian, so they sort in the same order as the numeric IDs.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 
 from petcd.transport.limits import FRAME_BYTES_MAX

@@ -7,8 +7,6 @@ gets literal header fields instead. Error statuses are always sent as literals a
 table.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.transport.grpc_status import percent_encode

@@ -10,8 +10,6 @@ Each connection has its own cache, which uses the connection's HPACK decoder. Th
 defines the maximum sizes of the caches.
 """
 
-from __future__ import annotations
-
 from petcd.transport.grpc_status import parse_timeout
 from petcd.transport.hpack import Field, HpackDecoder
 from petcd.transport.http2.connection import decode_block

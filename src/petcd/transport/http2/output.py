@@ -19,8 +19,6 @@ Invariants:
 Source: RFC 9113, sections 5.2 and 6.9.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -11,8 +11,6 @@ Requests are rejected in the same way as in grpc-go:
 * If the method is unknown, the request gets HTTP status 200 and gRPC status UNIMPLEMENTED.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.transport import grpc_status as status

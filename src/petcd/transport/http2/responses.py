@@ -16,8 +16,6 @@ Invariants:
 `grpc_responses` builds the header blocks. This module reads no frames and runs no handlers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.transport import grpc_status as status

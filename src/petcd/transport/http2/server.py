@@ -21,8 +21,6 @@ Other modules parse request headers (`header_cache`), build responses (`response
 (`output`) and detect abuse (`abuse_limits`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

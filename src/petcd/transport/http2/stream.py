@@ -11,8 +11,6 @@ flow-control windows normally takes the connection's fast path, which needs neit
 The connection parses and encodes the frames.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

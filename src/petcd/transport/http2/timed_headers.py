@@ -21,8 +21,6 @@ cache miss. A block with an index beyond the end of the table is also a miss, an
 then rejects the block.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.transport.grpc_status import parse_timeout

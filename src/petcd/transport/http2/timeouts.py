@@ -4,8 +4,6 @@
 returned action.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.transport.options import TransportLimits

@@ -4,12 +4,9 @@
 malformed certificate fails in one place, with one exception type.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import threading
 import warnings
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -17,7 +14,6 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from petcd.transport.tls import lenient_der
 from petcd.transport.tls.identity import Identity
 
-_Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 _PARSE_ERRORS = (
     *(ValueError, TypeError, KeyError, x509.InvalidVersion),
     *(x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
@@ -65,7 +61,7 @@ class Certificate:
         self.extensions = parsed.extensions
         self.identity = self._identity()
 
-    def extension(self, kind: type[_Extension]) -> _Extension | None:
+    def extension[Extension: x509.ExtensionType](self, kind: type[Extension]) -> Extension | None:
         """The value of an extension, or None if the certificate lacks it."""
         return next((each.value for each in self.extensions if isinstance(each.value, kind)), None)
 
@@ -75,7 +71,7 @@ class Certificate:
         trusted."""
         try:
             self.x509.verify_directly_issued_by(issuer.x509)
-        except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
             return False
         return True
 

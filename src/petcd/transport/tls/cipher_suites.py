@@ -4,8 +4,6 @@ etcd accepts the name of every suite that Go implements, and two older names for
 Go, the list applies to TLS 1.2 only: the names of TLS 1.3 suites are accepted and have no effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.transport.tls.settings import TlsError, TlsSettings

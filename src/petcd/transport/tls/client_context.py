@@ -11,8 +11,6 @@ complete a handshake implicitly on the first read or write, without running `Ver
 `read`, `write` and `send` first call `do_handshake` if the server is not yet verified.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from typing import Any

@@ -9,19 +9,14 @@ reported once to `on_fault`, and the previously loaded certificates stay in use.
 inside functions. A process that uses no TLS never loads these libraries.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Generic, TypeVar
 
 from petcd.transport.tls.handshake_errors import certificate_of
 from petcd.transport.tls.settings import VERSIONS, TlsError, TlsSettings
-
-if TYPE_CHECKING:
-    from petcd.transport.tls.certificate import Certificate
-    from petcd.transport.tls.server_session import ServerContext, ServerSession
+lazy from petcd.transport.tls.certificate import Certificate
+lazy from petcd.transport.tls.server_session import ServerContext, ServerSession
 
 __all__ = ["VERSIONS", "ClientTls", "ServerTls", "TlsError", "TlsSettings", "client_context"]
 
@@ -29,10 +24,9 @@ _LOAD_ATTEMPTS = 5
 """The most attempts to load the files if they keep changing while they are read."""
 
 FileStamp = tuple[int, int, int] | None
-_Context = TypeVar("_Context")
 
 
-class _ReloadingTls(Generic[_Context]):
+class _ReloadingTls[Context]:
     """The base of `ServerTls` and `ClientTls`: a TLS context that is reloaded when its files
     change. `on_fault` receives a message when changed files are unusable."""
 
@@ -48,7 +42,7 @@ class _ReloadingTls(Generic[_Context]):
         self._stamps = self._file_stamps()
         self._context = self._load_with_retries() if self._stamps else None
 
-    def context(self) -> _Context:
+    def context(self) -> Context:
         """Return the TLS context for a new connection, reloading the files if they have changed. If
         a reload fails, return the previous context. Raises TlsError only if loading fails and there
         is no previous context."""
@@ -86,7 +80,7 @@ class _ReloadingTls(Generic[_Context]):
     def _file_stamps(self) -> list[FileStamp]:
         return [_file_stamp(path) for path in self.settings.files()]
 
-    def _load_with_retries(self) -> _Context:
+    def _load_with_retries(self) -> Context:
         """Load the files. If loading fails and the files changed while they were read, retry.
 
         The certificate and the key are read separately even if one file holds both, so during a
@@ -101,7 +95,7 @@ class _ReloadingTls(Generic[_Context]):
                     raise
         return self._load()
 
-    def _load(self) -> _Context:
+    def _load(self) -> Context:
         from petcd.transport.tls.pem_files import read_revoked
 
         # load the CRL first: it must apply even if another file is broken
@@ -109,7 +103,7 @@ class _ReloadingTls(Generic[_Context]):
             self._revoked = read_revoked(self.settings.crl_file)
         return self._make_context()
 
-    def _make_context(self) -> _Context:
+    def _make_context(self) -> Context:
         raise NotImplementedError
 
 
@@ -120,8 +114,6 @@ class ServerTls(_ReloadingTls["ServerContext"]):
 
     def new_session(self, *, prefers_http1: bool = False) -> ServerSession:
         """The TLS state for a newly accepted connection."""
-        from petcd.transport.tls.server_session import ServerSession
-
         return ServerSession(self.context(), prefers_http1)
 
     def rejection(self, session: ServerSession) -> str | None:
@@ -133,8 +125,6 @@ class ServerTls(_ReloadingTls["ServerContext"]):
         return self._denial(session.chain, is_verified=True)
 
     def _make_context(self) -> ServerContext:
-        from petcd.transport.tls.server_session import ServerContext
-
         return ServerContext(self.settings)
 
 

@@ -6,8 +6,6 @@ never make a chain trusted: the `verification` module applies them in addition t
 validation of OpenSSL or `cryptography`.
 """
 
-from __future__ import annotations
-
 import datetime
 import enum
 import ipaddress
@@ -122,7 +120,7 @@ def _key_problem(certificate: Certificate) -> str | None:
     unsupported = "unsupported public key type: use RSA, Ed25519, or ECDSA with a NIST P curve"
     try:
         key = certificate.x509.public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return unsupported
     if certificate.x509.public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS:
         return unsupported
@@ -141,7 +139,7 @@ def _signature_problem(certificate: Certificate) -> str | None:
         return None
     try:
         digest, parameters = signed.signature_hash_algorithm, signed.signature_algorithm_parameters
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return f"unsupported signature algorithm {signed.signature_algorithm_oid.dotted_string}"
     if not isinstance(digest, _HASHES):
         name = digest.name if digest else signed.signature_algorithm_oid.dotted_string

@@ -3,8 +3,6 @@
 The `other` argument names the remote side: "the client" or "the server".
 """
 
-from __future__ import annotations
-
 import ssl
 
 LEFT = "the client left during the TLS handshake"

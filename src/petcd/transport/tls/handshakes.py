@@ -7,14 +7,12 @@ its own thread, so peers never wait for the handshakes of clients.
 Invariant: from `begin_step` until `end_step`, only the step uses a connection's TLS session.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from petcd.transport.tls.handshake_errors import TOO_SLOW
 
@@ -32,11 +30,10 @@ the event loop. A larger burst then waits in the kernel's backlog, instead of ev
 that only wait for this server."""
 _STEPS_PER_HANDSHAKE = 2
 
-_Result = TypeVar("_Result")
 _Step = Callable[[], bool | Exception]
 
 
-def _outcome_of(function: Callable[[], _Result]) -> _Result | Exception:
+def _outcome_of[Result](function: Callable[[], Result]) -> Result | Exception:
     try:
         return function()
     except Exception as error:

@@ -10,8 +10,6 @@ Host names match as in Go's `Certificate.VerifyHostname`:
 * A host or pattern that is not a well-formed name must match literally.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import NamedTuple

@@ -10,8 +10,6 @@ Go and OpenSSL accept three encodings that `cryptography` rejects:
 invalid, so the copy serves only to read fields. OpenSSL verifies the original bytes.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads certificates, private keys and CRLs. Every failure is a TlsError that names its cause."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import contextlib
@@ -121,7 +119,7 @@ def _read_key(path: str) -> PrivateKey:
 def _is_key_of(key: PrivateKey, certificate: Certificate) -> bool:
     try:
         return key.public_key() == certificate.x509.public_key()
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         return False
 
 

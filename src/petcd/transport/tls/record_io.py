@@ -8,8 +8,6 @@ four OpenSSL calls through the same bindings. It is the only code that uses priv
 Handshakes, certificate verification and shutdown are left to the `server_session` module.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from cryptography.hazmat.bindings.openssl.binding import Binding

@@ -6,8 +6,6 @@ certificates. This module never decides whether a connection is trusted. It trac
 chain of issuers only to explain why verification failed.
 """
 
-from __future__ import annotations
-
 import datetime
 import ssl
 from collections.abc import Sequence

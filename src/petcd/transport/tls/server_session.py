@@ -13,8 +13,6 @@ Invariants:
   connection. Go's and petcd's clients do not resume sessions anyway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from OpenSSL import SSL, crypto

@@ -12,20 +12,16 @@ that does not use TLS, a reason to log for each failed handshake, and certificat
 matches Go's `crypto/x509`. The `contexts` module decides which certificates are accepted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from petcd.transport.tcp_listening import address_text
 from petcd.transport.tls.handshake_errors import LEFT, HandshakeFailed, certificate_of
 from petcd.transport.tls.source_addresses import hosts_to_resolve
-
-if TYPE_CHECKING:
-    from petcd.transport.server_connection import ConnectionGroup, ServerConnection
-    from petcd.transport.tls.contexts import ServerTls
-    from petcd.transport.tls.server_session import ServerSession
+lazy from petcd.transport.server_connection import ConnectionGroup, ServerConnection
+lazy from petcd.transport.tls.contexts import ServerTls
+lazy from petcd.transport.tls.server_session import ServerSession
 
 _HANDSHAKE = 0x16
 """The first byte that a TLS client sends."""

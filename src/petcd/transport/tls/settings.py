@@ -1,7 +1,5 @@
 """TLS settings for a listener or a client. Names and meanings follow etcd's flags."""
 
-from __future__ import annotations
-
 import ssl
 
 from petcd.base.frozen import Frozen

@@ -13,8 +13,6 @@ and identical concurrent lookups are shared. A match is cached for `MATCH_TTL_S`
 cached only for `MISMATCH_TTL_S`, because DNS may lag after a member has moved.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket
@@ -90,7 +88,7 @@ def _normalized(address: str) -> str:
 def _names_of(address: str) -> list[str]:
     try:
         name, aliases, _ = socket.gethostbyaddr(_normalized(address))
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
     return [each.rstrip(".") for each in (name, *aliases)]
 
@@ -98,6 +96,6 @@ def _names_of(address: str) -> list[str]:
 def _addresses_of(host: str) -> set[str]:
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return set()
     return {_normalized(str(where[0])) for _, _, _, _, where in found}

@@ -17,8 +17,6 @@ This module does not check that the peer holds the leaf's private key. The TLS h
 that.
 """
 
-from __future__ import annotations
-
 import datetime
 import ssl
 from collections.abc import Iterable, Iterator, Sequence
@@ -171,7 +169,7 @@ def _validate_with_cryptography(
     )
     try:
         verified = validator.verify(presented[0].x509, [each.x509 for each in presented[1:]])
-    except (verification.VerificationError, ValueError, x509.UnsupportedGeneralNameType):
+    except verification.VerificationError, ValueError, x509.UnsupportedGeneralNameType:
         return None
     path = [known[each] for each in verified.chain]
     # `cryptography` ignores policy constraints. If the path has any, return None so that OpenSSL
@@ -201,5 +199,5 @@ def _validate_with_openssl(presented: Chain, root: Certificate) -> Chain | Certi
         return [known[crypto.dump_certificate(crypto.FILETYPE_ASN1, each)] for each in path]
     except crypto.X509StoreContextError as error:
         return CertificateRejected(error.errors[0], error.errors[2])
-    except (crypto.Error, KeyError):
+    except crypto.Error, KeyError:
         return CertificateRejected(UNSPECIFIED, "malformed certificate")

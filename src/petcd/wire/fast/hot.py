@@ -34,8 +34,6 @@ results. The module avoids dynamic features so that mypyc can compile it.
 Source: the Protocol Buffers encoding specification. Field numbers match the message classes.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.wire.codec import skip_field

@@ -12,8 +12,6 @@ for all input. A ``Pair`` is a KeyValue as returned by ``hot.decode_kv``: (key, 
 mod_revision, version, value, lease).
 """
 
-from __future__ import annotations
-
 from petcd.wire.fast.hot import decode_kv
 from petcd.wire.kv import KeyValue, PutResponse, RangeResponse
 from petcd.wire.varint import SIGN_64, DecodeError, read_varint, svarint, uvarint
@@ -74,7 +72,7 @@ def _walk_range(data: bytes) -> tuple[int, list[Pair], bool, int] | None:
             pos += 2
         if pos < end and data[pos] == 0x20:
             count, pos = read_varint(data, pos + 1)
-    except (IndexError, DecodeError):
+    except IndexError, DecodeError:
         return None
     if pos != end or count >= SIGN_64:
         return None
@@ -87,7 +85,7 @@ def read_put(data: bytes) -> tuple[int, Pair | None]:
         revision, pos = _walk_header(data)
         if pos == len(data):
             return revision, None
-    except (IndexError, DecodeError):
+    except IndexError, DecodeError:
         pass
     response = PutResponse.decode(data)
     revision = 0 if response.header is None else response.header.revision

@@ -4,8 +4,6 @@
 per put. For any other transaction, the caller falls back to the general codec.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.wire.fast.hot import parse_put
@@ -24,7 +22,7 @@ def parse_puts(body: bytes) -> Puts | None:
     ``ignore_value`` or ``ignore_lease``."""
     try:
         return _parse_puts(body) or None
-    except (DecodeError, IndexError):
+    except DecodeError, IndexError:
         return None  # the general codec reports the error
 
 

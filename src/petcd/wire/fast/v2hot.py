@@ -7,8 +7,6 @@ The codec creates no message object, and handles only this layout:
 The output is identical to the encoding of ``v2request.Request``; tests compare the two.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.wire.v2request import Request

@@ -318,7 +318,7 @@ class Functions:
             try:
                 # The later pauses keep buffered chunks from overtaking a late timer of grpcio.
                 return self.snapshot(client.snapshot, timeout_s + 0.1, self.seconds(0.05, 0))[1]
-            except (etcd3.Etcd3Exception, grpc.RpcError):
+            except etcd3.Etcd3Exception, grpc.RpcError:
                 # grpcio and etcd both enforce the deadline, and each causes a different error.
                 if time.monotonic() - began < timeout_s:
                     raise

@@ -1,7 +1,5 @@
 """A member's files after a crash in the middle of an install, and the start that follows."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

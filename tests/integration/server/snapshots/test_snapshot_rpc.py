@@ -1,7 +1,5 @@
 """Maintenance.Snapshot of a running member."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

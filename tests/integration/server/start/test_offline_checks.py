@@ -1,7 +1,5 @@
 """`etcdutl` on files that no member uses: hashkv, verify, migrate, check v2store."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """From a member to a file to another member, by the commands."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """`snapshot restore --bump-revision`: clients of the old cluster notice that it is another one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

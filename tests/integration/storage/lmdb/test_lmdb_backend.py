@@ -1,7 +1,5 @@
 """What only the backend on LMDB has: a file, threads, failures of the disk, kills."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A tool reads the database of a running member."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Normal WAL operation: create, save, rotate, purge and reopen."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Real etcd reads our log, and we read real etcd's."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -143,7 +143,7 @@ class OlderStore:
         self.changes = self.reads = 0
         self.is_over = Event()
 
-    def cache(self, prefix: str) -> "OlderStore":
+    def cache(self, prefix: str) -> OlderStore:
         return self
 
     def __enter__(self) -> None:
@@ -161,7 +161,7 @@ class OlderStore:
     def changed(self, since: int, timeout: float) -> bool:
         return False
 
-    def range(self, **_: object) -> "OlderStore":
+    def range(self, **_: object) -> OlderStore:
         page = OlderStore()
         page.revision = self.revision - 1
         return page

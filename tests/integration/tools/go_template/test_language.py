@@ -50,7 +50,7 @@ def outcome(text: str, data: Any) -> tuple[str, bool]:
     """What is written, and whether it fails."""
     try:
         return rendered(text, data), False
-    except (TemplateError, json.JSONDecodeError):
+    except TemplateError, json.JSONDecodeError:
         return "", True
 
 
@@ -114,7 +114,7 @@ def test_any_text_is_a_template_or_a_template_error() -> None:
         text = text[chance.randint(0, 3) :]
         try:
             rendered(text, {"name": "a", "list": ["b"], "on": True})
-        except (TemplateError, json.JSONDecodeError):
+        except TemplateError, json.JSONDecodeError:
             pass
         except Exception as error:
             raise AssertionError(f"PETCD_SEED={seed}: {text!r}") from error

@@ -1,7 +1,5 @@
 """All checkers together, on the history of a perfect store and on corrupted ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from sim.check.checkers import check_history

@@ -1,7 +1,5 @@
 """Raft invariants detect their violations in constructed states. `sim/mutations` has more cases."""
 
-from __future__ import annotations
-
 import pytest
 
 from petcd.core.cluster import MemberInfo

@@ -1,7 +1,5 @@
 """The checkers of leases, of hashes and of numbers that must not fall."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The checker of linearizability, on histories with known verdicts."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

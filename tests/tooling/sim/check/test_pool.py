@@ -1,7 +1,5 @@
 """Which open operations are looked at in a gap."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The general search, and the replay by revisions against it."""
 
-from __future__ import annotations
-
 import random
 from math import inf
 from typing import Any

@@ -1,7 +1,5 @@
 """Which open operations are equivalent."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

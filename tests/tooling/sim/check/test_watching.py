@@ -1,8 +1,6 @@
 """The watch checker accepts correct histories, and names the guarantee that each defect
 violates."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping, Sequence
 

@@ -39,7 +39,7 @@ class Host:
     member = SimpleNamespace(store=store)
 
     @property
-    def scheduler(self) -> "Host":
+    def scheduler(self) -> Host:
         return self
 
     def run(self, work: Any, done: Any, context: Any, **options: Any) -> None:

@@ -128,7 +128,7 @@ class Tenant:
                 self.view.apply(request.encode(), 0)
             else:
                 self.store.txn(request)
-        except (MvccError, V2Rejected):
+        except MvccError, V2Rejected:
             pass
         finish(admission.release())
 

@@ -1,7 +1,5 @@
 """The tree of members in a raft snapshot, ours and etcd's."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

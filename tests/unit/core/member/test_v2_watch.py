@@ -44,7 +44,7 @@ class Watched:
     def put(self, path: str, value: str = "v", **fields):
         return self.ask("PUT", path, value, **fields)
 
-    def watch(self, path: str, recursive=False, stream=True, since=0) -> "Seen":
+    def watch(self, path: str, recursive=False, stream=True, since=0) -> Seen:
         seen = Seen()
         seen.watch = self.watchers.add(path.encode(), recursive, stream, since, seen.take)
         return seen

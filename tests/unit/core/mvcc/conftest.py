@@ -80,11 +80,11 @@ class OpenedStore(Store):
         for _ in self.delete_keys_steps(b"", b"", lease, StepBudget(self.step_work)):
             pass
 
-    def reopened(self) -> "OpenedStore":
+    def reopened(self) -> OpenedStore:
         """A new store over what this one committed."""
         return OpenedStore(self.backend.store, **self.options)
 
-    def restarted(self) -> "OpenedStore":
+    def restarted(self) -> OpenedStore:
         """A new store over everything that this one wrote."""
         self.backend.commit()
         return self.reopened()

@@ -113,7 +113,7 @@ def test_the_dicts_of_a_growing_map_resize_at_different_times():
         keys[b"%d" % number] = number
         if number >= 2**18 and number % 2**13 == 0:  # 32 parts of one doubling
             before, sizes = sizes, [sys.getsizeof(shard) for shard in keys._shards]
-            resized.append(sum(map(operator.ne, before, sizes)))
+            resized.append(sum(map(operator.ne, before, sizes, strict=False)))
     assert len(sizes) == key_map.SHARDS
     assert sum(resized) > 0.9 * len(sizes)
     assert max(resized) < 0.11 * len(sizes)

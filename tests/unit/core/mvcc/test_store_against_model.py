@@ -259,7 +259,7 @@ class History:
         try:
             check_txn(request)
             expected = self.model.apply(RequestOp(request_txn=request)).response_txn
-        except (MvccError, self.failure):
+        except MvccError, self.failure:
             return
         result = self.store.txn(request)
         steps = self.pinned(self.store.txn_response_steps, result, result.oldest_read)

@@ -1,7 +1,5 @@
 """Long work that fails: what ends the member, and what the next start makes of it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Large entries trigger log truncation by size, both in memory and in the WAL."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

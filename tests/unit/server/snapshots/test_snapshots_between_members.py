@@ -1,7 +1,5 @@
 """A member that lags beyond the log gets a snapshot, and then equals the others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

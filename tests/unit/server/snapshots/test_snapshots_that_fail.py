@@ -1,7 +1,5 @@
 """A member that a snapshot does not help, as its disk is full, costs its leader little."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The bbolt writer and reader: data round trips, and corruption is reported."""
 
-from __future__ import annotations
-
 import struct
 import tracemalloc
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """One wrong bit in the structure of a database file is found before LMDB believes it."""
 
-from __future__ import annotations
-
 import random
 import resource
 import struct

@@ -1,7 +1,5 @@
 """Snapshot files: what goes in, what comes out, and what the status says."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 from pathlib import Path

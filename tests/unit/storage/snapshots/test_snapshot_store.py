@@ -1,7 +1,5 @@
 """From one backend into the place of another, with a crash at every step."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """A file that is made while it is read is the file that would have been written."""
 
-from __future__ import annotations
-
 import io
 import threading
 from collections.abc import Iterator

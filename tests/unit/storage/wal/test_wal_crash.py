@@ -4,8 +4,6 @@ Invariant: the log that is read back is a prefix of the records that were writte
 holds every record that was synced.
 """
 
-from __future__ import annotations
-
 import errno
 from contextlib import suppress
 from random import Random
@@ -226,7 +224,7 @@ def test_the_check_finds_a_disk_that_does_not_sync(
         work.run(BATCHES)
         try:
             work.check(disk.after_power_cut(Random(seed)))
-        except (AssertionError, WalCorrupt, WalSnapshotNotFound):
+        except AssertionError, WalCorrupt, WalSnapshotNotFound:
             return True
         return False
 

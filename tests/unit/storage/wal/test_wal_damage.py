@@ -1,7 +1,5 @@
 """Corruption of synced bytes is always detected, and never silently truncated."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

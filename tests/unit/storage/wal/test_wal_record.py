@@ -1,7 +1,5 @@
 """The bytes of records: equal to the general codec, framed as etcd's tools expect."""
 
-from __future__ import annotations
-
 import struct
 from random import Random
 

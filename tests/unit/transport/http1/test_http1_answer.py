@@ -1,7 +1,5 @@
 """The HTTP/1.1 client role: complete, fragmented, unterminated and malformed responses."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

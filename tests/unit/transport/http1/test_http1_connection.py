@@ -1,7 +1,5 @@
 """A client's HTTP/1.1 connection, on a transport that is made up."""
 
-from __future__ import annotations
-
 import asyncio
 
 from petcd.transport.http1.connection import Connection

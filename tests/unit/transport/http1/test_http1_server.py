@@ -1,7 +1,5 @@
 """The HTTP/1.1 engine: good requests whole and byte by byte, and everything that is rejected."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from time import process_time
 

@@ -1,7 +1,5 @@
 """Streamed request bodies: delivery in chunks, backpressure, and early rejection."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The HTTP/1.1 engine while a client waits, or lets us wait."""
 
-from __future__ import annotations
-
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.limits import HTTP_OUTPUT_PER_ITERATION

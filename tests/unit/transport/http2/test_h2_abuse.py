@@ -4,10 +4,7 @@ Every row ends in GOAWAY with the code that RFC 9113 or the limit asks for, or i
 stream; never in an exception, and never in a growing queue.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -15,9 +12,7 @@ from petcd.transport.hpack import encode_block
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.limits import IDLE_FRAMES_MAX, RAPID_RESETS_BURST
 from petcd.transport.options import TransportLimits
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Service
+lazy from tests.unit.transport.conftest import Service
 
 NewService = Callable[..., "Service"]
 

@@ -1,7 +1,5 @@
 """The client engine with h2 as the server, and against frames that no good server sends."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import h2.config

@@ -1,7 +1,5 @@
 """gRPC messages that a client compressed with gzip."""
 
-from __future__ import annotations
-
 import gzip
 import zlib
 

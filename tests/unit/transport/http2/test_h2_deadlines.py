@@ -1,17 +1,11 @@
 """Deadlines and keepalive of the server engine: time is passed in."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from petcd.transport.http2.call import Call
 from petcd.transport.http2.deadlines import Deadlines
 from petcd.transport.options import TransportLimits
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Service
+lazy from tests.unit.transport.conftest import Service
 
 
 def test_a_call_past_its_deadline_is_cancelled_with_deadline_exceeded(service: Service) -> None:

@@ -1,18 +1,13 @@
 """Plain HTTP over HTTP/2: the same handlers as HTTP/1.1, with h2 as the client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.limits import KEPT_BYTES_MAX, RAPID_RESETS_BURST
 from petcd.transport.options import TransportLimits
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Service
+lazy from tests.unit.transport.conftest import Service
 
 Serve = Callable[..., "Service"]
 NewService = Callable[..., "Service"]

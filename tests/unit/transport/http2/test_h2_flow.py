@@ -1,10 +1,7 @@
 """Flow control and back-pressure of the server engine: nothing grows without bound."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from time import process_time
-from typing import TYPE_CHECKING
 
 import pytest
 from h2.settings import SettingCodes, Settings
@@ -22,9 +19,7 @@ from petcd.transport.limits import (
     UNSENT_WRITES_MAX,
 )
 from petcd.transport.options import TransportLimits
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Service
+lazy from tests.unit.transport.conftest import Service
 
 NewService = Callable[..., "Service"]
 

@@ -1,19 +1,14 @@
 """Reference counting frees an ended call, so calls do not lengthen garbage collection pauses."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
 import pytest
 
 from petcd.transport import grpc_status
-
-if TYPE_CHECKING:
-    from petcd.transport.http2.call import Call
-    from tests.unit.transport.conftest import Pair
+lazy from petcd.transport.http2.call import Call
+lazy from tests.unit.transport.conftest import Pair
 
 
 class Marker:

@@ -1,10 +1,7 @@
 """Large messages in both directions, checked against the windows that the h2 library tracks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -12,9 +9,7 @@ from petcd.transport.grpc_status import UNAVAILABLE
 from petcd.transport.http2 import connection
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.limits import FRAME_BYTES_MAX, STREAM_WINDOW
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Service
+lazy from tests.unit.transport.conftest import Service
 
 RESERVE_BYTES = 300_000
 SIZES = (10, 40_000, 65_530, 65_531, 70_000, 100_000, 131_066, 140_000, 250_000, 400_000)

@@ -4,10 +4,7 @@ gRPC libraries send a few control frames with every call: grpcio sends WINDOW_UP
 grpc-go resets a stream that the server has ended first. `test_h2_abuse.py` has the real floods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -22,9 +19,7 @@ from petcd.transport.limits import (
     UNSENT_WRITES_MAX,
 )
 from petcd.transport.options import TransportLimits
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Pair, Service
+lazy from tests.unit.transport.conftest import Pair, Service
 
 NewService = Callable[..., "Service"]
 

@@ -1,15 +1,9 @@
 """Our own engine in both roles: graceful stop, and what only our client can be made to do."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from petcd.transport.http2 import frame_format as f
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Pair
+lazy from tests.unit.transport.conftest import Pair
 
 UNARY = b"/test.Echo/Unary"
 LATER = b"/test.Echo/Later"

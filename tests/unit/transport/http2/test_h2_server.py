@@ -1,18 +1,12 @@
 """The server engine with python-hyper's h2 as the client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import pytest
 from h2.settings import SettingCodes, Settings
 
 from petcd.transport.options import TransportLimits
-
-if TYPE_CHECKING:
-    from tests.unit.transport.conftest import Service
-
+lazy from tests.unit.transport.conftest import Service
 
 Serve = Callable[..., "Service"]
 Fields = list[tuple[str, str]]

@@ -1,7 +1,5 @@
 """HPACK: our decoder against the `hpack` package, our encoder decoded by it, and the bounds."""
 
-from __future__ import annotations
-
 import hpack
 import pytest
 from hpack.huffman_constants import REQUEST_CODES, REQUEST_CODES_LENGTH

@@ -3,8 +3,6 @@
 What they do with hostile bytes is tested with the other parsers, in tests/fuzz.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

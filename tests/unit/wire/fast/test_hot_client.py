@@ -1,7 +1,5 @@
 """What clients write and read without message objects equals the general codec."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The reader of transactions that only put finds what the general codec does, or nothing."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The `fields` output format: one `"Name" : value` line per field, with strings quoted."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.go_text.quoting import quote
@@ -11,22 +9,19 @@ from petcd.cli.ctl.output.simple_format import alarm_name, event_type
 from petcd.wire.auth import PermissionType
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import KeyValue
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from petcd.cli.ctl.output.printers import AccessChange
-    from petcd.client.watch_session import WatchUpdate
-    from petcd.wire.auth import AuthRoleGetResponse, AuthRoleListResponse
-    from petcd.wire.cluster import MemberListResponse
-    from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
-    from petcd.wire.lease import (
-        LeaseGrantResponse,
-        LeaseKeepAliveResponse,
-        LeaseLeasesResponse,
-        LeaseRevokeResponse,
-        LeaseTimeToLiveResponse,
-    )
-    from petcd.wire.maintenance import AlarmResponse, HashKVResponse, StatusResponse
+lazy from petcd.cli.ctl.output.printers import AccessChange
+lazy from petcd.client.watch_session import WatchUpdate
+lazy from petcd.wire.auth import AuthRoleGetResponse, AuthRoleListResponse
+lazy from petcd.wire.cluster import MemberListResponse
+lazy from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
+lazy from petcd.wire.lease import (
+    LeaseGrantResponse,
+    LeaseKeepAliveResponse,
+    LeaseLeasesResponse,
+    LeaseRevokeResponse,
+    LeaseTimeToLiveResponse,
+)
+lazy from petcd.wire.maintenance import AlarmResponse, HashKVResponse, StatusResponse
 
 
 class FieldsPrinter(Printer):

@@ -1,72 +1,66 @@
 """The interface of an output format. Each format is implemented in a `*_format` module."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
+lazy from typing import NoReturn
 
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_FEATURE, CommandError
 from petcd.cli.framework.commands import load
+lazy from petcd.client.watch_session import WatchUpdate
+lazy from petcd.wire.auth import (
+    AuthRoleAddResponse,
+    AuthRoleDeleteResponse,
+    AuthRoleGetResponse,
+    AuthRoleGrantPermissionResponse,
+    AuthRoleListResponse,
+    AuthRoleRevokePermissionResponse,
+    AuthStatusResponse,
+    AuthUserAddResponse,
+    AuthUserChangePasswordResponse,
+    AuthUserDeleteResponse,
+    AuthUserGetResponse,
+    AuthUserGrantRoleResponse,
+    AuthUserListResponse,
+    AuthUserRevokeRoleResponse,
+)
+lazy from petcd.wire.cluster import (
+    MemberAddResponse,
+    MemberListResponse,
+    MemberPromoteResponse,
+    MemberRemoveResponse,
+    MemberUpdateResponse,
+)
+lazy from petcd.wire.codec import Message
+lazy from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
+lazy from petcd.wire.lease import (
+    LeaseGrantResponse,
+    LeaseKeepAliveResponse,
+    LeaseLeasesResponse,
+    LeaseRevokeResponse,
+    LeaseTimeToLiveResponse,
+)
+lazy from petcd.wire.maintenance import (
+    AlarmResponse,
+    DowngradeResponse,
+    HashKVResponse,
+    MoveLeaderResponse,
+    StatusResponse,
+)
 
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from typing import NoReturn
-
-    from petcd.client.watch_session import WatchUpdate
-    from petcd.wire.auth import (
-        AuthRoleAddResponse,
-        AuthRoleDeleteResponse,
-        AuthRoleGetResponse,
-        AuthRoleGrantPermissionResponse,
-        AuthRoleListResponse,
-        AuthRoleRevokePermissionResponse,
-        AuthStatusResponse,
-        AuthUserAddResponse,
-        AuthUserChangePasswordResponse,
-        AuthUserDeleteResponse,
-        AuthUserGetResponse,
-        AuthUserGrantRoleResponse,
-        AuthUserListResponse,
-        AuthUserRevokeRoleResponse,
-    )
-    from petcd.wire.cluster import (
-        MemberAddResponse,
-        MemberListResponse,
-        MemberPromoteResponse,
-        MemberRemoveResponse,
-        MemberUpdateResponse,
-    )
-    from petcd.wire.codec import Message
-    from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
-    from petcd.wire.lease import (
-        LeaseGrantResponse,
-        LeaseKeepAliveResponse,
-        LeaseLeasesResponse,
-        LeaseRevokeResponse,
-        LeaseTimeToLiveResponse,
-    )
-    from petcd.wire.maintenance import (
-        AlarmResponse,
-        DowngradeResponse,
-        HashKVResponse,
-        MoveLeaderResponse,
-        StatusResponse,
-    )
-
-    MemberChange = (
-        MemberAddResponse | MemberRemoveResponse | MemberUpdateResponse | MemberPromoteResponse
-    )
-    AccessChange = (
-        AuthUserAddResponse
-        | AuthUserDeleteResponse
-        | AuthUserChangePasswordResponse
-        | AuthUserGrantRoleResponse
-        | AuthUserRevokeRoleResponse
-        | AuthRoleAddResponse
-        | AuthRoleDeleteResponse
-        | AuthRoleGrantPermissionResponse
-        | AuthRoleRevokePermissionResponse
-    )
+type MemberChange = (
+    MemberAddResponse | MemberRemoveResponse | MemberUpdateResponse | MemberPromoteResponse
+)
+type AccessChange = (
+    AuthUserAddResponse
+    | AuthUserDeleteResponse
+    | AuthUserChangePasswordResponse
+    | AuthUserGrantRoleResponse
+    | AuthUserRevokeRoleResponse
+    | AuthRoleAddResponse
+    | AuthRoleDeleteResponse
+    | AuthRoleGrantPermissionResponse
+    | AuthRoleRevokePermissionResponse
+)
 
 _FORMATS = {
     "simple": "petcd.cli.ctl.output.simple_format:SimplePrinter",

@@ -7,8 +7,6 @@
 ```
 """
 
-from __future__ import annotations
-
 import os
 
 from petcd.base.go_text.units import format_size

@@ -5,24 +5,19 @@ commands write only the response header. etcd's etcdctl has both quirks, and pro
 output depend on them.
 """
 
-from __future__ import annotations
-
 from petcd.cli.ctl.exits import BAD_FEATURE, CommandError
 from petcd.cli.ctl.output.printers import Printer
 from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchResponse
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from petcd.client.watch_session import WatchUpdate
-    from petcd.wire.codec import Message
-    from petcd.wire.lease import (
-        LeaseGrantResponse,
-        LeaseKeepAliveResponse,
-        LeaseLeasesResponse,
-        LeaseRevokeResponse,
-        LeaseTimeToLiveResponse,
-    )
+lazy from petcd.client.watch_session import WatchUpdate
+lazy from petcd.wire.codec import Message
+lazy from petcd.wire.lease import (
+    LeaseGrantResponse,
+    LeaseKeepAliveResponse,
+    LeaseLeasesResponse,
+    LeaseRevokeResponse,
+    LeaseTimeToLiveResponse,
+)
 
 
 class ProtobufPrinter(Printer):

@@ -1,16 +1,11 @@
 """Converts responses to the rows of text that the simple and table formats share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.base.go_text.units import format_size
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from petcd.cli.ctl.output.printers import Health, SnapshotStatus
-    from petcd.wire.cluster import MemberListResponse
-    from petcd.wire.maintenance import HashKVResponse, StatusResponse
+lazy from petcd.cli.ctl.output.printers import Health, SnapshotStatus
+lazy from petcd.wire.cluster import MemberListResponse
+lazy from petcd.wire.maintenance import HashKVResponse, StatusResponse
 
 MEMBER_COLUMNS = ("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
 HEALTH_COLUMNS = ("endpoint", "health", "took", "error")

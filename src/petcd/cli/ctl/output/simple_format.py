@@ -1,7 +1,5 @@
 """The `simple` output format, which is the default: unquoted keys and values, one per line."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from petcd.base.terminal_text import escaped
@@ -9,35 +7,34 @@ from petcd.cli.ctl.output import rows
 from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
 from petcd.wire.kv import EventType, KeyValue
 from petcd.wire.ranges import FROM_KEY, prefix_end
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from petcd.cli.ctl.output.printers import AccessChange, MemberChange
-    from petcd.client.watch_session import WatchUpdate
-    from petcd.wire.auth import (
-        AuthRoleGetResponse,
-        AuthRoleListResponse,
-        AuthStatusResponse,
-        AuthUserGetResponse,
-        AuthUserListResponse,
-        Permission,
-    )
-    from petcd.wire.cluster import MemberListResponse
-    from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
-    from petcd.wire.lease import (
-        LeaseGrantResponse,
-        LeaseKeepAliveResponse,
-        LeaseLeasesResponse,
-        LeaseRevokeResponse,
-        LeaseTimeToLiveResponse,
-    )
-    from petcd.wire.maintenance import (
-        AlarmResponse,
-        DowngradeResponse,
-        HashKVResponse,
-        MoveLeaderResponse,
-        StatusResponse,
-    )
+lazy from petcd.cli.ctl.output.printers import AccessChange, MemberChange
+lazy from petcd.client.watch_session import WatchUpdate
+lazy from petcd.wire.auth import (
+    AuthRoleGetResponse,
+    AuthRoleListResponse,
+    AuthStatusResponse,
+    AuthUserGetResponse,
+    AuthUserListResponse,
+    Permission,
+    PermissionType,
+)
+lazy from petcd.wire.cluster import MemberListResponse
+lazy from petcd.wire.kv import DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse
+lazy from petcd.wire.lease import (
+    LeaseGrantResponse,
+    LeaseKeepAliveResponse,
+    LeaseLeasesResponse,
+    LeaseRevokeResponse,
+    LeaseTimeToLiveResponse,
+)
+lazy from petcd.wire.maintenance import (
+    AlarmResponse,
+    AlarmType,
+    DowngradeResponse,
+    HashKVResponse,
+    MoveLeaderResponse,
+    StatusResponse,
+)
 
 EXPIRED_TTL = -1
 
@@ -185,8 +182,6 @@ class SimplePrinter(Printer):
             self.console.line(escaped(name))
 
     def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
-        from petcd.wire.auth import PermissionType
-
         self.console.line(f"Role {escaped(name)}")
         for title, kind in (("Read", PermissionType.READ), ("Write", PermissionType.WRITE)):
             self.console.line(f"KV {title}:")
@@ -210,8 +205,6 @@ def event_type(kind: int) -> str:
 
 def alarm_name(kind: int) -> str:
     """Return the name of an alarm type, such as NOSPACE or CORRUPT."""
-    from petcd.wire.maintenance import AlarmType
-
     return AlarmType.names().get(kind, str(kind))
 
 

@@ -1,17 +1,12 @@
 """The `table` output format, which supports member lists, endpoints and snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.cli.ctl.output import rows
 from petcd.cli.ctl.output.printers import Health, Printer, SnapshotStatus
 from petcd.cli.framework.text_table import render
-
-TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
-if TYPE_CHECKING:
-    from petcd.wire.cluster import MemberListResponse
-    from petcd.wire.maintenance import HashKVResponse, StatusResponse
+lazy from petcd.wire.cluster import MemberListResponse
+lazy from petcd.wire.maintenance import HashKVResponse, StatusResponse
 
 
 class TablePrinter(Printer):

@@ -3,8 +3,6 @@
 `petcd.client.blocking.recipes.background` is generated from this file.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from petcd.client import errors as e

@@ -7,8 +7,6 @@ barrier's key was created.
 `petcd.client.blocking.recipes.barrier` is generated from this file.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from petcd.client.aio.recipes.context import RecipeContext

@@ -7,8 +7,6 @@ therefore never affects another.
 `petcd.client.blocking.recipes.batching` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from math import inf

@@ -3,13 +3,11 @@
 `petcd.client.blocking.recipes.cache` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import Self
 from weakref import finalize
 
 from petcd.client import errors as e
@@ -28,23 +26,20 @@ from petcd.client.requests.scan import Scan
 from petcd.client.results import Event, KeyValue
 from petcd.client.transactions import Get
 from petcd.client.unused import Unused
+lazy from petcd.client.aio.lifecycle import Status
 
-if TYPE_CHECKING:
-    from petcd.client.aio.lifecycle import Status
-
-V = TypeVar("V")
 _UNREADABLE = (e.PermissionDenied, e.Unauthenticated, e.ClientClosed)
 """The errors during which a cache does not serve its last contents."""
 
 
-class _Items(ItemsView[str, V]):
+class _Items[V](ItemsView[str, V]):
     _mapping: Cache[V]
 
     def __iter__(self) -> Iterator[tuple[str, V]]:
         return ((pair.key, pair.value) for pair in self._mapping.pairs())
 
 
-class _Values(ValuesView[V]):
+class _Values[V](ValuesView[V]):
     _mapping: Cache[V]
 
     def __iter__(self) -> Iterator[V]:
@@ -54,7 +49,7 @@ class _Values(ValuesView[V]):
         return value in list(self)
 
 
-class Cache(Mapping[str, V], Stateful, Generic[V]):
+class Cache[V](Mapping[str, V], Stateful):
     """A read-only mapping of the keys with a prefix, returned by `client.cache`.
 
     Entering the cache as a context manager, or `start`, loads all keys and starts a watch. The
@@ -286,7 +281,7 @@ class Cache(Mapping[str, V], Stateful, Generic[V]):
         await self.close()
 
 
-class _Copy(Background, Generic[V]):
+class _Copy[V](Background):
     """The contents of a cache and the work that updates them, from `start` to `close`."""
 
     is_reader = True
@@ -430,11 +425,11 @@ class _Copy(Background, Generic[V]):
         changed.set()
 
 
-def _pair_after(event: Event[V]) -> KeyValue[V] | None:
+def _pair_after[V](event: Event[V]) -> KeyValue[V] | None:
     return event.kv if event.kind == "put" else None
 
 
-def _bad_value(pair: KeyValue[V], cause: Exception) -> e.BadValue:
+def _bad_value[V](pair: KeyValue[V], cause: Exception) -> e.BadValue:
     """Build a new error, because the traceback of `cause` would keep old contents in memory."""
     if isinstance(cause, e.BadValue):
         return e.BadValue(cause.message)

@@ -6,23 +6,18 @@ atomic for `str` keys, and one `update` applies a revision's puts and deletions 
 `petcd.client.blocking.recipes.cache_contents` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import inf
-from typing import Generic, TypeVar
 
 from petcd.client.aio.io import Io
 from petcd.client.results import KeyValue
-
-V = TypeVar("V")
 
 PIN_S, PIN_PER_KEY_S = 1.0, 1e-5
 """How long the keys of a finished iteration still refer to that iteration's revision: a fixed time,
 plus a time for each key."""
 
 
-class _Iteration(Generic[V]):
+class _Iteration[V]:
     """The keys that one iteration yields, with their key-value pairs."""
 
     def __init__(self, pairs: list[KeyValue[V]]) -> None:
@@ -31,7 +26,7 @@ class _Iteration(Generic[V]):
         self.until = inf
 
 
-class Contents(Generic[V]):
+class Contents[V]:
     """The key-value pairs at one revision.
 
     `dict(cache)` and `for key in cache: cache[key]` first list the keys and then look up each one.

@@ -6,8 +6,6 @@ value is a unique name, by which the worker finds the claim if it got no respons
 `petcd.client.blocking.recipes.claiming` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from math import inf

@@ -11,13 +11,11 @@ other callers send separate reads, at one revision if necessary.
 `petcd.client.blocking.recipes.context` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from inspect import iscoroutinefunction
 from math import inf
-from typing import Any, Generic, Literal, Protocol, TypeVar
+from typing import Any, Literal, Protocol
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from petcd.client import errors as e
@@ -40,8 +38,6 @@ from petcd.client.results import DeleteResult, Event, KeyValue
 from petcd.client.simulated_time import advanced_s
 from petcd.client.transactions import Get
 
-T = TypeVar("T")
-V = TypeVar("V")
 BACKOFF_GROWTH = 4
 BACKOFF_MAX_S = 0.5
 """The longest pause after a write lost a race against another client."""
@@ -61,7 +57,7 @@ class Shared:
 _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()
 
 
-class RecipeClient(Protocol[V]):
+class RecipeClient[V](Protocol):
     """The client methods that recipes call, with the arguments that recipes use."""
 
     async def delete(self, *, start: str, end: str, timeout: float) -> DeleteResult[V]:
@@ -81,7 +77,7 @@ class RecipeClient(Protocol[V]):
         """Watch a key or a range of keys."""
 
 
-class RecipeContext(Generic[V]):
+class RecipeContext[V]:
     """Sends requests for recipes.
 
     The attributes `view` and `raw` both add the client's namespace to keys. `view` encodes and
@@ -139,7 +135,7 @@ class RecipeContext(Generic[V]):
         """Wait until `signal` is set. Return False if the deadline passes first."""
         return await signal.wait(self.finite(until))
 
-    async def send(self, call: Call[T], until: float | None = None) -> T:
+    async def send[T](self, call: Call[T], until: float | None = None) -> T:
         """Send an idempotent request, and retry it on transient errors until the deadline.
 
         The default deadline is one client timeout from now. Raises ClientError for any other error,
@@ -147,7 +143,7 @@ class RecipeContext(Generic[V]):
         """
         return await self.retry(partial(self.once, call), until)
 
-    async def retry(self, attempt: Callable[[float], Awaitable[T]], until: float | None) -> T:
+    async def retry[T](self, attempt: Callable[[float], Awaitable[T]], until: float | None) -> T:
         """Call `attempt` with the deadline until it no longer raises a transient error."""
         return await self._calls.repeat(attempt, self.deadline(None) if until is None else until)
 
@@ -155,7 +151,7 @@ class RecipeContext(Generic[V]):
         """Pause before the retry of a failed request that has the deadline `until`."""
         await self._calls.pause(backoff, until)
 
-    async def once(self, call: Call[T], until: float = inf) -> T:
+    async def once[T](self, call: Call[T], until: float = inf) -> T:
         """Send a request without the retry loop that `send` adds. The channel still retries the
         request where that is safe. Raises ClientError."""
         held_s = 0 if call.poll is None else call.poll.wait_s

@@ -10,8 +10,6 @@ each of these leases.
 `petcd.client.blocking.recipes.copier` is generated from this file.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import accumulate
 from math import inf
@@ -240,7 +238,7 @@ class Copier:
         try:
             sharing = Txn([], [Put(key, b"", lease=lease)])
             await context.send(txn.transaction(context.raw, sharing), until)
-        except (e.ResourceExhausted, e.PermissionDenied):
+        except e.ResourceExhausted, e.PermissionDenied:
             with suppress(e.ClientError):  # A full etcd can apply the write that it rejects.
                 if not await self._log.page(Get(key), until):
                     await context.once(leases.revoke(lease), until)

@@ -13,8 +13,6 @@ a rival can only win during a read.
 `petcd.client.blocking.recipes.counter` is generated from this file.
 """
 
-from __future__ import annotations
-
 from itertools import accumulate
 from math import inf
 from types import TracebackType

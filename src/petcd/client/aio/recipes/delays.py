@@ -12,8 +12,6 @@ for all its queues. A worker whose role covers only this queue moves a job to a 
 `petcd.client.blocking.recipes.delays` is generated from this file.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from petcd.client import errors as e

@@ -7,14 +7,12 @@ space.
 `petcd.client.blocking.recipes.group` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from logging import DEBUG
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 
 from petcd.client import errors as e
 from petcd.client.aio.recipes.copier import Copier
@@ -31,14 +29,12 @@ from petcd.client.results import Event, Page
 from petcd.client.transactions import Get
 from petcd.client.unused import Unused
 
-V = TypeVar("V")
-
 
 class _Topic(Protocol):
     _log: MessageLog
 
 
-class Group(Queue[V]):
+class Group[V](Queue[V]):
     """A consumer group, returned by `Topic.group`: a `Queue` whose jobs are a topic's messages.
 
     Messages that are deleted before the group reads them are logged, and counted by `counts`.

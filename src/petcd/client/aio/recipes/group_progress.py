@@ -11,8 +11,6 @@ role does not cover the topic's counter.
 `petcd.client.blocking.recipes.group_progress` is generated from this file.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Any, NamedTuple

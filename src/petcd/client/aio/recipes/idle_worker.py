@@ -8,8 +8,6 @@ taken joins the semaphore immediately the next time it is idle.
 `petcd.client.blocking.recipes.idle_worker` is generated from this file.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 
@@ -73,7 +71,7 @@ class IdleWorker:
             with suppress(WaitOver):  # The caller reads the queue once more before it gives up.
                 await self._waiter.take(TTL_S)
             self.is_crowded = self._waiter.was_blocked
-        except (e.PermissionDenied, e.ResourceExhausted, e.FailedPrecondition):
+        except e.PermissionDenied, e.ResourceExhausted, e.FailedPrecondition:
             self._can_join = False
             await self.leave()
 

@@ -8,12 +8,9 @@ without a lease or without a job is ignored. The web console applies the same ru
 `petcd.client.blocking.recipes.inventory` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Collection
 from dataclasses import replace
-from typing import Generic, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.aio.recipes import job_keys
@@ -26,8 +23,6 @@ from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue, Page
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
-V = TypeVar("V")
-
 PAGE_KEYS, PURGE_JOBS = 100, 30
 """The jobs per read and per deletion. By default, a transaction may have 128 operations."""
 READ_JOBS_MAX = 512
@@ -37,7 +32,7 @@ PURGE_LISTED_JOBS = 3000
 finding jobs that workers have just taken."""
 
 
-class Inventory(Generic[V]):
+class Inventory[V]:
     """The jobs of one queue. Each request has the client's timeout."""
 
     def __init__(self, context: RecipeContext[V], keys: QueueKeys) -> None:

@@ -3,8 +3,6 @@
 `petcd.client.blocking.recipes.job` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -12,7 +10,7 @@ from functools import partial
 from math import inf, isnan
 from traceback import format_exception_only
 from types import TracebackType
-from typing import Any, Generic, NamedTuple, Protocol, Self, TypeVar
+from typing import Any, NamedTuple, Protocol, Self
 
 from petcd.client import errors as e
 from petcd.client.aio.calls import ATTEMPT_MIN_S
@@ -32,8 +30,6 @@ from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, leases, txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Comparison, Delete, Get, Key, Put, Txn
-
-V = TypeVar("V")
 
 RETRY_DELAY_MAX_S = 300
 """The retry delay stops doubling at this value."""
@@ -72,7 +68,7 @@ class _Queue(Protocol):
     _held: Claims
 
 
-class Job(Generic[V]):
+class Job[V]:
     """A job that this worker has claimed, returned by `Queue.pull` or by iterating over a queue.
 
     Used as a context manager, the job is acknowledged when the block exits, or requeued after
@@ -215,7 +211,7 @@ class Job(Generic[V]):
                 LOGGER.warning("job %r may be delivered again: its claim expired", self.pair.key)
         except e.ClientClosed:
             raise
-        except (e.ClientError, WaitOver):
+        except e.ClientError, WaitOver:
             LOGGER.warning("job %r may be delivered again: %s", self.pair.key, wait.error)
             context.io.finish_later(partial(self._claims.drop_claim, self))
 
@@ -278,11 +274,11 @@ class Claims:
         """Return the records of the jobs that are running in this process."""
         return [each for each in self._running.copy().values() if not each[0].is_inherited]
 
-    def enter(self, job: Job[V]) -> None:
+    def enter[V](self, job: Job[V]) -> None:
         """Record that the job's `with` block has started."""
         self._running[job] = Owner(), self._context.io.caller(), self._context.io.event()
 
-    def leave(self, job: Job[V]) -> None:
+    def leave[V](self, job: Job[V]) -> None:
         """Record that the job's `with` block has ended. Idempotent."""
         if entry := self._running.pop(job, None):
             entry[2].set()
@@ -312,7 +308,7 @@ class Claims:
             if lease.lost and not tokens and self.delivered.pop(lease, None) is not None:
                 lease._revoke_later()
 
-    def _returned(self, job: Job[V]) -> None:
+    def _returned[V](self, job: Job[V]) -> None:
         self.delivered.get(job._lease, set()).discard(job.token)
         if self._context.io.can_spawn():
             self.revoke_lost()
@@ -372,7 +368,7 @@ class Claims:
             self._cleanups[finished] = Owner()
             self._context.io.finish_later(clean_up)
 
-    async def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
+    async def finish[V](self, job: Job[V], then: list[Delete | Put]) -> bool:
         """Delete a job's claim and run the operations in `then`, atomically.
 
         Return False, without running the operations, if this worker has lost the claim.
@@ -386,7 +382,7 @@ class Claims:
         finally:
             self._returned(job)
 
-    async def _finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
+    async def _finish[V](self, job: Job[V], then: list[Delete | Put]) -> bool:
         unknown: e.OutcomeUnknown | None = None
         backoff = Backoff(self._context.io)
         try:
@@ -406,7 +402,7 @@ class Claims:
                 raise
             raise unknown from error
 
-    async def _was_finished(self, job: Job[V]) -> bool:
+    async def _was_finished[V](self, job: Job[V]) -> bool:
         """Find out whether a request to finish `job` that got no response was applied.
 
         The claim may still exist in the cluster, so delete the claim: the request then fails if it
@@ -432,7 +428,7 @@ class Claims:
                     return False
         return True
 
-    async def give_back(self, job: Job[V], retry: _Retry | None = None) -> bool:
+    async def give_back[V](self, job: Job[V], retry: _Retry | None = None) -> bool:
         """End a job's claim without finishing the job.
 
         Transient errors are retried until the claim's lease is lost. Return False if the claim or
@@ -452,7 +448,7 @@ class Claims:
             self._returned(job)
             self._on_requeue()
 
-    async def _give_back(self, job: Job[V], retry: _Retry, until: float) -> bool:
+    async def _give_back[V](self, job: Job[V], retry: _Retry, until: float) -> bool:
         """Try once. If the store has no room, omit first the reason and then the move."""
         pair, key = job.pair, await self._new_key(job, retry, until)
         moving = self.keys.moving(pair, key, pair.lease) if key else []
@@ -481,7 +477,7 @@ class Claims:
                 LOGGER.warning(text, pair.key, error)
         return await self.end(job, [], until)
 
-    async def _new_key(self, job: Job[V], retry: _Retry, until: float) -> str:
+    async def _new_key[V](self, job: Job[V], retry: _Retry, until: float) -> str:
         """Return the key that delays a job or discounts its delivery, or "" if it needs neither."""
         if retry.delay <= 0 and retry.is_counted:
             return ""
@@ -495,7 +491,7 @@ class Claims:
                 LOGGER.error(text + " of %g s", pair.key, retry.delay)
         return key
 
-    async def _requeue(
+    async def _requeue[V](
         self, job: Job[V], then: list[Delete | Put], until: float, *, adds_key: bool
     ) -> bool:
         """Delete the claim, and write `then` unless the job has expired or was deleted."""
@@ -517,26 +513,26 @@ class Claims:
         key = f"{self.keys.writers}claim"
         return Txn([Key(key).version < 0], [Put(key, bytes(len(to_bytes(claim)) + 32))])
 
-    async def dead_letter(self, job: Job[V], until: float) -> bool:
+    async def dead_letter[V](self, job: Job[V], until: float) -> bool:
         """Try once to move a claimed job to the dead-letter queue."""
         with suppress(e.PermissionDenied):  # See `delays`.
             return await self._dead_letter(job, job.pair.lease, until)
         lease = await self._delays.substitute(job.pair.lease, until)
         return await self._dead_letter(job, lease, until)
 
-    async def _dead_letter(self, job: Job[V], lease: int, until: float) -> bool:
+    async def _dead_letter[V](self, job: Job[V], lease: int, until: float) -> bool:
         moving = [*self._dead_lettering(job, lease), Delete(self.claim_of(job.pair.key))]
         with self.writers.borrow() as writer:
             written = await writer.move(Txn([job.guard], moving), self._uncounting(job), until)
         return written is not None
 
-    def _dead_lettering(self, job: Job[V], lease: int) -> list[Delete | Put]:
+    def _dead_lettering[V](self, job: Job[V], lease: int) -> list[Delete | Put]:
         """Return the operations that move a job to the dead-letter queue."""
         pair = job.pair
         dead = Put(self.keys.dead + self.keys.place(pair.key), pair.raw_value, lease=lease)
         return [Delete(pair.key), dead]
 
-    async def drop_claim(self, job: Job[V]) -> None:
+    async def drop_claim[V](self, job: Job[V]) -> None:
         """Requeue a job whose `with` block was interrupted.
 
         This can run during `close`, so it avoids the writer, which would grant a new session lease.
@@ -548,7 +544,7 @@ class Claims:
         self._on_requeue()
         self.leave(job)
 
-    async def end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
+    async def end[V](self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
         """Try once to delete a job's claim together with the operations in `then`."""
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
         is_removed = any(isinstance(x, Delete) and x.key == job.pair.key for x in then)
@@ -559,6 +555,6 @@ class Claims:
                     return await writer.delete(ending, until, [*counting, writer.headroom()])
             return await writer.delete(ending, until, counting)
 
-    def _uncounting(self, job: Job[V]) -> list[Put]:
+    def _uncounting[V](self, job: Job[V]) -> list[Put]:
         self.first_tally = min(self.first_tally, self.keys.tally(job.pair.lease))
         return self.keys.counting(job.pair.lease, -1)

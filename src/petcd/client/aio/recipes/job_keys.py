@@ -15,8 +15,6 @@ job in the same way.
 `petcd.client.blocking.recipes.job_keys` is generated from this file.
 """
 
-from __future__ import annotations
-
 import re
 from math import ceil
 from typing import Any

@@ -7,8 +7,6 @@ exceeds the limit.
 `petcd.client.blocking.recipes.key_count` is generated from this file.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from petcd.client.aio.recipes.context import RecipeContext

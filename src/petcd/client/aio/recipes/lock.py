@@ -6,15 +6,13 @@ held through any of them also blocks a `Lock` of the same name, and vice versa.
 `petcd.client.blocking.recipes.lock` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from itertools import takewhile
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, overload
+from typing import Any, Self, overload
 
 from petcd.client.aio.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.aio.recipes.context import RecipeContext, whole_number
@@ -27,9 +25,7 @@ from petcd.client.reports import LockHolder
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
-
-if TYPE_CHECKING:
-    from petcd.client.aio.lifecycle import Status
+lazy from petcd.client.aio.lifecycle import Status
 
 FOREVER = -1
 """The timeout with which `threading.Lock` waits forever."""

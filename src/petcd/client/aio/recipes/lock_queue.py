@@ -20,8 +20,6 @@ condition `Holder.guard` is true exactly as long as the holder's key exists.
 `petcd.client.blocking.recipes.lock_queue` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

@@ -8,8 +8,6 @@ counts are then None.
 `petcd.client.blocking.recipes.message_log` is generated from this file.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple

@@ -15,8 +15,6 @@ find nothing, which can delay the message of such a publisher but cannot lose it
 `petcd.client.blocking.recipes.message_reader` is generated from this file.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from contextlib import suppress

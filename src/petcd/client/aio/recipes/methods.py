@@ -3,36 +3,30 @@
 `petcd.client.blocking.recipes.methods` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from petcd.client.codecs import Codec, to_bytes
 from petcd.client.durations import Duration, to_seconds
+lazy from petcd.client.aio.recipes.barrier import Barrier
+lazy from petcd.client.aio.recipes.cache import Cache
+lazy from petcd.client.aio.recipes.context import RecipeContext
+lazy from petcd.client.aio.recipes.counter import Counter
+lazy from petcd.client.aio.recipes.double_barrier import DoubleBarrier
+lazy from petcd.client.aio.recipes.election import Election
+lazy from petcd.client.aio.recipes.lock import Lock
+lazy from petcd.client.aio.recipes.lock_queue import LockQueue
+lazy from petcd.client.aio.recipes.queue import Queue
+lazy from petcd.client.aio.recipes.registry import Registry
+lazy from petcd.client.aio.recipes.singleton import Leadership, Singleton
+lazy from petcd.client.aio.recipes.topic import Topic
+lazy from petcd.client.results import Event
 
-if TYPE_CHECKING:
-    from petcd.client.aio.recipes.barrier import Barrier
-    from petcd.client.aio.recipes.cache import Cache
-    from petcd.client.aio.recipes.context import RecipeContext
-    from petcd.client.aio.recipes.counter import Counter
-    from petcd.client.aio.recipes.double_barrier import DoubleBarrier
-    from petcd.client.aio.recipes.election import Election
-    from petcd.client.aio.recipes.lock import Lock
-    from petcd.client.aio.recipes.lock_queue import LockQueue
-    from petcd.client.aio.recipes.queue import Queue
-    from petcd.client.aio.recipes.registry import Registry
-    from petcd.client.aio.recipes.singleton import Leadership, Singleton
-    from petcd.client.aio.recipes.topic import Topic
-    from petcd.client.results import Event
-
-V = TypeVar("V")
-W = TypeVar("W")
 WEEK_S = 7 * 24 * 3600
 Text = str | bytes
 
 
-class Recipes(Generic[V]):
+class Recipes[V]:
     """A mixin that gives the client its recipe methods."""
 
     def _recipe_context(self) -> RecipeContext[V]:
@@ -187,8 +181,6 @@ class Recipes(Generic[V]):
         reentrant: bool = False,
         timeout: Duration | None,
     ) -> Lock:
-        from petcd.client.aio.recipes.lock import Lock
-
         return Lock(
             self._recipe_context(),
             queue,
@@ -220,8 +212,6 @@ class Recipes(Generic[V]):
             await client.barrier("migration").wait()
             ```
         """
-        from petcd.client.aio.recipes.barrier import Barrier
-
         return Barrier(self._recipe_context(), name)
 
     def double_barrier(self, name: str, count: int, *, ttl: Duration = 10) -> DoubleBarrier:
@@ -249,8 +239,6 @@ class Recipes(Generic[V]):
                 print("all three participants have entered")
             ```
         """
-        from petcd.client.aio.recipes.double_barrier import DoubleBarrier
-
         return DoubleBarrier(self._recipe_context(), name, count=count, ttl=to_seconds(ttl))
 
     def counter(self, name: str, *, ttl: Duration = 10) -> Counter:
@@ -271,8 +259,6 @@ class Recipes(Generic[V]):
                 print(await counter.add())
             ```
         """
-        from petcd.client.aio.recipes.counter import Counter
-
         return Counter(self._recipe_context(), name, to_seconds(ttl))
 
     @overload
@@ -286,7 +272,7 @@ class Recipes(Generic[V]):
     ) -> Election[V]: ...
 
     @overload
-    def election(
+    def election[W](
         self,
         name: Text,
         *,
@@ -326,8 +312,6 @@ class Recipes(Generic[V]):
                 print("elected with fencing token", election.token)
             ```
         """
-        from petcd.client.aio.recipes.election import Election
-
         context = self._recipe_context().using(codec)
         return Election(context, _lock_queue(name), to_seconds(ttl), on_lost=on_lost)
 
@@ -365,8 +349,6 @@ class Recipes(Generic[V]):
                 print("serving requests")
             ```
         """
-        from petcd.client.aio.recipes.singleton import Singleton
-
         return Singleton(self._recipe_context(), _lock_queue(name), to_seconds(ttl), task)
 
     def registry(self, prefix: str = "services/") -> Registry:
@@ -389,8 +371,6 @@ class Recipes(Generic[V]):
                     print(balancer.pick().address)
             ```
         """
-        from petcd.client.aio.recipes.registry import Registry
-
         return Registry(self._recipe_context(), prefix)
 
     @overload
@@ -404,7 +384,7 @@ class Recipes(Generic[V]):
     ) -> Cache[V]: ...
 
     @overload
-    def cache(
+    def cache[W](
         self,
         *,
         prefix: Text,
@@ -445,8 +425,6 @@ class Recipes(Generic[V]):
                 print(config.get("config/color", "blue"))
             ```
         """
-        from petcd.client.aio.recipes.cache import Cache
-
         context = self._recipe_context().using(codec)
         return Cache(context, prefix, on_change=on_change, keep_last_good=keep_last_good)
 
@@ -464,7 +442,7 @@ class Recipes(Generic[V]):
     ) -> Queue[V]: ...
 
     @overload
-    def queue(
+    def queue[W](
         self,
         name: str,
         *,
@@ -520,8 +498,6 @@ class Recipes(Generic[V]):
                         print(job.value, job.attempts)
             ```
         """
-        from petcd.client.aio.recipes.queue import Queue
-
         return Queue(
             self._recipe_context().using(codec),
             name,
@@ -544,7 +520,7 @@ class Recipes(Generic[V]):
     ) -> Topic[V]: ...
 
     @overload
-    def topic(
+    def topic[W](
         self,
         name: str,
         *,
@@ -593,8 +569,6 @@ class Recipes(Generic[V]):
                     print(message.position, message.value)
             ```
         """
-        from petcd.client.aio.recipes.topic import Topic
-
         return Topic(
             self._recipe_context().using(codec),
             name,
@@ -605,7 +579,5 @@ class Recipes(Generic[V]):
 
 
 def _lock_queue(name: Text, suffix: str = "", *, before: str = "", seats: int = 1) -> LockQueue:
-    from petcd.client.aio.recipes.lock_queue import LockQueue
-
     name = to_bytes(name)
     return LockQueue(name + suffix.encode(), name + before.encode(), seats)

@@ -3,10 +3,8 @@
 `petcd.client.blocking.recipes.ownership` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from petcd.client import errors as e
 from petcd.client.aio.items import call_back
@@ -17,9 +15,7 @@ from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Comparison, Get, Key, Put
-
-if TYPE_CHECKING:
-    from petcd.client.aio.lifecycle import Status
+lazy from petcd.client.aio.lifecycle import Status
 
 WATCH_DELAY_S = 0.2
 """How long a lock is held before its key is watched. Most locks are released sooner, and never pay

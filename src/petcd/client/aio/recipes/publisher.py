@@ -7,8 +7,6 @@ precedes a publish and the trimming that follows it.
 `petcd.client.blocking.recipes.publisher` is generated from this file.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import count
 from typing import Any

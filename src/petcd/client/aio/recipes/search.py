@@ -9,8 +9,6 @@ Only the claim's transaction decides who gets a job.
 `petcd.client.blocking.recipes.search` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from typing import Any, NamedTuple

@@ -17,8 +17,6 @@ a claim for each waiting job would be downloaded by each pull of an older worker
 `petcd.client.blocking.recipes.tally` is generated from this file.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from itertools import groupby

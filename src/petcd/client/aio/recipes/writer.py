@@ -17,8 +17,6 @@ in 0.6.0 therefore also have that prefix, followed by a name that sorts after th
 `petcd.client.blocking.recipes.writer` is generated from this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

@@ -2,8 +2,6 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The one loop of all recipes that work in the background."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from petcd.client import errors as e

@@ -11,8 +11,6 @@ Each balancer has its own random order. Otherwise, all processes that start toge
 only once, would send their requests to the same instance.
 """
 
-from __future__ import annotations
-
 from _thread import LockType, allocate_lock
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator
@@ -21,7 +19,7 @@ from heapq import heapify, heapreplace
 from math import inf
 from random import Random
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self
+from typing import Any, Literal, Self
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
@@ -32,9 +30,7 @@ from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.results import KeyValue
 from petcd.client.unused import Unused
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
+lazy from petcd.client.blocking.lifecycle import Status
 
 Policy = Literal["round robin", "least used", "weighted"]
 

@@ -7,8 +7,6 @@ cannot reliably wait for it: they miss the release if any key in the store was w
 barrier's key was created.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from petcd.client.blocking.recipes.context import RecipeContext

@@ -7,8 +7,6 @@ arrive meanwhile are queued, and a background job runs them in batches. Cancelli
 therefore never affects another.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from math import inf

@@ -4,12 +4,9 @@
 delay the cache nor deadlock by waiting for it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Generic, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import call_back, is_failure
@@ -18,18 +15,14 @@ from petcd.client.blocking.recipes.cache_contents import Contents
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.logger import LOGGER
 from petcd.client.results import Event
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
-
-V = TypeVar("V")
+lazy from petcd.client.blocking.lifecycle import Status
 
 CALLS_MAX = 1000
 """The most calls that wait for a slow function. Further changes are merged into the last call,
 which has at most one event for each key."""
 
 
-class Notifier(Background, Generic[V]):
+class Notifier[V](Background):
     """Delivers the events of one revision in each call, in order and one call at a time.
 
     No lock is needed: each side changes a batch only after an atomic `pop` has given it the batch.

@@ -6,8 +6,6 @@ Both ways write the same keys, and go through a `Writer`, so a retry claims no s
 value is a unique name, by which the worker finds the claim if it got no response.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from math import inf

@@ -10,8 +10,6 @@ The jobs of all consumers share their expiry leases. `GROUP/writers/expiry/TTL/L
 each of these leases.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import accumulate
 from math import inf
@@ -245,7 +243,7 @@ class Copier:
         try:
             sharing = Txn([], [Put(key, b"", lease=lease)])
             context.send(txn.transaction(context.raw, sharing), until)
-        except (e.ResourceExhausted, e.PermissionDenied):
+        except e.ResourceExhausted, e.PermissionDenied:
             with suppress(e.ClientError):  # A full etcd can apply the write that it rejects.
                 if not self._log.page(Get(key), until):
                     context.once(leases.revoke(lease), until)

@@ -13,8 +13,6 @@ a client that adds again immediately skips the read. It does so only a few times
 a rival can only win during a read.
 """
 
-from __future__ import annotations
-
 from itertools import accumulate
 from math import inf
 from types import TracebackType

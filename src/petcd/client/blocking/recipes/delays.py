@@ -12,8 +12,6 @@ A put with a lease needs write permission for all keys of that lease, and a prod
 for all its queues. A worker whose role covers only this queue moves a job to a substitute lease.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from petcd.client import errors as e

@@ -13,13 +13,11 @@ etcd's Go `recipe.DoubleBarrier` uses the same key layout, so Go clients can tak
 key has a lease, so the others stop waiting for a participant that dies.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
@@ -39,9 +37,7 @@ from petcd.client.requests import kv, lock_queue, txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 from petcd.client.unused import Unused
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
+lazy from petcd.client.blocking.lifecycle import Status
 
 
 class DoubleBarrier(Stateful):

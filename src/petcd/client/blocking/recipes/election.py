@@ -6,12 +6,10 @@ Go's `concurrency.Election`, etcd's election service and `etcdctl elect` use the
 their candidates can compete with this module's candidates in one election.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import Self
 
 from petcd.client import errors as e
 from petcd.client.backoff import Backoff
@@ -25,14 +23,10 @@ from petcd.client.requests import lock_queue, txn
 from petcd.client.requests.call import Call
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get, Key, Put, Txn
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
-
-V = TypeVar("V")
+lazy from petcd.client.blocking.lifecycle import Status
 
 
-class Election(Holder, Stateful, Generic[V]):
+class Election[V](Holder, Stateful):
     """One candidate in, or observer of, a leader election. Returned by `client.election`.
 
     Used as a context manager, it resigns on exit. While this candidate is the leader, use `guard`

@@ -11,8 +11,6 @@ Every change rewrites `position`, and compares its revision. Releases before 0.6
 role does not cover the topic's counter.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Any, NamedTuple

@@ -8,8 +8,6 @@ writes nothing extra, and a job wakes a bounded number of workers. A worker that
 taken joins the semaphore immediately the next time it is idle.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 
@@ -71,7 +69,7 @@ class IdleWorker:
             with suppress(WaitOver):  # The caller reads the queue once more before it gives up.
                 self._waiter.take(TTL_S)
             self.is_crowded = self._waiter.was_blocked
-        except (e.PermissionDenied, e.ResourceExhausted, e.FailedPrecondition):
+        except e.PermissionDenied, e.ResourceExhausted, e.FailedPrecondition:
             self._can_join = False
             self.leave()
 

@@ -2,8 +2,6 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A claimed job, and the ways in which its claim ends. `queue` describes the keys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -11,7 +9,7 @@ from functools import partial
 from math import inf, isnan
 from traceback import format_exception_only
 from types import TracebackType
-from typing import Any, Generic, NamedTuple, Protocol, Self, TypeVar
+from typing import Any, NamedTuple, Protocol, Self
 
 from petcd.client import errors as e
 from petcd.client.backoff import Backoff
@@ -31,8 +29,6 @@ from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, leases, txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Comparison, Delete, Get, Key, Put, Txn
-
-V = TypeVar("V")
 
 RETRY_DELAY_MAX_S = 300
 """The retry delay stops doubling at this value."""
@@ -71,7 +67,7 @@ class _Queue(Protocol):
     _held: Claims
 
 
-class Job(Generic[V]):
+class Job[V]:
     """A job that this worker has claimed, returned by `Queue.pull` or by iterating over a queue.
 
     Used as a context manager, the job is acknowledged when the block exits, or requeued after
@@ -214,7 +210,7 @@ class Job(Generic[V]):
                 LOGGER.warning("job %r may be delivered again: its claim expired", self.pair.key)
         except e.ClientClosed:
             raise
-        except (e.ClientError, WaitOver):
+        except e.ClientError, WaitOver:
             LOGGER.warning("job %r may be delivered again: %s", self.pair.key, wait.error)
             context.io.finish_later(partial(self._claims.drop_claim, self))
 
@@ -277,11 +273,11 @@ class Claims:
         """Return the records of the jobs that are running in this process."""
         return [each for each in self._running.copy().values() if not each[0].is_inherited]
 
-    def enter(self, job: Job[V]) -> None:
+    def enter[V](self, job: Job[V]) -> None:
         """Record that the job's `with` block has started."""
         self._running[job] = Owner(), self._context.io.caller(), self._context.io.event()
 
-    def leave(self, job: Job[V]) -> None:
+    def leave[V](self, job: Job[V]) -> None:
         """Record that the job's `with` block has ended. Idempotent."""
         if entry := self._running.pop(job, None):
             entry[2].set()
@@ -311,7 +307,7 @@ class Claims:
             if lease.lost and not tokens and self.delivered.pop(lease, None) is not None:
                 lease._revoke_later()
 
-    def _returned(self, job: Job[V]) -> None:
+    def _returned[V](self, job: Job[V]) -> None:
         self.delivered.get(job._lease, set()).discard(job.token)
         if self._context.io.can_spawn():
             self.revoke_lost()
@@ -371,7 +367,7 @@ class Claims:
             self._cleanups[finished] = Owner()
             self._context.io.finish_later(clean_up)
 
-    def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
+    def finish[V](self, job: Job[V], then: list[Delete | Put]) -> bool:
         """Delete a job's claim and run the operations in `then`, atomically.
 
         Return False, without running the operations, if this worker has lost the claim.
@@ -385,7 +381,7 @@ class Claims:
         finally:
             self._returned(job)
 
-    def _finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
+    def _finish[V](self, job: Job[V], then: list[Delete | Put]) -> bool:
         unknown: e.OutcomeUnknown | None = None
         backoff = Backoff(self._context.io)
         try:
@@ -405,7 +401,7 @@ class Claims:
                 raise
             raise unknown from error
 
-    def _was_finished(self, job: Job[V]) -> bool:
+    def _was_finished[V](self, job: Job[V]) -> bool:
         """Find out whether a request to finish `job` that got no response was applied.
 
         The claim may still exist in the cluster, so delete the claim: the request then fails if it
@@ -431,7 +427,7 @@ class Claims:
                     return False
         return True
 
-    def give_back(self, job: Job[V], retry: _Retry | None = None) -> bool:
+    def give_back[V](self, job: Job[V], retry: _Retry | None = None) -> bool:
         """End a job's claim without finishing the job.
 
         Transient errors are retried until the claim's lease is lost. Return False if the claim or
@@ -451,7 +447,7 @@ class Claims:
             self._returned(job)
             self._on_requeue()
 
-    def _give_back(self, job: Job[V], retry: _Retry, until: float) -> bool:
+    def _give_back[V](self, job: Job[V], retry: _Retry, until: float) -> bool:
         """Try once. If the store has no room, omit first the reason and then the move."""
         pair, key = job.pair, self._new_key(job, retry, until)
         moving = self.keys.moving(pair, key, pair.lease) if key else []
@@ -480,7 +476,7 @@ class Claims:
                 LOGGER.warning(text, pair.key, error)
         return self.end(job, [], until)
 
-    def _new_key(self, job: Job[V], retry: _Retry, until: float) -> str:
+    def _new_key[V](self, job: Job[V], retry: _Retry, until: float) -> str:
         """Return the key that delays a job or discounts its delivery, or "" if it needs neither."""
         if retry.delay <= 0 and retry.is_counted:
             return ""
@@ -494,7 +490,7 @@ class Claims:
                 LOGGER.error(text + " of %g s", pair.key, retry.delay)
         return key
 
-    def _requeue(
+    def _requeue[V](
         self, job: Job[V], then: list[Delete | Put], until: float, *, adds_key: bool
     ) -> bool:
         """Delete the claim, and write `then` unless the job has expired or was deleted."""
@@ -516,26 +512,26 @@ class Claims:
         key = f"{self.keys.writers}claim"
         return Txn([Key(key).version < 0], [Put(key, bytes(len(to_bytes(claim)) + 32))])
 
-    def dead_letter(self, job: Job[V], until: float) -> bool:
+    def dead_letter[V](self, job: Job[V], until: float) -> bool:
         """Try once to move a claimed job to the dead-letter queue."""
         with suppress(e.PermissionDenied):  # See `delays`.
             return self._dead_letter(job, job.pair.lease, until)
         lease = self._delays.substitute(job.pair.lease, until)
         return self._dead_letter(job, lease, until)
 
-    def _dead_letter(self, job: Job[V], lease: int, until: float) -> bool:
+    def _dead_letter[V](self, job: Job[V], lease: int, until: float) -> bool:
         moving = [*self._dead_lettering(job, lease), Delete(self.claim_of(job.pair.key))]
         with self.writers.borrow() as writer:
             written = writer.move(Txn([job.guard], moving), self._uncounting(job), until)
         return written is not None
 
-    def _dead_lettering(self, job: Job[V], lease: int) -> list[Delete | Put]:
+    def _dead_lettering[V](self, job: Job[V], lease: int) -> list[Delete | Put]:
         """Return the operations that move a job to the dead-letter queue."""
         pair = job.pair
         dead = Put(self.keys.dead + self.keys.place(pair.key), pair.raw_value, lease=lease)
         return [Delete(pair.key), dead]
 
-    def drop_claim(self, job: Job[V]) -> None:
+    def drop_claim[V](self, job: Job[V]) -> None:
         """Requeue a job whose `with` block was interrupted.
 
         This can run during `close`, so it avoids the writer, which would grant a new session lease.
@@ -547,7 +543,7 @@ class Claims:
         self._on_requeue()
         self.leave(job)
 
-    def end(self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
+    def end[V](self, job: Job[V], then: list[Delete | Put], until: float) -> bool:
         """Try once to delete a job's claim together with the operations in `then`."""
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
         is_removed = any(isinstance(x, Delete) and x.key == job.pair.key for x in then)
@@ -558,6 +554,6 @@ class Claims:
                     return writer.delete(ending, until, [*counting, writer.headroom()])
             return writer.delete(ending, until, counting)
 
-    def _uncounting(self, job: Job[V]) -> list[Put]:
+    def _uncounting[V](self, job: Job[V]) -> list[Put]:
         self.first_tally = min(self.first_tally, self.keys.tally(job.pair.lease))
         return self.keys.counting(job.pair.lease, -1)

@@ -15,8 +15,6 @@ key, which sorts like the old key and records the COUNT of earlier deliveries. A
 job in the same way.
 """
 
-from __future__ import annotations
-
 import re
 from math import ceil
 from typing import Any

@@ -7,8 +7,6 @@ count and the current revision give an upper bound. The keys are counted again o
 exceeds the limit.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from petcd.client.blocking.recipes.context import RecipeContext

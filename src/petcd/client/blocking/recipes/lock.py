@@ -6,15 +6,13 @@ Go's `concurrency.Mutex`, etcd's lock service and `etcdctl lock` use the same ke
 held through any of them also blocks a `Lock` of the same name, and vice versa.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from itertools import takewhile
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, overload
+from typing import Any, Self, overload
 
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.blocking.recipes.context import RecipeContext, whole_number
@@ -27,9 +25,7 @@ from petcd.client.reports import LockHolder
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
+lazy from petcd.client.blocking.lifecycle import Status
 
 FOREVER = -1
 """The timeout with which `threading.Lock` waits forever."""

@@ -20,8 +20,6 @@ create revision is the fencing token, which increases from holder to holder. The
 condition `Holder.guard` is true exactly as long as the holder's key exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

@@ -8,8 +8,6 @@ were deleted unread. A role from before 0.6.0 may not cover the counter. The pub
 counts are then None.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple

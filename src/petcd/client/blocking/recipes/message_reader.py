@@ -15,8 +15,6 @@ A position advances only over keys from a scan. A consumer group omits scans tha
 find nothing, which can delay the message of such a publisher but cannot lose it.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from contextlib import suppress

@@ -2,36 +2,30 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """The client methods that create recipes. Each recipe's module is imported on first use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from petcd.client.codecs import Codec, to_bytes
 from petcd.client.durations import Duration, to_seconds
+lazy from petcd.client.blocking.recipes.barrier import Barrier
+lazy from petcd.client.blocking.recipes.cache import Cache
+lazy from petcd.client.blocking.recipes.context import RecipeContext
+lazy from petcd.client.blocking.recipes.counter import Counter
+lazy from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
+lazy from petcd.client.blocking.recipes.election import Election
+lazy from petcd.client.blocking.recipes.lock import Lock
+lazy from petcd.client.blocking.recipes.lock_queue import LockQueue
+lazy from petcd.client.blocking.recipes.queue import Queue
+lazy from petcd.client.blocking.recipes.registry import Registry
+lazy from petcd.client.blocking.recipes.singleton import Leadership, Singleton
+lazy from petcd.client.blocking.recipes.topic import Topic
+lazy from petcd.client.results import Event
 
-if TYPE_CHECKING:
-    from petcd.client.blocking.recipes.barrier import Barrier
-    from petcd.client.blocking.recipes.cache import Cache
-    from petcd.client.blocking.recipes.context import RecipeContext
-    from petcd.client.blocking.recipes.counter import Counter
-    from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
-    from petcd.client.blocking.recipes.election import Election
-    from petcd.client.blocking.recipes.lock import Lock
-    from petcd.client.blocking.recipes.lock_queue import LockQueue
-    from petcd.client.blocking.recipes.queue import Queue
-    from petcd.client.blocking.recipes.registry import Registry
-    from petcd.client.blocking.recipes.singleton import Leadership, Singleton
-    from petcd.client.blocking.recipes.topic import Topic
-    from petcd.client.results import Event
-
-V = TypeVar("V")
-W = TypeVar("W")
 WEEK_S = 7 * 24 * 3600
 Text = str | bytes
 
 
-class Recipes(Generic[V]):
+class Recipes[V]:
     """A mixin that gives the client its recipe methods."""
 
     def _recipe_context(self) -> RecipeContext[V]:
@@ -186,8 +180,6 @@ class Recipes(Generic[V]):
         reentrant: bool = False,
         timeout: Duration | None,
     ) -> Lock:
-        from petcd.client.blocking.recipes.lock import Lock
-
         return Lock(
             self._recipe_context(),
             queue,
@@ -219,8 +211,6 @@ class Recipes(Generic[V]):
             client.barrier("migration").wait()
             ```
         """
-        from petcd.client.blocking.recipes.barrier import Barrier
-
         return Barrier(self._recipe_context(), name)
 
     def double_barrier(self, name: str, count: int, *, ttl: Duration = 10) -> DoubleBarrier:
@@ -248,8 +238,6 @@ class Recipes(Generic[V]):
                 print("all three participants have entered")
             ```
         """
-        from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
-
         return DoubleBarrier(self._recipe_context(), name, count=count, ttl=to_seconds(ttl))
 
     def counter(self, name: str, *, ttl: Duration = 10) -> Counter:
@@ -270,8 +258,6 @@ class Recipes(Generic[V]):
                 print(counter.add())
             ```
         """
-        from petcd.client.blocking.recipes.counter import Counter
-
         return Counter(self._recipe_context(), name, to_seconds(ttl))
 
     @overload
@@ -285,7 +271,7 @@ class Recipes(Generic[V]):
     ) -> Election[V]: ...
 
     @overload
-    def election(
+    def election[W](
         self,
         name: Text,
         *,
@@ -325,8 +311,6 @@ class Recipes(Generic[V]):
                 print("elected with fencing token", election.token)
             ```
         """
-        from petcd.client.blocking.recipes.election import Election
-
         context = self._recipe_context().using(codec)
         return Election(context, _lock_queue(name), to_seconds(ttl), on_lost=on_lost)
 
@@ -364,8 +348,6 @@ class Recipes(Generic[V]):
                 print("serving requests")
             ```
         """
-        from petcd.client.blocking.recipes.singleton import Singleton
-
         return Singleton(self._recipe_context(), _lock_queue(name), to_seconds(ttl), task)
 
     def registry(self, prefix: str = "services/") -> Registry:
@@ -388,8 +370,6 @@ class Recipes(Generic[V]):
                     print(balancer.pick().address)
             ```
         """
-        from petcd.client.blocking.recipes.registry import Registry
-
         return Registry(self._recipe_context(), prefix)
 
     @overload
@@ -403,7 +383,7 @@ class Recipes(Generic[V]):
     ) -> Cache[V]: ...
 
     @overload
-    def cache(
+    def cache[W](
         self,
         *,
         prefix: Text,
@@ -444,8 +424,6 @@ class Recipes(Generic[V]):
                 print(config.get("config/color", "blue"))
             ```
         """
-        from petcd.client.blocking.recipes.cache import Cache
-
         context = self._recipe_context().using(codec)
         return Cache(context, prefix, on_change=on_change, keep_last_good=keep_last_good)
 
@@ -463,7 +441,7 @@ class Recipes(Generic[V]):
     ) -> Queue[V]: ...
 
     @overload
-    def queue(
+    def queue[W](
         self,
         name: str,
         *,
@@ -519,8 +497,6 @@ class Recipes(Generic[V]):
                         print(job.value, job.attempts)
             ```
         """
-        from petcd.client.blocking.recipes.queue import Queue
-
         return Queue(
             self._recipe_context().using(codec),
             name,
@@ -543,7 +519,7 @@ class Recipes(Generic[V]):
     ) -> Topic[V]: ...
 
     @overload
-    def topic(
+    def topic[W](
         self,
         name: str,
         *,
@@ -592,8 +568,6 @@ class Recipes(Generic[V]):
                     print(message.position, message.value)
             ```
         """
-        from petcd.client.blocking.recipes.topic import Topic
-
         return Topic(
             self._recipe_context().using(codec),
             name,
@@ -604,7 +578,5 @@ class Recipes(Generic[V]):
 
 
 def _lock_queue(name: Text, suffix: str = "", *, before: str = "", seats: int = 1) -> LockQueue:
-    from petcd.client.blocking.recipes.lock_queue import LockQueue
-
     name = to_bytes(name)
     return LockQueue(name + suffix.encode(), name + before.encode(), seats)

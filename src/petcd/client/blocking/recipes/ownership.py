@@ -2,10 +2,8 @@
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
 """A key that a client owns through a lease: a lock, a leadership or a service registration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import call_back
@@ -16,9 +14,7 @@ from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Comparison, Get, Key, Put
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
+lazy from petcd.client.blocking.lifecycle import Status
 
 WATCH_DELAY_S = 0.2
 """How long a lock is held before its key is watched. Most locks are released sooner, and never pay

@@ -7,8 +7,6 @@ transactions at the same time, which lets the server commit them together. They 
 precedes a publish and the trimming that follows it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import count
 from typing import Any

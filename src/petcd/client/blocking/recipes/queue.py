@@ -22,15 +22,13 @@ priority. The `max_age` and `max_jobs` limits keep a queue without workers from 
 `tally` counts the jobs that expire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
@@ -63,11 +61,8 @@ from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.requests import kv
 from petcd.client.results import Event, KeyValue, Page
 from petcd.client.transactions import Delete, Get, Put, Txn
+lazy from petcd.client.blocking.lifecycle import Status
 
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
-
-V = TypeVar("V")
 WAIT_MAX_S = 3.0
 """The longest wait on the member. A stalled worker can delay a due job by this time."""
 
@@ -88,7 +83,7 @@ class _Idle(NamedTuple):
     """Whether a due job could not be moved, so that a claim that yields to it would never wait."""
 
 
-class Queue(Stateful, Generic[V]):
+class Queue[V](Stateful):
     """A job queue, returned by `client.queue`. Tasks or threads may share it.
 
     Iterating over the queue pulls jobs, waiting for new ones until the queue is stopped or closed,

@@ -14,8 +14,6 @@ and the others restore the key when that client leaves. If a put by hand removes
 the value invalid, any of those clients may take the key.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -24,7 +22,7 @@ from inspect import isawaitable
 from logging import ERROR
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, cast
+from typing import Any, Self, cast
 from warnings import warn
 
 from petcd.client import errors as e
@@ -45,9 +43,7 @@ from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
 from petcd.client.unused import Unused
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
+lazy from petcd.client.blocking.lifecycle import Status
 
 CHECK_S = 5.0
 """Default interval between health checks."""
@@ -460,7 +456,7 @@ def _service(prefix: str, pair: KeyValue[Any]) -> Service | None:
     try:
         known = json.loads(pair.raw_value)
         address, metadata = known["Addr"], known.get("Metadata")
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return None
     if not address or not isinstance(address, str):
         return None

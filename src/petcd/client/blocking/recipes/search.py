@@ -9,8 +9,6 @@ conflict. The cost therefore grows with the number of running jobs, and the orde
 Only the claim's transaction decides who gets a job.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from typing import Any, NamedTuple

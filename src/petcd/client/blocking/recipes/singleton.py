@@ -7,12 +7,10 @@ resigns only after its task has ended. If the leader cannot renew its lease, it 
 shortly before the lease can expire.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import check_callback, guard_block, guarded_exit, run_task
@@ -28,9 +26,7 @@ from petcd.client.logger import LOGGER
 from petcd.client.requests.leases import whole_seconds
 from petcd.client.transactions import Comparison
 from petcd.client.unused import Unused
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
+lazy from petcd.client.blocking.lifecycle import Status
 
 STOP_SHARE = 0.2
 """The task is stopped when only this fraction of the lease's TTL remains, so that the task can end

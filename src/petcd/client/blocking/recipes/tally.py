@@ -17,8 +17,6 @@ worker, which deletes only the job and its claim. A job without a lease would ig
 a claim for each waiting job would be downloaded by each pull of an older worker.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from itertools import groupby

@@ -10,13 +10,11 @@ A message's position is the create revision of its key, so positions increase an
 see the same order. Deletions are batched, so a topic can keep 2% more than `max_messages`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import Self
 
 from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
@@ -30,12 +28,7 @@ from petcd.client.blocking.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.logger import LOGGER
 from petcd.client.results import KeyValue, Page
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
-
-T = TypeVar("T")
-V = TypeVar("V")
+lazy from petcd.client.blocking.lifecycle import Status
 
 PAGE_MESSAGES = 500
 """Messages per page when a subscriber replays retained messages."""
@@ -45,7 +38,7 @@ _RESTARTED = (
 )
 
 
-class Message(Generic[V]):
+class Message[V]:
     """A message yielded by `Topic.subscribe`.
 
     Attributes:
@@ -70,12 +63,12 @@ class Message(Generic[V]):
         return f"Message({self.pair.raw_value!r:.60}, position={self.position})"
 
 
-def _retry(wait: Wait, read: Callable[[None], T]) -> T:
+def _retry[T](wait: Wait, read: Callable[[None], T]) -> T:
     """Retry a read of several requests. On a slow link, they would never fit into one timeout."""
     return wait.retry(lambda _: read(None))
 
 
-class Topic(Stateful, Generic[V]):
+class Topic[V](Stateful):
     """A publish/subscribe topic, returned by `client.topic`. Tasks or threads may share it."""
 
     def __init__(
@@ -185,7 +178,7 @@ class Topic(Stateful, Generic[V]):
                             passed, skipped = advanced(passed, 1), 0
                 except e.ClientError as error:
                     wait.recover(error)
-        except (e.ClientClosed, WaitOver):
+        except e.ClientClosed, WaitOver:
             return
         finally:
             self._subscriptions.remove(wait)

@@ -7,13 +7,11 @@ A timeout of 0 means "try once": such a call does not wait, and its requests hav
 timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from petcd.client import errors as e
 from petcd.client.blocking.calls import ATTEMPT_MIN_S
@@ -26,11 +24,8 @@ from petcd.client.forks import Owner
 from petcd.client.logger import LOGGER
 from petcd.client.requests.call import Call
 from petcd.client.results import Event
+lazy from petcd.client.blocking.lifecycle import Status
 
-if TYPE_CHECKING:
-    from petcd.client.blocking.lifecycle import Status
-
-T = TypeVar("T")
 Wanted = Callable[[Event[Any]], bool]
 
 REQUESTS_MIN_S = 1.0
@@ -91,7 +86,7 @@ class Wait(Lifecycle):
         if self.is_ended or self._context.io.now() >= self.until:
             raise WaitOver
 
-    def persist(self, step: Callable[[], T]) -> T:
+    def persist[T](self, step: Callable[[], T]) -> T:
         """Call `step` until it succeeds, and recover from its errors.
 
         Raises WaitOver, an error at the start, or the error that lasted until the timeout.
@@ -128,11 +123,11 @@ class Wait(Lifecycle):
         (state, error), blocked = super().status(), self._blocked
         return ("recovering", blocked) if blocked and state == "running" else (state, error)
 
-    def send(self, call: Call[T]) -> T:
+    def send[T](self, call: Call[T]) -> T:
         """Send an idempotent request. Raises WaitOver or ClientError."""
         return self.retry(partial(self._context.once, call))
 
-    def retry(self, attempt: Callable[[float], T]) -> T:
+    def retry[T](self, attempt: Callable[[float], T]) -> T:
         """Call `attempt` with a deadline until it no longer raises a transient error.
 
         Raises WaitOver, or ClientError for a permanent error. If the timeout is 0, the last

@@ -17,8 +17,6 @@ The role of every program that writes through a recipe covers `NAME/writers/`. K
 in 0.6.0 therefore also have that prefix, followed by a name that sorts after the marker keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

@@ -18,8 +18,6 @@ Every member checks a write when it applies the Raft entry, so the result of the
 on the entry and the replicated state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.core.auth import AuthError, AuthStore, Identity

@@ -19,8 +19,6 @@ Revisions that already have a note are skipped. This module only writes notes; t
 markers from v3 clients.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.base.buckets import Buckets

@@ -1,7 +1,5 @@
 """The results of v2 requests: nodes and events, independent of their JSON encoding."""
 
-from __future__ import annotations
-
 from typing import Final
 
 GET: Final = "get"

@@ -18,8 +18,6 @@ is committed in the same backend transaction as the revision's rows, and is reta
 of those rows can be read or watched.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Generator, Iterator
 from struct import Struct
@@ -161,7 +159,7 @@ class Notes:
         """Return whether `trim_steps` has nothing to do. After `load`, that is not known yet."""
         return not self._newest or compact_revision <= self._trimmed
 
-    def trim_steps(self, store: Store) -> Generator[None, None, None]:
+    def trim_steps(self, store: Store) -> Generator[None]:
         """Delete the v2 metadata of revisions whose rows have been compacted, yielding
         periodically.
 

@@ -1,13 +1,9 @@
 """v2 operation counters since process start, as reported by /v2/stats/store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from petcd.core.member.v2.errors import V2Rejected
-
-T = TypeVar("T")
 
 # The operations, in the order in which /v2/stats/store lists their counters.
 OPERATIONS: Final = (
@@ -43,7 +39,7 @@ class StoreStats:
         self._success = dict.fromkeys(OPERATIONS, 0)
         self._fail = dict.fromkeys(OPERATIONS, 0)
 
-    def counted(self, operation: str, work: Callable[[], T]) -> T:
+    def counted[T](self, operation: str, work: Callable[[], T]) -> T:
         """Run `work` and count its success or failure."""
         try:
             result = work()

@@ -25,8 +25,6 @@ event.
 The view does not handle HTTP, check permissions or read a clock. Source: etcd 3.5's v2 store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Final
 
@@ -436,7 +434,7 @@ class V2View:
         self.notes.put(revision, Note(action, path, is_dir, prev.created))
         return Event(action, Node(path, None, is_dir, revision, prev.created), prev, revision)
 
-    def _sync(self, cutoff_ns: int) -> Generator[None, None, None]:
+    def _sync(self, cutoff_ns: int) -> Generator[None]:
         """Expire the nodes that are due by `cutoff_ns`, earliest first, one per revision."""
         budget = StepBudget(self.store.step_work)
         while (lease := self.expiries.first_due(cutoff_ns)) is not None:
@@ -446,7 +444,7 @@ class V2View:
 
     def end_lease_steps(
         self, lease: int, own_keys_only: bool, budget: StepBudget
-    ) -> Generator[None, None, None]:
+    ) -> Generator[None]:
         """Revoke a v2 node's lease and delete the node, so that v2 watchers see one `expire` event.
 
         If `own_keys_only` is true, only the keys attached to the lease are deleted, and a

@@ -26,8 +26,6 @@ This module does not handle HTTP and stores no events. Source: etcd's v2 store (
 history).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator
 from itertools import chain, groupby, islice
 from operator import attrgetter
@@ -303,7 +301,7 @@ class V2Watchers:
             del self._behind[watch]
             self._live.setdefault(watch.path, {})[watch] = None
 
-    def _history_steps(self, watch: V2Watch) -> Generator[None, None, None]:
+    def _history_steps(self, watch: V2Watch) -> Generator[None]:
         """Deliver a watcher's events up to the last notified revision, or until it closes.
 
         The watcher's `next_revision` and `told` are accurate at every yield, so the generator can

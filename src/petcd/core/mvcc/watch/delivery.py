@@ -13,8 +13,6 @@ dropped and its watchers are postponed. They get the revision again from the sto
 `hub` reads the changes, and tracks the position of each group.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Generator
 from typing import Final, Protocol
@@ -47,7 +45,7 @@ UNFINISHED_FREE_BYTES = 4 * 1024
 # gRPC clients do not accept a longer message.
 MESSAGE_BYTES_MAX: Final = (1 << 31) - 1024
 
-Steps = Generator[None, None, None]
+Steps = Generator[None]
 
 
 class Deliveries(Protocol):

@@ -19,8 +19,6 @@ Invariants:
 Source: fragments follow etcd's server/etcdserver/api/v3rpc/watch.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

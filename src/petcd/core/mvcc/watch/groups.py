@@ -19,8 +19,6 @@ Invariants:
 `delivery` sends the responses, and `hub` moves watchers between groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
 from typing import Final

@@ -42,8 +42,6 @@ Source: the behaviour follows server/mvcc/watchable_store.go of etcd 3.5.33. Coh
 petcd.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Callable, Generator, Iterator
 from itertools import islice

@@ -13,8 +13,6 @@ Invariants:
 `delivery` decides which responses a stream gets.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Protocol
 

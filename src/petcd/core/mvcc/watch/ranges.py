@@ -17,17 +17,12 @@ O(n). No two entries have the same range. The values are opaque to the index.
 Source: the augmented balanced search tree in Cormen et al., Introduction to Algorithms, 14.3.
 """
 
-from __future__ import annotations
-
 from itertools import islice
-from typing import Generic, TypeVar
 
 # Prefix watches are indexed in one dict per prefix length. This is the maximum number of such
 # dicts; prefixes of other lengths go into an interval tree. Each dict adds about 0.1 us to every
 # query, whereas a search of a small tree takes 1 to 2 us.
 PREFIX_LENGTHS_MAX = 16
-
-T = TypeVar("T")
 
 
 def prefix_of(start: bytes, end: bytes) -> bytes | None:
@@ -45,7 +40,7 @@ def prefix_of(start: bytes, end: bytes) -> bytes | None:
     return None
 
 
-class _Node(Generic[T]):
+class _Node[T]:
     """A node of the interval tree: the range [start, end) and the value stored for it.
 
     `max_end` is the highest range end in this node's subtree, or b"" if a range in the subtree has
@@ -64,7 +59,7 @@ class _Node(Generic[T]):
         self.max_end = end
 
 
-class RangeIndex(Generic[T]):
+class RangeIndex[T]:
     """A map from ranges [start, end) to values. An end of b"" means no upper bound."""
 
     __slots__ = ("_by_length", "_root", "_values")
@@ -126,7 +121,7 @@ class RangeIndex(Generic[T]):
 # -- the tree ----------------------------------------------------------------------------------
 
 
-def _collect(node: _Node[T], key: bytes, found: list[T]) -> None:
+def _collect[T](node: _Node[T], key: bytes, found: list[T]) -> None:
     if node.max_end and node.max_end <= key:
         return  # every range in this subtree ends at or before the key
     if node.left is not None:
@@ -138,7 +133,7 @@ def _collect(node: _Node[T], key: bytes, found: list[T]) -> None:
             _collect(node.right, key, found)
 
 
-def _insert(node: _Node[T] | None, new: _Node[T]) -> _Node[T]:
+def _insert[T](node: _Node[T] | None, new: _Node[T]) -> _Node[T]:
     if node is None:
         return new
     if (new.start, new.end) < (node.start, node.end):
@@ -148,7 +143,7 @@ def _insert(node: _Node[T] | None, new: _Node[T]) -> _Node[T]:
     return _balanced(node)
 
 
-def _remove(node: _Node[T] | None, start: bytes, end: bytes) -> _Node[T] | None:
+def _remove[T](node: _Node[T] | None, start: bytes, end: bytes) -> _Node[T] | None:
     assert node is not None, (start, end)
     if (start, end) < (node.start, node.end):
         node.left = _remove(node.left, start, end)
@@ -167,11 +162,11 @@ def _remove(node: _Node[T] | None, start: bytes, end: bytes) -> _Node[T] | None:
     return _balanced(node)
 
 
-def _height(node: _Node[T] | None) -> int:
+def _height[T](node: _Node[T] | None) -> int:
     return 0 if node is None else node.height
 
 
-def _update(node: _Node[T]) -> None:
+def _update[T](node: _Node[T]) -> None:
     """Recompute a node's height and `max_end` from its children."""
     left, right = node.left, node.right
     max_end = node.end
@@ -182,7 +177,7 @@ def _update(node: _Node[T]) -> None:
     node.height = max(_height(left), _height(right)) + 1
 
 
-def _balanced(node: _Node[T]) -> _Node[T]:
+def _balanced[T](node: _Node[T]) -> _Node[T]:
     """Rebalance a subtree with at most two rotations and return its new root."""
     balance = _height(node.left) - _height(node.right)
     if balance > 1:
@@ -199,7 +194,7 @@ def _balanced(node: _Node[T]) -> _Node[T]:
     return node
 
 
-def _rotate_left(node: _Node[T]) -> _Node[T]:
+def _rotate_left[T](node: _Node[T]) -> _Node[T]:
     top = node.right
     assert top is not None
     node.right, top.left = top.left, node
@@ -208,7 +203,7 @@ def _rotate_left(node: _Node[T]) -> _Node[T]:
     return top
 
 
-def _rotate_right(node: _Node[T]) -> _Node[T]:
+def _rotate_right[T](node: _Node[T]) -> _Node[T]:
     top = node.left
     assert top is not None
     node.left, top.right = top.right, node

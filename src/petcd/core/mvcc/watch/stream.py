@@ -19,8 +19,6 @@ the `refusal` argument of `receive` or `create`.
 Source: etcd 3.5.33, server/etcdserver/api/v3rpc/watch.go and server/mvcc/watcher.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Final, Protocol
 
@@ -69,7 +67,7 @@ class Watching(Protocol):
         """A counter that increases whenever a watcher may have stopped being synced."""
         ...
 
-    def run(self, steps: Generator[None, None, None]) -> None:
+    def run(self, steps: Generator[None]) -> None:
         """Run the first step of a task now, and its other steps later."""
         ...
 
@@ -224,7 +222,7 @@ class WatchStream:
 
     # ------------------------------------------------------------ internals -----------------------
 
-    def _progress_steps(self) -> Generator[None, None, None]:
+    def _progress_steps(self) -> Generator[None]:
         """Check the watchers for `progress`.
 
         Nothing is sent if a watcher that was already checked may have fallen behind since then.
@@ -243,7 +241,7 @@ class WatchStream:
         if is_active and hub.departures + self._created == before:
             self._send_progress(NO_WATCH_ID)
 
-    def _close_steps(self) -> Generator[None, None, None]:
+    def _close_steps(self) -> Generator[None]:
         count = 0
         while self._output.drop_first() or self._watchers:
             if self._watchers:

@@ -9,8 +9,6 @@ from a connection, and may cover several messages. A rate is omitted if the newe
 than a second old. Source: etcd's v2stats package.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from math import sqrt
 

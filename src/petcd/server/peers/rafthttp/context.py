@@ -1,7 +1,5 @@
 """State shared by all peer connections: identity, clock, event callbacks, counters and log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

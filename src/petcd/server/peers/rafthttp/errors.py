@@ -1,7 +1,5 @@
 """Errors of the peer protocol. Messages that are sent to peers or logged match etcd's."""
 
-from __future__ import annotations
-
 from petcd.transport.http1.response import ExchangeFailed
 
 

@@ -4,8 +4,6 @@ Peers recognize some errors by comparing the response body with a known text, so
 match etcd's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from petcd.transport.http import Header, HttpResponder

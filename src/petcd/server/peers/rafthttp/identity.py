@@ -15,8 +15,6 @@
 IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp package.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol

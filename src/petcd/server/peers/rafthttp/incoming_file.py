@@ -11,8 +11,6 @@ Every method may block, so callers run the methods on a worker thread. `discard`
 another method is running.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

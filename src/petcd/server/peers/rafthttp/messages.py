@@ -19,8 +19,6 @@ Validating a message's content is left to Raft. The module avoids dynamic featur
 compile it. Source: raft.proto of etcd 3.5.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.core.raft.changes import conf_state_from_wire, conf_state_to_wire
@@ -125,7 +123,7 @@ def decode_message(data: bytes, route: Route | None = None) -> Message:
     if route is not None:
         try:
             message = _decode_usual(data, route)
-        except (IndexError, DecodeError):
+        except IndexError, DecodeError:
             message = None
     if message is None:
         message = _decode_any(data)

@@ -17,8 +17,6 @@ change that added it, or before this member has any Raft log. Messages to a remo
 individual POST requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence

@@ -12,8 +12,6 @@ each message as a separate POST request. Each peer also has a SnapshotUploader a
 etcd, a MsgApp uses the message stream if the append stream is not open.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 

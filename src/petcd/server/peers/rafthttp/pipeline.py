@@ -9,8 +9,6 @@ would slow down the cluster while a member is down. Raft tolerates the loss, and
 not delayed: it opens its own streams, and this member's next stream dial clears the refusal.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 

@@ -21,8 +21,6 @@ under the row's path without `*`. No member sends an Origin header, so a request
 comes from a web page and is rejected. Source: etcd's rafthttp/http.go and etcdhttp/peer.go.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterable

@@ -17,8 +17,6 @@ Only a large request shows a wrong MTU. It costs forty times as many bytes as a 
 Doctor therefore never gets a result that is older than one probe interval and the probe itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -214,7 +212,7 @@ class Prober:
         )
 
     async def _post(self, size_bytes: int) -> Exception | None:
-        async def pieces() -> AsyncGenerator[bytes, None]:
+        async def pieces() -> AsyncGenerator[bytes]:
             yield os.urandom(size_bytes)  # A tunnel may compress.
 
         url, wait_s = self._picker.pick(), self._context.timeouts.probe_s / 2

@@ -16,13 +16,10 @@ cluster ID in these requests, and include their own cluster ID only in some resp
 | version, time | no | accepted, because it cannot corrupt data |
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
@@ -45,8 +42,6 @@ MEMBERS_TIMEOUT_S = 10.0
 VERSION_TIMEOUT_S = 5.0
 """The timeout for fetching a member's version from one URL. etcd has no separate timeout for this
 request."""
-
-_Result = TypeVar("_Result")
 
 
 class ClusterUnknown(PeerError):
@@ -97,7 +92,7 @@ async def get_cluster_from_remote_peers(
             response = await client.fetch(url, "GET", "/members", timeout_s=timeout_s)
         except TlsFailed as error:
             tls_error = error
-        except (ExchangeFailed, OSError):
+        except ExchangeFailed, OSError:
             pass
         else:
             found = parse_members(response) if response.status == 200 else None
@@ -181,15 +176,15 @@ class ClusterMembers:
                     results[member_id] = response
         return results
 
-    async def _fetch_all(
+    async def _fetch_all[Result](
         self,
         members: Iterable[MemberInfo],
         target: str,
         body: bytes,
         timeout_s: float,
-        parse: Callable[[Response], _Result | None],
-    ) -> dict[int, _Result | None]:
-        async def fetch_one(urls: Sequence[str]) -> _Result | None:
+        parse: Callable[[Response], Result | None],
+    ) -> dict[int, Result | None]:
+        async def fetch_one(urls: Sequence[str]) -> Result | None:
             for url in urls:
                 with suppress(ExchangeFailed, OSError):
                     response = await self.fetch(url, target, body=body, timeout_s=timeout_s)
@@ -210,7 +205,7 @@ def parse_members(response: Response) -> RemoteCluster | None:
     try:
         listed = json.loads(response.body)
         members = tuple(MemberInfo.from_json(json.dumps(fields).encode()) for fields in listed)
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return None
     if cluster_id is None or not members:
         return None
@@ -221,7 +216,7 @@ def parse_versions(response: Response) -> Versions | None:
     """Parse a `/version` response. Return None if it is malformed."""
     try:
         fields = json.loads(response.body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(fields, dict):
         return None

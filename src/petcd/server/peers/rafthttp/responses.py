@@ -1,7 +1,5 @@
 """Maps a peer's unsuccessful HTTP response to an exception."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from petcd.core.cluster import format_id

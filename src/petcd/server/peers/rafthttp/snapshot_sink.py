@@ -12,8 +12,6 @@ etcd members send no Content-Length, so their snapshots are rejected only during
 free space runs low. The HTTP responses match etcd's.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor

@@ -4,8 +4,6 @@ The file is read in chunks on the executor and sent as fast as the peer accepts 
 its own connection, so it does not delay other Raft messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from concurrent.futures import Executor
@@ -121,9 +119,7 @@ class SnapshotUploader:
             cluster_id = self._context.identity.cluster_id
             raise response_error(response, response.body, cluster_id, MESSAGE_OF_REMOVED)
 
-    async def _chunks(
-        self, head: bytes, body: Body, size_bytes: int
-    ) -> AsyncGenerator[bytes, None]:
+    async def _chunks(self, head: bytes, body: Body, size_bytes: int) -> AsyncGenerator[bytes]:
         loop = asyncio.get_running_loop()
         file = await loop.run_in_executor(self._executor, body.open, "rb")
         with closing(file):

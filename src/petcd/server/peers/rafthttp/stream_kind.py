@@ -1,7 +1,5 @@
 """The two stream types, with their URL paths, log names and codecs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

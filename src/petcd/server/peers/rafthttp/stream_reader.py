@@ -12,8 +12,6 @@ process may close its listening socket after its connections, so the first dial 
 that the peer's port refuses connections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from petcd.core.cluster import format_id

@@ -4,8 +4,6 @@
 peer reads too slowly and too many bytes are queued, new messages are dropped.
 """
 
-from __future__ import annotations
-
 from time import perf_counter
 
 from petcd.core.cluster import format_id

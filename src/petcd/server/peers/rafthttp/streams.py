@@ -24,8 +24,6 @@ This module has no sockets, timers or queues. Source: etcd's rafthttp package, m
 msgappv2_codec.go.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from petcd.core.raft.types import Entry, Message, MessageType

@@ -1,7 +1,5 @@
 """Selects a peer's URL: keeps the current URL until it fails, then moves to the next."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -8,7 +8,6 @@ authenticating. If the auth token is rejected, the client reconnects to get a ne
 """
 
 import asyncio
-from typing import TypeVar
 
 from petcd.base.go_text.strings import trim_space
 from petcd.client import methods
@@ -36,8 +35,6 @@ from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 PREFIX = "/_etcd/registry"
 USER_AGENT = f"petcd/{PETCD_VERSION}".encode()
-
-_Response = TypeVar("_Response", bound=Message)
 
 
 class _StatusError(ServiceUnavailable):
@@ -128,7 +125,9 @@ class V3Registry:
 
     # -- calls -------------------------------------------------------------------------------------
 
-    async def _unary(self, path: bytes, request: Message, answer: type[_Response]) -> _Response:
+    async def _unary[Response: Message](
+        self, path: bytes, request: Message, answer: type[Response]
+    ) -> Response:
         connection = await self._connected()
         try:
             return await self._request(connection, path, request, answer)
@@ -137,9 +136,9 @@ class V3Registry:
                 connection.close()
             raise
 
-    async def _request(
-        self, connection: Connection, path: bytes, request: Message, answer: type[_Response]
-    ) -> _Response:
+    async def _request[Response: Message](
+        self, connection: Connection, path: bytes, request: Message, answer: type[Response]
+    ) -> Response:
         timeout_s = self._config.request_timeout_s
         call = connection.engine.unary(path, request.encode(), self._metadata, timeout_s)
         try:
@@ -187,7 +186,7 @@ class V3Registry:
         self._metadata = ((b"token", answer.token.encode()),)
 
 
-async def _next(call: ClientCall, answer: type[_Response]) -> _Response:
+async def _next[Response: Message](call: ClientCall, answer: type[Response]) -> Response:
     """Return the next message of a call. Raises ServiceUnavailable if the call ends first."""
     arrived = asyncio.Event()
 

@@ -1,7 +1,5 @@
 """Members behind a relay that cuts connections at any byte: what arrives is whole, and once."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Two members over real sockets: streams, the pipeline, snapshots, membership, bounds."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 from collections.abc import Awaitable, Callable
