@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from devtools import builds, lock, oldest, testing
+from devtools import builds, lock, testing
 from devtools.builds import COMPILED, DIST
 from devtools.environment import (
     CACHE,
@@ -206,9 +206,6 @@ COMMANDS = {
     "exec": Command(execute, "exec COMMAND ...", "run a command in .venv: exec etcdctl get foo"),
     "test": Command(
         testing.test, "test [PATH ...]", "run lint and the fast tests; also --slow, --all, --help"
-    ),
-    "oldest": Command(
-        oldest.test, "oldest [PATH ...]", "test the system's Python and the lowest dependencies"
     ),
     "lint": Command(lint, "lint", "run ruff, mypy (strict) and ShellCheck"),
     "lock": Command(lock.generate, "lock [--upgrade]", "regenerate constraints.txt"),

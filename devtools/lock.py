@@ -1,4 +1,4 @@
-"""`./dev lock`: generates `constraints.txt` for all platforms and all supported Python versions.
+"""`./dev lock`: generates `constraints.txt` for all platforms.
 
 A locked version stays while `pyproject.toml` allows it, unless an argument asks for an upgrade.
 """
@@ -21,7 +21,7 @@ def generate(arguments: list[str]) -> int:
     command = [
         *(str(resolver), "pip", "compile", "pyproject.toml", "--all-extras"),
         *(f"--group={name}" for name in groups),
-        *("--universal", "--python-version=3.11", f"--python={PYTHON}", "--quiet", "--no-annotate"),
+        *("--universal", "--python-version=3.15", f"--python={PYTHON}", "--quiet", "--no-annotate"),
         *("--custom-compile-command=./dev lock", f"--output-file={LOCK.name}"),
     ]
     return subprocess.run([*command, *arguments], cwd=ROOT, check=False).returncode

@@ -37,5 +37,4 @@ def _extract(commit: str, path: str, directory: Path) -> None:
     if ended.returncode:
         raise MissingCommit(f"the checkout lacks commit {commit}; run `git fetch --unshallow`")
     with tarfile.open(fileobj=io.BytesIO(ended.stdout)) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(directory)

@@ -134,7 +134,7 @@ spec:
                     app.kubernetes.io/name: petcd
       containers:
         - name: petcd
-          image: petcd:0.7.0
+          image: petcd:0.8.0
           imagePullPolicy: Never
           resources:
             requests:

@@ -5,6 +5,6 @@ as. In a cluster of a later version, a member reports that version (see
 `petcd.core.cluster.versions`).
 """
 
-PETCD_VERSION = "0.7.0"
+PETCD_VERSION = "0.8.0"
 ETCD_VERSION = "3.5.37"
 CLUSTER_VERSION = "3.5.0"

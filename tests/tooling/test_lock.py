@@ -29,13 +29,11 @@ def locked(**environment):
     return {canonicalize_name(pin.name): str(pin.specifier)[2:] for pin in pins}
 
 
-@pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14", "3.15"])
 @pytest.mark.parametrize(
-    "system", ["linux x86_64", "linux aarch64", "darwin x86_64", "darwin arm64"]
+    "system", ["linux x86_64", "linux aarch64", "darwin arm64"]
 )
-def test_each_requirement_has_a_locked_version_in_its_range(python, system):
+def test_each_requirement_has_a_locked_version_in_its_range(system):
     environment = dict(zip(("sys_platform", "platform_machine"), system.split(), strict=True))
-    environment.update(python_version=python, python_full_version=f"{python}.0")
     versions = locked(**environment)
     for wanted in applicable(DECLARED, **environment):
         found = versions.get(canonicalize_name(wanted.name))

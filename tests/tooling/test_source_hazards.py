@@ -8,22 +8,12 @@ from petcd.tools.compiling.hot_modules import hot_paths
 from tests.support.harness.syntax_trees import statements
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = ("src", "bench", "sim", "faults", "testkit", "devtools")
 
 
-def test_no_wait_swallows_a_cancellation() -> None:
-    """In Python 3.11, `asyncio.wait_for` loses a cancellation that arrives together with the
-    result. Use `asyncio.timeout` instead."""
-    files = [path for package in PACKAGES for path in (ROOT / package).rglob("*.py")]
-    assert not [path for path in files if "asyncio.wait_for(" in path.read_text()]
-
-
-def test_no_regular_expression_repeats_a_group_possessively() -> None:
-    """Before Python 3.11.5, as in Debian 12, such a match includes a failed last repetition."""
-    possessive = re.compile(r"\)(?:[*+?]|\{[\d,]+\})\+")
-    assert not [
-        path for path in (ROOT / "src").rglob("*.py") if possessive.search(path.read_text())
-    ]
+def test_compiled_modules_have_no_lazy_imports() -> None:
+    """mypyc imports them eagerly, without a warning. Use `if TYPE_CHECKING:` for annotations."""
+    paths = hot_paths(str(ROOT / "src" / "petcd"))
+    assert not [path for path in paths if re.search(r"(?m)^lazy ", Path(path).read_text())]
 
 
 def test_compiled_modules_have_no_nested_functions() -> None:

@@ -115,7 +115,7 @@ def test_every_test_has_a_tier() -> None:
 def test_a_release_omits_exactly_the_parts_with_new_seeds_or_unlocked_dependencies() -> None:
     def varies(words: list[str]) -> bool:
         has_new_seed = any(re.search(r"\d{10}", word) for word in words)  # from `date +%s`
-        return has_new_seed or words in (["./dev", "oldest"], [".ci/newest"])
+        return has_new_seed or words == [".ci/newest"]
 
     release = commands_of("release")
     assert not any(map(varies, release))

@@ -198,7 +198,6 @@ def test_markers_in_data_of_earlier_versions_are_hidden(start, tmp_path):
     """They had no notes then: what is left of the history has to prove them."""
     (tmp_path / "old").mkdir()
     with tarfile.open(OLD_DATA) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(tmp_path / "old")
     for _ in range(2):
         member = start("old")

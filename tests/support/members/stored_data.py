@@ -12,7 +12,6 @@ def unpack(name: str, directory: Path) -> dict[str, Any]:
     """Put the stored `member` into `directory`; returns what clients saw of it when it was made."""
     directory.mkdir(mode=0o700)
     with tarfile.open(STORED / f"{name}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(directory)
     told: dict[str, Any] = json.loads((STORED / f"{name}.json").read_text())
     return told
