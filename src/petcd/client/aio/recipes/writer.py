@@ -22,6 +22,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count
+from math import inf
 from typing import Any, NamedTuple
 from weakref import finalize
 
@@ -368,8 +369,11 @@ class Writer:
     async def expiry_lease(self, age_s: float, until: float) -> int:
         """Return the ID of a lease for keys that should expire after `age_s` seconds.
 
-        The lease is never renewed or revoked, so it does not depend on this process.
+        The lease is never renewed or revoked, so it does not depend on this process. If `age_s` is
+        infinite, the keys need no lease, and the ID is 0.
         """
+        if age_s == inf:
+            return 0
         lease_id, good_until = self._context.expiry_leases.get(age_s, (0, 0.0))
         if self._context.io.lease_time() >= good_until:
             good_until = self._context.io.lease_time() + age_s * AGE_SHARE

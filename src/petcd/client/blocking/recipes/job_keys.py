@@ -48,6 +48,8 @@ class QueueKeys:
 
     def counting(self, lease: int, jobs: int) -> list[Put]:
         """Return the writes that add `jobs`, which may be negative, to the `tally` of a lease."""
+        if not lease:  # These jobs never expire.
+            return []
         prefix, sign, size = self.tally(lease), "+" if jobs > 0 else "-", abs(jobs)
         amounts = [1 << bit for bit in range(size.bit_length()) if size >> bit & 1]
         puts = [Put(f"{prefix}{sign}{amount}", b"") for amount in amounts]
