@@ -76,7 +76,7 @@ def test_the_output_of_etcdctl_is_imported(page: Browser, petcd_client: Client) 
     ):
         preview_import(page, data)
         page.see(error, ".card .fault")
-    preview_import(page, f"{first}\r\n{second}\r\n".encode("utf-16"))
+    preview_import(page, f"{first}\r\n{second}\r\n".encode("utf-8-sig"))
     page.see("exported with --limit", "dialog")
     page.click("Import", "dialog button")
     page.see("the lease has expired.\ndead", "dialog")

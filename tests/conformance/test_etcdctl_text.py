@@ -149,7 +149,7 @@ def test_numbers_have_only_ascii_digits(sides: tuple[Side, Side], command: str) 
 
 
 def test_a_locale_does_not_change_the_keys_of_a_transaction(sides: tuple[Side, Side]) -> None:
-    locale = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    locale = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0"}
     for side in sides:
         command = [*program(side.kind), "--endpoints", side.endpoint, "txn"]
         stdin = "\nput caf\xe9 1\n\n\n".encode()

@@ -1,46 +1,30 @@
-"""Decodes text files in the forms that editors, Windows and spreadsheets save them in.
-
-    byte-order mark, UTF-16, UTF-32    the encoding is detected from the first bytes
-    CRLF and CR                        treated as line endings
-    a legacy code page                 rejected, naming the first line that is not UTF-8
-
-A legacy code page is rejected because the bytes do not reveal which code page was used. Decoding
-does not trim whitespace or interpret the text. `from_os` and `to_os` exchange arguments, paths and
-environment variables with the operating system as UTF-8, whatever the locale is.
-"""
+"""Reads the text that users save: UTF-8, with or without a byte-order mark, and with any line
+endings. Nothing here trims whitespace or interprets the text."""
 
 import codecs
-import os
 from collections.abc import Iterator, Mapping
-from io import BytesIO
+from io import BytesIO, TextIOWrapper
 lazy from typing import BinaryIO
 
-_MARKS = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # its mark starts with UTF-16-LE's, so test it first
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
-_WIDE_MARKS = tuple(mark for mark, _ in _MARKS[1:])
 MARK = "\ufeff"
 
 
 class UnreadableText(ValueError):
-    """The bytes cannot be decoded without guessing their encoding."""
+    """The bytes are not UTF-8 text."""
+
+    def __init__(self, line: int) -> None:
+        super().__init__(f"line {line} is not UTF-8; save the file as UTF-8")
 
 
-def decode(data: bytes) -> str:
-    """Decode a file, drop its byte-order mark and normalize line endings. Raises UnreadableText."""
-    encoding, body = encoding_of(data)
+def decode(data: bytes, *, newline: str | None = None) -> str:
+    """Return the text of a file. `newline` is as in `open`. Raises UnreadableText."""
     try:
-        text = body.decode(encoding)
+        text = TextIOWrapper(BytesIO(data), "utf-8-sig", newline=newline).read()
     except UnicodeDecodeError as error:
-        line = body.count(b"\n", 0, error.start) + 1
-        raise UnreadableText(
-            f"line {line} is not {encoding.upper()}; save the file as UTF-8"
-        ) from None
-    return text.replace("\r\n", "\n").replace("\r", "\n")
+        raise UnreadableText(error.object.count(b"\n", 0, error.start) + 1) from None
+    if "\0" in text:  # UTF-16 without a byte-order mark can be valid UTF-8.
+        raise UnreadableText(text.partition("\0")[0].count("\n") + 1)
+    return text
 
 
 def variables(environment: Mapping[str, str], prefix: str) -> dict[str, str]:
@@ -56,15 +40,13 @@ def variables(environment: Mapping[str, str], prefix: str) -> dict[str, str]:
 def lines(stream: BinaryIO) -> Iterator[bytes]:
     """Yield the lines of a stream as they arrive, without their line endings.
 
-    UTF-16 input is read completely and converted to UTF-8; other bytes pass through unchanged.
-    A lone CR ends a line only if the stream has no LF, because a value may contain a CR.
-    Raises UnreadableText.
+    The lines are bytes, because keys and values need not be text. A lone CR ends a line only if the
+    stream has no LF, because a value may contain a CR. Raises UnreadableText for a UTF-16 or UTF-32
+    file, which would otherwise become a wrong password or value.
     """
-    first = stream.readline()
-    if first.startswith(_WIDE_MARKS):
-        stream = BytesIO(decode(first + stream.read()).encode())
-        first = stream.readline()
-    line = first.removeprefix(codecs.BOM_UTF8)
+    line = stream.readline().removeprefix(codecs.BOM_UTF8)
+    if line.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)):
+        raise UnreadableText(1)
     if b"\n" not in line:
         yield from line.splitlines()
         return
@@ -73,37 +55,5 @@ def lines(stream: BinaryIO) -> Iterator[bytes]:
         line = stream.readline()
 
 
-def encoding_of(data: bytes) -> tuple[str, bytes]:
-    """Detect the encoding of `data`.
-
-    Returns the name of the encoding, and `data` without its byte-order mark.
-    """
-    for mark, encoding in _MARKS:
-        if data.startswith(mark):
-            return encoding, data[len(mark) :]
-    # Detect UTF-16 without a byte-order mark: if the text starts with two ASCII characters, every
-    # second byte of the first four is zero.
-    if data[1:4:2] == b"\0\0":
-        return "utf-16-le", data
-    if data[0:3:2] == b"\0\0":
-        return "utf-16-be", data
-    return "utf-8", data
-
-
-def invisible_hint(text: str) -> str:
-    """Return a hint to append to a syntax error if `text` has a no-break space, otherwise ""."""
-    position = text.find("\xa0")
-    if position < 0:
-        return ""
-    line = text.count("\n", 0, position) + 1
-    return f"; line {line} contains a no-break space (U+00A0), replace it with a normal space"
-
-
-def from_os(text: str) -> str:
-    """Decode an argument, path or environment variable as UTF-8, whatever the locale is."""
-    return os.fsencode(text).decode("utf-8", "surrogateescape")
-
-
 def to_os(text: str) -> str:
-    """Convert a path or command so that the OS receives it as UTF-8, whatever the locale is."""
-    return os.fsdecode(text.encode("utf-8", "surrogateescape"))
+    return text

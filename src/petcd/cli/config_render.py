@@ -6,7 +6,6 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
 from petcd.base.go_text.units import SECOND
-from petcd.base.saved_text import from_os, to_os
 from petcd.cli.ctl.environment import variable_of
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.session import Session
@@ -71,14 +70,14 @@ def _load(session: Session) -> list[Resource]:
         is_global = any(flag.name == name for flag in session.inherited)
         return name in flags.given or (is_global and bool(session.env.get(variable_of(name))))
 
-    path = from_os(_config_file(session, warn))
+    path = _config_file(session, warn)
     values = flag_values(path, is_set=is_set, warn=warn) if path else {}
     for name, value in values.items():
         try:
-            flags.set(flags.flags[name], to_os(value))
+            flags.set(flags.flags[name], value)
         except ValueError as error:
             raise BadResource(f"{path}: invalid value for --{name}: {error}") from None
-    confdir, prefix = from_os(flags.string("confdir")), from_os(flags.string("prefix"))
+    confdir, prefix = flags.string("confdir"), flags.string("prefix")
     found = resources(confdir, prefix, warn, prefix_file=path if "prefix" in values else "")
     if flags.boolean("sync-only"):
         return [replace(each, check_cmd="", reload_cmd="") for each in found]

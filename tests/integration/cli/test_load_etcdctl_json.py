@@ -59,13 +59,12 @@ def test_etcdctl_json_output_is_compared_and_loaded(
     "data",
     [
         EXPORT.encode(),
-        EXPORT.encode("utf-16"),
         EXPORT.encode("utf-8-sig"),
         ("\n" + json.dumps(json.loads(EXPORT), indent=2, sort_keys=True)).replace("\n", "\r\n"),
         f'{{{HEADER},"kvs":[{{"key":"L2E=","value":"MQ=="}}]}}\n{{{HEADER}}}\n{EXPORT}',
         EXPORT.replace('"revision":9', '"revision":"9"').replace('"count":2', '"count":"2"'),
     ],
-    ids=["plain", "utf-16", "bom", "indented", "concatenated", "gateway"],
+    ids=["plain", "bom", "indented", "concatenated", "gateway"],
 )
 def test_saved_forms_of_the_output_load_the_same_keys(client, load, data: str | bytes) -> None:
     assert load(data).code == 0

@@ -220,7 +220,7 @@ def test_a_draining_worker_finishes_its_job_on_sigterm(command: Run, petcd_serve
     assert command("queue", "list", "mails")[1].split() == ["5", "waiting", "second"]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
 def test_a_job_list_is_read_in_any_saved_form(command: Run, encoding: str, ending: str) -> None:
     jobs = f"ann{ending}{ending}zoë{ending}".encode(encoding)

@@ -53,7 +53,7 @@ def user(serve, etcdctl):
         (("u",), b" a b \r\na b\n", "u", "a b", ASKED_TWICE),
         (("u", "--interactive=false"), b"  two words\n", "u", "two words", ""),
         (("u", "--interactive=false"), "a b\r\n".encode("utf-8-sig"), "u", "a b", ""),
-        (("u", "--interactive=false"), "a b\r\n".encode("utf-16"), "u", "a b", ""),
+        (("u", "--interactive=false"), "a b\r\n".encode("utf-8-sig"), "u", "a b", ""),
         (("u", "--interactive=false"), b"\nlater\n", "u", "later", ""),
         (("u", "--interactive=false"), b"pw\n\npw\n \n", "u", "pw", ""),
         (("u",), "pw\r\npw\r\n".encode("utf-8-sig"), "u", "pw", ASKED_TWICE),
@@ -113,7 +113,7 @@ SEVERAL_LINES = [
     b"# a comment\r\n\r\nsecret",
     b"# a comment\rsecret\r",
     b"# a comment\rsecret\n",
-    "# a comment\nsecret\n".encode("utf-16"),
+    "# a comment\nsecret\n".encode("utf-8-sig"),
 ]
 
 

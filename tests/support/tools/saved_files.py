@@ -13,10 +13,6 @@ WAYS = {
     "CRLF": lambda text: text.replace("\n", "\r\n").encode(),
     "CR": lambda text: text.replace("\n", "\r").encode(),
     "mark and CRLF": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
-    "UTF-16": lambda text: text.encode("utf-16"),
-    "UTF-16 big-endian, CRLF": lambda text: (
-        b"\xfe\xff" + text.replace("\n", "\r\n").encode("utf-16-be")
-    ),
     "trailing blanks": lambda text: with_trailing_blanks(text).encode(),
     "no last line end": lambda text: text.rstrip("\n").encode(),
 }

@@ -48,8 +48,6 @@ def test_a_configuration_file_is_read_in_any_saved_form(save, tmp_path: Path) ->
 @every_way
 def test_an_environment_file_is_read_in_any_saved_form(save) -> None:
     text = save(VARIABLES)
-    if text[:2] in (b"\xff\xfe", b"\xfe\xff"):
-        pytest.skip("does not apply: a variable cannot hold the zero bytes of UTF-16")
     if b"\n" not in text:
         pytest.skip("does not apply: the program that reads the file splits its lines")
     given = dict(line.split("=", 1) for line in text.decode().split("\n") if line)
@@ -79,10 +77,16 @@ def test_a_legacy_code_page_is_rejected_with_its_line(tmp_path: Path) -> None:
     assert str(caught.value) == f"{path}: line 2 is not UTF-8; save the file as UTF-8"
 
 
-def test_utf_16_without_a_mark_is_known_by_its_zeros() -> None:
-    assert decode("name: a".encode("utf-16-le")) == decode("name: a".encode("utf-16-be"))
-    with pytest.raises(UnreadableText, match="line 1 is not UTF-16-LE"):
-        decode(b"a\0b\0c")
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_a_wide_encoding_is_rejected_instead_of_changing_a_secret(encoding: str) -> None:
+    with pytest.raises(UnreadableText, match="line 1 is not UTF-8; save the file as UTF-8"):
+        decode("secret\n".encode(encoding))
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-32"])
+def test_a_stream_in_a_wide_encoding_is_rejected(encoding: str) -> None:
+    with pytest.raises(UnreadableText, match="save the file as UTF-8"):
+        next(lines(io.BytesIO("secret\n".encode(encoding))))
 
 
 def test_values_of_transactions_may_be_any_bytes() -> None:

@@ -40,7 +40,7 @@ def test_a_line_is_read_as_it_was_written(api: int, line: Line) -> None:
     ("text", "why"),
     [
         (b'{"key":"a","value":"1"', "not valid JSON"),
-        (b'{"key":"\xff","value":"1"}', "not valid UTF-8"),
+        (b'{"key":"\xff","value":"1"}', "save the file as UTF-8"),
         (b'["a"]', "not a JSON object"),
         (b'{"value":"1"}', "the key is missing"),
         (b'{"key":"a"}', "the value is missing"),
@@ -69,10 +69,9 @@ def test_files_are_read_as_editors_and_shells_write_them() -> None:
     text, found = plain.decode(), [(2, Pair("ü".encode(), b"1"))]
     assert keys_in(plain) == keys_in(plain.rstrip()) == keys_in(plain + b"\n\n") == found
     assert keys_in(b"\xef\xbb\xbf" + plain.replace(b"\n", b"\r\n")) == found
-    assert keys_in(text.encode("utf-16")) == found
-    for encoding in ("utf-8", "utf-16"):
-        assert keys_in(text.replace("\n", "\r").encode(encoding)) == found
-    assert keys_in(b"\xfe\xff" + text.encode("utf-16-be")) == found
+    assert keys_in(text.replace("\n", "\r").encode()) == found
+    with pytest.raises(InvalidDump, match="line 1: not UTF-8; save the file as UTF-8"):
+        keys_in(text.encode("utf-16"))
 
 
 def test_invalid_lines_are_reported_by_number() -> None:

@@ -11,7 +11,7 @@ lazy import termios
 lazy import threading
 
 from petcd.base.go_text.strings import trim_space
-from petcd.base.saved_text import UnreadableText, lines, to_os
+from petcd.base.saved_text import UnreadableText, lines
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 
@@ -63,7 +63,7 @@ def _ask(console: Console, prompt: str, given: Iterator[str]) -> str:
 def _lines(console: Console) -> Iterator[str]:
     try:
         for line in lines(console.stdin):
-            yield to_os(trim_space(line.decode("utf-8", "surrogateescape")))
+            yield trim_space(line.decode("utf-8", "surrogateescape"))
     except UnreadableText as error:
         raise CommandError(BAD_ARGUMENTS, f"cannot read the password: {error}") from None
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from petcd.base.go_text.strings import trim_space
-from petcd.base.saved_text import lines
+from petcd.base.saved_text import UnreadableText, lines
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, INVALID_INPUT, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.txn_input import parse_compare, parse_request
@@ -51,7 +51,10 @@ def run(session: Session) -> None:
             console.flush()
 
     prompt("compares:")
-    compares = read_block(source, parse_compare)
+    try:
+        compares = read_block(source, parse_compare)
+    except UnreadableText as error:
+        raise CommandError(INVALID_INPUT, f"stdin: {error}") from None
     prompt("success requests (get, put, del):")
     success = read_block(source, parse_request)
     prompt("failure requests (get, put, del):")

@@ -17,7 +17,6 @@ import re
 from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.base.go_text.quoting import SyntaxFault, quote, unquote
 from petcd.base.go_text.strings import REGEXP_SPACES, SPACES, scan_word, trim_space
-from petcd.base.saved_text import to_os
 from petcd.cli.ctl import delete, get, put
 from petcd.cli.ctl.exits import INVALID_INPUT, CommandError
 from petcd.cli.framework.commands import Entry, Group, UnknownCommand, find
@@ -72,7 +71,7 @@ def split_words(line: str) -> list[str]:
                 raise CommandError(INVALID_INPUT, str(error)) from None
         else:
             words.append(word)
-    return [to_os(word) for word in words]
+    return words
 
 
 class _Scan:

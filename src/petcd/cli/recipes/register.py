@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 import yaml
 
 from petcd.base.go_text.units import SECOND
-from petcd.base.saved_text import decode, from_os, invisible_hint
+from petcd.base.saved_text import decode
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import Wakeup
@@ -85,7 +85,7 @@ def weight_problem(metadata: Mapping[str, Any]) -> str:
 
 def services_of(session: Session) -> list[ServiceSpec]:
     """Return the services that the command line or `--file` describes. Raises CommandError."""
-    flags, args = session.flags, [from_os(arg) for arg in session.args]
+    flags, args = session.flags, session.args
     path = flags.string("file")
     if path and (args or {"metadata", *CHECKS} & flags.given):
         raise CommandError(
@@ -96,10 +96,8 @@ def services_of(session: Session) -> list[ServiceSpec]:
     where = ""
     try:
         if not path:
-            own = {kind: from_os(flags.string(kind)) for kind in CHECKS}
-            metadata = json.loads(
-                from_os(flags.string("metadata")) or "{}", object_pairs_hook=_unique
-            )
+            own = {kind: flags.string(kind) for kind in CHECKS}
+            metadata = json.loads(flags.string("metadata") or "{}", object_pairs_hook=_unique)
             return [
                 parse_service({"name": args[0], "address": args[1], "metadata": metadata, **own})
             ]
@@ -152,7 +150,7 @@ def run(session: Session) -> None:
     services, ttl = services_of(session), seconds(session, "ttl")
     if (every := session.flags.seconds("every")) < 1:
         raise CommandError(BAD_ARGUMENTS, "--every must be at least 1s")
-    prefix, report = from_os(session.flags.string("prefix")), session.console.error_line
+    prefix, report = session.flags.string("prefix"), session.console.error_line
     for one in services:
         if problem := weight_problem(one.metadata):
             report(f"Warning: {one.name} at {one.address}: {problem}")
@@ -302,7 +300,7 @@ def read_services(path: str) -> list[object]:
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark
         where = f" at line {mark.line + 1}, column {mark.column + 1}" if mark else ""
-        raise ValueError(f"invalid YAML{where}: {error.problem}{invisible_hint(text)}") from None
+        raise ValueError(f"invalid YAML{where}: {error.problem}") from None
     if not isinstance(listed, list) or not listed:
         raise ValueError("expected a list of services")
     return listed

@@ -17,7 +17,7 @@ from petcd.base.go_text.numbers import is_digits
 from petcd.base.go_text.redaction import MASK, redact_name
 from petcd.base.guards import replaced_text
 from petcd.base.near_names import nearest
-from petcd.base.saved_text import UnreadableText, decode, invisible_hint
+from petcd.base.saved_text import UnreadableText, decode
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings, UnavailableFile
@@ -227,7 +227,7 @@ def _parse(text: str, path: str) -> dict[str, Any]:
     except _YAML_ERRORS as error:
         raise ConfigError(
             f"{path}: invalid YAML{_position(error, text)}; use one document of KEY: VALUE lines, "
-            f"indent with spaces, and quote values with special characters{invisible_hint(text)}"
+            f"indent with spaces, and quote values with special characters"
         ) from None
     if document is None:
         return {}

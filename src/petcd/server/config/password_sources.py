@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from petcd.base.go_text.redaction import MASK, redact_name
 from petcd.base.go_text.strings import trim_space
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
-from petcd.base.saved_text import UnreadableText, decode, from_os, variables
+from petcd.base.saved_text import UnreadableText, decode, variables
 from petcd.core.auth.password_hashes import PASSWORD_BYTES_MAX
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Mistake, Settings, UnavailableFile
@@ -101,7 +101,7 @@ def reject_placeholder(errors: Iterable[Mistake]) -> None:
 def _read(source: str, text: str) -> str:
     """Return the password of one source. Reject a password that would lock its owner out."""
     if source == _TEXT_VARIABLE:
-        password = _only_line(source, from_os(text).replace("\r\n", "\n"))
+        password = _only_line(source, text.replace("\r\n", "\n"))
     else:
         password = read_password_file(source, trim_space(text))
         source += f" {trim_space(text)}"

@@ -19,7 +19,6 @@ from typing import Any, Final
 from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int
 from petcd.base.go_text.strings import to_lower, to_upper
-from petcd.base.saved_text import from_os, to_os
 from petcd.tools.config_render.dates import go_time
 from petcd.tools.go_template.values import ANY, Fault, Function, Record, kind_of
 
@@ -242,7 +241,7 @@ def _reverse(values: Any) -> Any:
 
 
 def _variable(name: str, *default: str) -> str:
-    return from_os(os.environ.get(to_os(name), "")) or (default[0] if default else "")
+    return os.environ.get(name, "") or (default[0] if default else "")
 
 
 def _addresses(host: str) -> list[str]:
@@ -291,7 +290,7 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
         "string",
     ),
     "div": Function(_divided, "int int"),
-    "fileExists": Function(lambda path: os.path.exists(to_os(path)), "string"),
+    "fileExists": Function(lambda path: os.path.exists(path), "string"),
     "getenv": Function(_variable, "string", rest="string"),
     "join": Function(_join, "list string"),
     "json": Function(lambda text: _json(dict, text), "string"),

@@ -15,7 +15,6 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NoReturn, Protocol
 
 from petcd.base.durations import SIGNAL_WAIT_S_MAX
-from petcd.base.saved_text import to_os
 from petcd.tools.config_render.dependencies import Dependencies
 from petcd.tools.config_render.functions import FUNCTIONS, Keys
 from petcd.tools.config_render.readers import Outage, Reader, Unreachable
@@ -47,7 +46,7 @@ def rendered(resource: Resource, values: Mapping[str, str]) -> str:
     `values` holds the keys that the template can read, with their values.
     """
     try:
-        text = read_text(resource.template)
+        text = read_text(resource.template, newline="")
         # An empty template is probably the result of a failed copy. Rendering it would erase a
         # configuration file that is in use.
         if not text:
@@ -66,8 +65,8 @@ def rendered(resource: Resource, values: Mapping[str, str]) -> str:
 
 def _template_text(resource: Resource) -> str:
     try:
-        return read_text(resource.template)
-    except OSError:  # `rendered` reports the error.
+        return read_text(resource.template, newline="")
+    except OSError, BadResource:  # `rendered` reports the error.
         return ""
 
 
@@ -169,7 +168,7 @@ class Renderer:
 
     def _restore_dependents(self) -> None:
         """Restore each new file that would otherwise be used together with an outdated file."""
-        outdated = [each for each in self._failures if os.path.lexists(to_os(each.dest))]
+        outdated = [each for each in self._failures if os.path.lexists(each.dest)]
         while outdated:
             cause = outdated.pop()
             for each in [*self._failures, *reversed(self._written)]:

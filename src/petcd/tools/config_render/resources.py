@@ -6,10 +6,6 @@ src = "nginx.conf.tmpl"          relative to templates/
 dest = "/etc/nginx/nginx.conf"
 keys = ["/nginx"]                these keys and all keys under them
 ```
-
-Paths, commands and keys are treated as UTF-8 regardless of the locale, as in confd. Python would
-encode them with the locale's encoding, so convert them with `to_os` when passing them to the
-operating system.
 """
 
 import os
@@ -20,7 +16,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from petcd.base.saved_text import encoding_of, from_os, invisible_hint, to_os
+from petcd.base.saved_text import UnreadableText, decode
 
 TYPES: Final[Mapping[str, type]] = {
     "src": str,
@@ -122,23 +118,25 @@ def _spellings(prefix: str, key: str) -> tuple[str, ...]:
 # -- files -----------------------------------------------------------------------------------------
 
 
-def read_text(path: str) -> str:
-    """Read a UTF-8, UTF-16 or UTF-32 file. Invalid UTF-8 is kept as surrogates. Raises OSError."""
-    with open(to_os(path), "rb") as file:
-        encoding, text = encoding_of(file.read())
-    return text.decode(encoding, "surrogateescape" if encoding == "utf-8" else "replace")
+def read_text(path: str, *, newline: str | None = None) -> str:
+    """Read a UTF-8 file. `newline` is as in `open`. Raises OSError and BadResource."""
+    try:
+        with open(path, "rb") as file:
+            return decode(file.read(), newline=newline)
+    except UnreadableText as error:
+        raise BadResource(f"{path}: {error}") from None
 
 
 def read_toml(path: str) -> dict[str, Any]:
-    """Parse a TOML file with LF, CRLF or CR line endings. Raises BadResource."""
+    """Parse a TOML file. Raises BadResource."""
     try:
-        text = read_text(path).replace("\r\n", "\n").replace("\r", "\n")
+        text = read_text(path)
     except OSError as error:
         raise BadResource(f"{path}: {(error.strerror or str(error)).lower()}") from None
     try:
         return tomllib.loads(text)
     except (ValueError, RecursionError) as error:
-        raise BadResource(f"{path} is not valid TOML: {error}{invisible_hint(text)}") from None
+        raise BadResource(f"{path} is not valid TOML: {error}") from None
 
 
 def lowercased(path: str, table: Mapping[str, Any]) -> dict[str, Any]:
@@ -174,11 +172,11 @@ def resources(
     called for each resource whose own prefix is replaced by a different prefix.
     """
     top = os.path.join(confdir, "conf.d")
-    if not os.path.isdir(to_os(top)):
+    if not os.path.isdir(top):
         raise BadResource(f"{top}: no such directory; set --confdir to the parent of conf.d")
     paths = [
-        from_os(os.path.join(where, name))
-        for where, _, names in os.walk(to_os(top))
+        os.path.join(where, name)
+        for where, _, names in os.walk(top)
         for name in names
         if name.endswith(".toml")
     ]
@@ -259,7 +257,7 @@ def _owner_uid(path: str, fields: Mapping[str, Any], warn: Callable[[str], None]
     if not owner:
         return None
     try:
-        return pwd.getpwnam(to_os(owner)).pw_uid
+        return pwd.getpwnam(owner).pw_uid
     except KeyError:
         warn(f"{path}: ignoring owner: there is no user {owner!r} on this machine")
         return None

@@ -23,7 +23,6 @@ from dataclasses import replace
 from typing import Final
 
 from petcd.base.process_trees import kill_tree
-from petcd.base.saved_text import from_os, to_os
 from petcd.storage.files import sync_directory
 from petcd.tools.config_render.resources import BadResource, Resource
 from petcd.tools.go_template.execution import Template
@@ -46,7 +45,7 @@ class Staged:
     def __init__(self, resource: Resource, text: str) -> None:
         """Read the destination file, if it exists. Raises BadResource."""
         self._resource = resource
-        self._path = to_os(resource.dest)
+        self._path = resource.dest
         self._old: bytes | None = None
         self._status: os.stat_result | None = None
         try:
@@ -110,14 +109,14 @@ class Staged:
         try:
             handle, path = tempfile.mkstemp(prefix=f".{name}.", dir=directory or ".")
         except OSError as error:
-            raise _failed(from_os(directory) or ".", error) from None
+            raise _failed(directory or ".", error) from None
         try:
             with os.fdopen(handle, "wb") as file:
                 self._write(file.fileno(), warn)
                 staged = _permissions(os.fstat(file.fileno()))
             if self._status and (self._new, staged) == (self._old, _permissions(self._status)):
                 return False
-            self._check(from_os(path))
+            self._check(path)
             return self._replace(path, warn)
         except OSError as error:
             raise _failed(self._resource.dest, error) from None
@@ -232,7 +231,7 @@ def _run_shell(command: str, is_check: bool) -> tuple[int, str]:
     # reading the pipe would never finish.
     with tempfile.TemporaryFile() as output:
         with subprocess.Popen(
-            ["/bin/sh", "-c", to_os(command)],
+            ["/bin/sh", "-c", command],
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,

@@ -22,7 +22,7 @@ from collections.abc import Iterator
 from typing import Any, BinaryIO, Final, Literal, NamedTuple
 
 from petcd.base.go_text.numbers import is_digits
-from petcd.base.saved_text import UnreadableText, decode, encoding_of
+from petcd.base.saved_text import UnreadableText, decode
 from petcd.tools.keys.file import Dump, InvalidDump, seekable
 from petcd.tools.keys.lines import End, Head, Lease, Line, Pair, written
 from petcd.tools.keys.names import shown
@@ -63,8 +63,7 @@ def open_dump(
     """
     file = seekable(file)
     file.seek(0)
-    encoding, start = encoding_of(file.read(_SNIFFED_BYTES))
-    if not _RESPONSE_START.match(start.decode(encoding, "replace")):
+    if not _RESPONSE_START.match(file.read(_SNIFFED_BYTES).decode("utf-8-sig", "replace")):
         return Opened(Dump(file, name), [])
     file.seek(0)
     with file:

@@ -1,12 +1,11 @@
 """Writes dump files atomically, and validates dump files before they are used.
 
 A dump is read twice: `Dump` validates every line before the caller acts on any line. Input from a
-pipe is therefore copied to a temporary file. The reader accepts byte-order marks, UTF-16, CRLF,
+pipe is therefore copied to a temporary file. The reader accepts a byte-order mark, CRLF,
 empty lines and a missing final newline.
 """
 
 import codecs
-import io
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -18,7 +17,6 @@ from petcd.tools.special_files import is_stream
 
 INVALID_LINES_SHOWN: Final = 10
 """Maximum number of invalid lines that an error lists. Further invalid lines are only counted."""
-_UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 class InvalidDump(Exception):
@@ -67,18 +65,12 @@ class Dump:
             if isinstance(line, Pair | Node):
                 yield number, line
 
-    def _texts(self) -> Iterator[tuple[int, str | bytes]]:
+    def _texts(self) -> Iterator[tuple[int, bytes]]:
         """Yield each non-empty line with its line number, counted from 1."""
         self._file.seek(0)
-        start = self._file.read(3)
-        self._file.seek(3 if start == codecs.BOM_UTF8 else 0)
-        lines: Iterator[str | bytes] = (
-            line for text in iter(self._file.readline, b"") for line in text.splitlines()
-        )
-        if start[:2] in _UTF_16:
-            lines = _from_utf_16(self._file)
+        lines = (line for text in iter(self._file.readline, b"") for line in text.splitlines())
         for number, text in enumerate(lines, 1):
-            if text.strip():
+            if text := text.removeprefix(codecs.BOM_UTF8).strip():
                 yield number, text
 
     def _check(self) -> None:
@@ -139,14 +131,3 @@ def seekable(file: BinaryIO) -> BinaryIO:
     copy = tempfile.TemporaryFile()  # noqa: SIM115
     shutil.copyfileobj(file, copy)
     return copy
-
-
-def _from_utf_16(file: BinaryIO) -> Iterator[str]:
-    """Yield the lines of a UTF-16 file. Reads in chunks, so the file position shows progress."""
-    decoder = codecs.getincrementaldecoder("utf-16")("replace")
-    decode = io.IncrementalNewlineDecoder(decoder, translate=True).decode
-    rest = ""
-    while chunk := file.read(1 << 16):
-        *lines, rest = (rest + decode(chunk)).split("\n")
-        yield from lines
-    yield rest

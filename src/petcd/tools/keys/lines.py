@@ -109,12 +109,12 @@ def json_bytes(data: bytes) -> str | dict[str, str]:
 # -- reading ---------------------------------------------------------------------------------------
 
 
-def read(text: str | bytes, api: int) -> Line:
+def read(text: bytes, api: int) -> Line:
     """Parse one line of a dump for API version `api`. Raises InvalidLine."""
     try:
-        fields = json.loads(text if isinstance(text, str) else text.decode())
+        fields = json.loads(text.decode())
     except UnicodeDecodeError:
-        raise InvalidLine("not valid UTF-8") from None
+        raise InvalidLine("not UTF-8; save the file as UTF-8") from None
     except (ValueError, RecursionError) as error:
         raise InvalidLine(f"not valid JSON: {error}") from None
     if not isinstance(fields, dict):

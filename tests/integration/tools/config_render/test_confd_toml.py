@@ -125,7 +125,6 @@ def test_an_ignored_setting_is_reported(tmp_path: Path, text: str, warning: str)
     ("text", "complaint"),
     [
         ('interval = "10"', "interval must be an integer without quotes, not '10'"),
-        ("interval =\xa010", "line 1 contains a no-break space"),
         ("interval = 0", "interval must be from 1 to"),
         ('nodes = "a:1"', "nodes must be a list"),
         ("password = 1234", "password must be a quoted string$"),

@@ -192,13 +192,20 @@ def test_jinja_templates_name_the_package_that_is_missing(
     assert "nginx.j2 requires Jinja2; install it with: pip --python" in err
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
-def test_files_in_any_encoding_of_unicode_are_read(site: Site, encoding: str) -> None:
-    site.template(TEMPLATE.encode(encoding))
+def test_files_with_a_byte_order_mark_are_read(site: Site) -> None:
+    site.template(TEMPLATE.encode("utf-8-sig"))
     path = site.folder / "conf.d" / "nginx.toml"
-    path.write_bytes(path.read_text().encode(encoding))
+    path.write_bytes(path.read_text().encode("utf-8-sig"))
     assert site.render("--onetime")[0] == 0
     assert site.dest.read_text() == WANTED
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "cp1252"])
+def test_a_template_that_is_not_utf_8_is_rejected(site: Site, encoding: str) -> None:
+    site.template(f"# für nginx\n{TEMPLATE}".encode(encoding))
+    code, *output = site.render("--onetime")
+    assert code == 1 and "line 1 is not UTF-8; save the file as UTF-8" in "".join(output)
+    assert not site.dest.exists()
 
 
 @contextmanager
@@ -407,7 +414,7 @@ def test_text_is_utf8_in_an_ascii_locale(site: Site, client: petcd.Client[str]) 
         reload_cmd='"echo ö > bücher/reloaded"',
     )
     words = ("config", "render", "--onetime", "--confdir=.", "--prefix=/größe")
-    locale = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    locale = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0"}
     done = subprocess.run(
         [sys.executable, "-m", "petcd.cli.petcd", *words, f"--endpoints={site.endpoint}"],
         env={**os.environ, **locale, "GRUSS": "grün"},

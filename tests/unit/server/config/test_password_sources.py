@@ -49,7 +49,7 @@ def test_the_configuration_file_can_name_the_password_file(file):
     assert load_config([f"--config-file={path}"], {}).initial_root_password == PASSWORD
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("ending", ["", "\n", "\r\n", "\n\n"])
 def test_the_encoding_and_the_line_ending_are_not_part_of_the_password(file, encoding, ending):
     file.write_bytes((PASSWORD + ending).encode(encoding))

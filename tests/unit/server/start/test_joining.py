@@ -242,7 +242,7 @@ def password_in(path):
     return open_channel(config.join).credentials.password
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("end", ["", "\n", "\r\n", "\n \n"])
 def test_a_password_file_may_come_from_any_editor(tmp_path, encoding, end):
     (tmp_path / "password").write_bytes(f"s\xe9c ret {end}".encode(encoding))

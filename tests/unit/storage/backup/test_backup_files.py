@@ -191,7 +191,7 @@ def test_a_key_file_is_private_and_never_overwritten(tmp_path: Path) -> None:
     assert repr(keys.secrets[0]) not in repr(keys)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_a_key_file_may_have_comments_and_come_from_windows(tmp_path: Path, encoding: str) -> None:
     key = base64.b64encode(b"a" * 32).decode()
     (tmp_path / "k").write_bytes(f"# new\r\n {key} \r\n\r\n{key} # old".encode(encoding))

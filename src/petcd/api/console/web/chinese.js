@@ -57,7 +57,7 @@ export const CHINESE = {
   "The field {name} is unknown.": "未知字段 {name}。",
   "The file contains no keys.": "文件中没有键。",
   "The file is empty.": "文件为空。",
-  "The file is not UTF-8 or UTF-16 text. Save it as UTF-8.": "文件不是 UTF-8 或 UTF-16 文本。请将其保存为 UTF-8。",
+  "The file is not UTF-8 text. Save it as UTF-8.": "文件不是 UTF-8 文本。请将其保存为 UTF-8。",
   "The file is truncated or is not valid JSON ({error}).": "文件不完整或不是有效的 JSON({error})。",
   "The file is truncated.": "文件不完整。",
   "The file repeats {number}. The last value is used.": "文件中有 {number}重复。将使用最后一个值。",

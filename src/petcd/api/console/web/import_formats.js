@@ -45,16 +45,15 @@ export function readImport(array) {
   return { pairs, ttls: file.ttls, warnings: [...new Set(file.warnings)] };
 }
 
-/** Decode UTF-8, or UTF-16 as PowerShell writes it. Other encodings cannot be detected. */
+/** Decode UTF-8, with or without a byte-order mark. */
 function decode(array) {
-  const encoding = array[0] === 0xff && array[1] === 0xfe ? "utf-16le" : array[0] === 0xfe && array[1] === 0xff ? "utf-16be" : "utf-8";
   try {
-    const text = new TextDecoder(encoding, { fatal: true }).decode(array);
+    const text = new TextDecoder("utf-8", { fatal: true }).decode(array);
     if (!text.slice(0, 8).includes("\0")) return text;
   } catch {
     // reported below
   }
-  throw new Error(t("The file is not UTF-8 or UTF-16 text. Save it as UTF-8."));
+  throw new Error(t("The file is not UTF-8 text. Save it as UTF-8."));
 }
 
 function readObject(file, _, text) {
