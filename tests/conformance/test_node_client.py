@@ -22,12 +22,15 @@ SCRIPT = Path(__file__).parent / "clients" / "node_etcd3_script.js"
 PACKAGE = "etcd3@1.1.2"
 PUBLISHED_BEFORE = "2027-01-01"  # fixes the versions of the package's dependencies
 INSTALL_TIMEOUT_S = 180
+NODE_MAJOR_MIN = 26
 SCRIPT_TIMEOUT_S = 30
 
 
 def modules() -> Path:
     """Installs the client if necessary, and returns its `node_modules` directory."""
-    require_tool("node")
+    version = subprocess.check_output([require_tool("node"), "--version"], text=True).strip()
+    if int(version[1:].partition(".")[0]) < NODE_MAJOR_MIN:
+        missing_tool(f"Node.js {NODE_MAJOR_MIN} is not installed, only {version}")
     require_tool("npm")
     folder = ROOT / ".cache" / "clients" / "node"
     folder.mkdir(parents=True, exist_ok=True)

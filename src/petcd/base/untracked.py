@@ -4,7 +4,7 @@ A collection follows every reference of every container in the generations that 
 while it holds the GIL. In a large store nearly each of these reads is a cache miss, so a single
 collection stops the event loop for about 0.1 s per million keys. A container that holds only bytes
 and numbers cannot be part of a reference cycle, so the collector does not need to read it. CPython
-applies that rule to tuples, and before 3.14 to dicts, but never to lists, sets and deques.
+applies that rule to tuples, but not to dicts, lists, sets and deques.
 
 Reference counting still frees an untracked container. `gc.freeze` is no substitute, because it also
 exempts every connection and request that exists at that moment, and their cycles would leak.
@@ -34,8 +34,7 @@ def untracked[C: Collection[object]](container: C) -> C:
     """Hide a list, set, deque or dict from the garbage collector, and return it. Takes 0.3 us.
 
     The container must never hold an object that refers back to the container, or both would leak.
-    A copy or a slice of the container is tracked again. So is a dict before Python 3.14, as soon
-    as a new tuple or another container is stored in the dict.
+    A copy or a slice of the container is tracked again.
     """
     if gc.is_tracked(container):
         _untrack(container)

@@ -10,7 +10,7 @@ from petcd.client.codecs import Codec, to_text
 from petcd.client.errors import BadValue
 from petcd.wire.fast.hot_client import Pair
 
-_UNREAD: Final[Any] = object()
+_UNREAD: Final[Any] = sentinel("_UNREAD")
 
 
 class KeyValue[V]:

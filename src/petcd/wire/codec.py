@@ -120,7 +120,7 @@ class EnumType:
     @classmethod
     def names(cls) -> dict[int, str]:
         """Return {number: name in the .proto file}, in declaration order."""
-        members = vars(cls).items()  # From Python 3.13 on, `__firstlineno__` is among them.
+        members = vars(cls).items()  # `__firstlineno__` is among them.
         return {n: name for name, n in members if type(n) is int and name[0] != "_"}
 
 

@@ -20,7 +20,6 @@ import time
 from collections.abc import Callable
 
 from petcd.client import sockets
-from petcd.client.busy_polling import BusyPoller, should_busy_poll
 from petcd.client.dialing import Clock
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded, error_of, raise_end
@@ -63,7 +62,6 @@ class Connection:
     """
 
     __slots__ = (
-        "_busy_poller",
         "_liveness",
         "_nowait_flag",
         "_pinged_at",
@@ -126,8 +124,6 @@ class Connection:
             self._liveness = Liveness(ping=self.engine.probe, upload=self._upload, dial_s=dial_s)
         self._poll = new_poll()
         self._poll.register(sock.fileno(), READ)
-        is_near = self._nowait_flag and should_busy_poll(sock)
-        self._busy_poller = BusyPoller(self._poll.poll, time.perf_counter) if is_near else None
 
     @property
     def closed(self) -> bool:
@@ -178,8 +174,6 @@ class Connection:
         if call.status is None and (timeout_s is None or timeout_s > RECEIVE_S):
             self._write()
             if self._nowait_flag and not self._writing and not self.engine.closed:
-                if self._busy_poller is not None:
-                    self._busy_poller.wait()
                 self._read(0)  # usually returns the whole response
         if call.status is None:
             self._run(call, until, check)

@@ -18,7 +18,6 @@ messages to the next member. Any other failure is returned to the client.
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
-from types import MappingProxyType
 
 from petcd.client.aio.connection import Connection
 from petcd.proxy.grpc.deadlines import client_status, member_timeout_s
@@ -64,7 +63,7 @@ class GrpcForwarding:
         self,
         upstreams: Upstreams,
         connections: MemberConnections,
-        rewritings: Mapping[bytes, Rewriting] = MappingProxyType({}),
+        rewritings: Mapping[bytes, Rewriting] = frozendict(),
         rejection: str = "",
     ) -> None:
         """`rewritings` maps a method's path to the functions that modify its messages.

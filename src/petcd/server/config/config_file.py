@@ -35,7 +35,7 @@ _TRAILING_BLANKS = re.compile(r"[ \t]+$", re.MULTILINE)
 _ANCHORED_KEY = re.compile(r"^([A-Za-z0-9_.-]+):[ \t\r\n]+&", re.MULTILINE)
 # An explicit tag, such as `!!int`, raises the error of Python's conversion.
 _YAML_ERRORS = (yaml.YAMLError, ValueError, LookupError, AttributeError, RecursionError)
-_ABSENT = object()
+_ABSENT = sentinel("_ABSENT")
 _PATHS: dict[KeyPath, Flag] = {
     # A flag's current name comes after its name in etcd 3.5, and so overrides that name.
     **{(f"experimental-{name}",): FLAGS[name] for name in sorted(EXPERIMENTAL)},

@@ -106,6 +106,5 @@ def _validated(keys: JwtKeys, path: str) -> JwtKeys:
 
 
 def _bound(key: Any, method: str) -> Any:
-    """Bind a key to its signing method. PyJWT 2.16 added that type, and deprecated plain keys."""
-    bound_type = getattr(jwt, "Key", None)
-    return key if key is None or bound_type is None else bound_type.load(key, method)
+    """Bind a key to its signing method."""
+    return None if key is None else jwt.Key.load(key, method)

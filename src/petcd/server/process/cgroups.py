@@ -22,11 +22,7 @@ OWN_GROUPS = Path("/proc/self/cgroup")
 
 def processors() -> float:
     """Return the number of CPUs that this process may use, which can be fractional."""
-    if hasattr(os, "sched_getaffinity"):
-        count = len(os.sched_getaffinity(0))
-    else:
-        count = os.cpu_count() or 1
-    return min([count, *_quotas()])
+    return min([os.process_cpu_count() or 1, *_quotas()])
 
 
 def _quotas() -> Iterator[float]:

@@ -54,12 +54,9 @@ CORRUPTION_ERRORS: Final = (
     lmdb.BadDbiError, lmdb.BadTxnError, lmdb.CursorFullError, lmdb.IncompatibleError,
     lmdb.KeyExistsError, lmdb.NotFoundError, lmdb.PageFullError,
 )  # fmt: skip
-# Some py-lmdb releases bundle two LMDB versions. They write the older version's data format unless
-# an environment variable selects the newer one. Always use the older format, because it is the only
-# one that all py-lmdb releases and `lmdb_pages` can read.
-_DATA_FORMAT: Final[dict[str, Any]] = (
-    {"lib_version": 0} if hasattr(lmdb.Environment, "lib_version") else {}
-)
+# py-lmdb bundles two LMDB versions, and an environment variable can select the newer one. The older
+# version's format is petcd's stored format, and the only one that `pages` can read.
+_LMDB_VERSION: Final = 0
 NEW: Final = ".new"
 LOCK: Final = "-lock"
 """The suffix that LMDB appends to the database path to name its lock file."""
@@ -108,7 +105,7 @@ def open_environment(
                 writemap=False,
                 lock=True,
                 readonly=read_only,
-                **_DATA_FORMAT,
+                lib_version=_LMDB_VERSION,
             )
         except lmdb.MemoryError:
             continue

@@ -14,7 +14,7 @@ from petcd.tools.go_template.values import Fault, Function, Record, Source, Temp
 
 OUTPUT_CHARS_MAX: Final = 256 << 20
 """The maximum number of characters that a template may output. It stops runaway loops."""
-_NOTHING: Final = object()
+_NOTHING = sentinel("_NOTHING")
 """A sentinel that takes the place of the previous command's result for the first command of a
 pipeline, which has no previous command."""
 

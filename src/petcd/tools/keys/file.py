@@ -86,8 +86,8 @@ class Dump:
                 self._record(line, first)
             except InvalidLine as error:
                 if first:
-                    text = f"{self.name} is not a dump or the output of `etcdctl get -w json`"
-                    raise InvalidDump(f"{text}: line {number}: {error}") from None
+                    why = f"{self.name} is not a dump or the output of `etcdctl get -w json`"
+                    raise InvalidDump(f"{why}: line {number}: {error}") from None
                 more += 1
                 if more <= INVALID_LINES_SHOWN:
                     problems.append(f"line {number}: {error}")
@@ -105,8 +105,8 @@ class Dump:
         if problems:
             raise InvalidDump(f"{self.name} has invalid lines:\n  " + "\n  ".join(problems))
         if not isinstance(line, End):
-            text = f"{self.name} is truncated after line {number}; to use the partial dump anyway"
-            raise InvalidDump(f'{text}, append the line {{"end":true}}')
+            why = f"{self.name} is truncated after line {number}; to use the partial dump anyway"
+            raise InvalidDump(f'{why}, append the line {{"end":true}}')
 
     def _record(self, line: Line, first: bool) -> None:
         """Check that `line` is valid after the preceding lines, and update the dump's header,

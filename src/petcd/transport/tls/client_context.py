@@ -141,9 +141,7 @@ def new_client_context(settings: TlsSettings, *, verify: bool) -> ClientContext:
 
 def presented_chain(connection: Any) -> list[Certificate]:
     """The certificates that the server presented, leaf first. Raises CertificateRejected."""
-    # `get_unverified_chain` is public only in Python 3.13 and later.
-    chain = connection._sslobj.get_unverified_chain() or ()
-    return parse_chain([ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in chain])
+    return parse_chain(connection.get_unverified_chain())
 
 
 def _verify(connection: VerifiedObject | VerifiedSocket) -> None:

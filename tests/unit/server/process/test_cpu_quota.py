@@ -74,8 +74,7 @@ def test_without_control_groups_all_processors_count(machine, monkeypatch, tmp_p
     machine("", {})
     monkeypatch.setattr(module, "OWN_GROUPS", tmp_path / "absent")
     assert processors() == 4
-    monkeypatch.delattr(os, "sched_getaffinity")
-    monkeypatch.setattr(os, "cpu_count", lambda: None)
+    monkeypatch.setattr(os, "process_cpu_count", lambda: None)
     assert processors() == 1
 
 
