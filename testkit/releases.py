@@ -8,6 +8,9 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 CACHE = ROOT / ".cache" / "releases"
+LAST_RELEASE = "0.7.0"
+RELEASES = {LAST_RELEASE: "83b14a28"}
+"""The commit of each release whose members and clients work with this checkout's."""
 
 
 class MissingCommit(Exception):

@@ -9,7 +9,6 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 from bench.loads.estimates import ROUNDS_MIN, STABLE_ERROR, needs_round
-from bench.loads.releases import COMMITS, LAST_RELEASE
 from bench.loads.setups import (
     KEYS,
     LOADS,
@@ -22,6 +21,7 @@ from bench.loads.setups import (
 )
 from bench.loads.tables import Rounds, Rows, heading, main_ratios, row, write_pages
 from testkit.go_programs import GoUnavailable, build_go_program
+from testkit.releases import LAST_RELEASE, RELEASES
 from testkit.servers import ROOT, ServerFailed, compiled, real_version
 
 # With this limit for each load of each setup, a complete run takes under 40 minutes.
@@ -61,7 +61,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
     )
     parser.add_argument(
         "--release",
-        choices=[*COMMITS, "all", "none"],
+        choices=[*RELEASES, "all", "none"],
         help=f"the earlier petcd (default: {LAST_RELEASE}; none with --quick or --readme, "
         "or if not compiled)",
     )
@@ -94,7 +94,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         os.environ["PETCD_REAL_ETCD"] = str(chosen.etcd.resolve())
     has_default = compiled() and not (chosen.quick or chosen.readme)
     release = chosen.release or (LAST_RELEASE if has_default else "none")
-    chosen.releases = [each for each in reversed(COMMITS) if release in (each, "all")]
+    chosen.releases = [each for each in reversed(RELEASES) if release in (each, "all")]
     if chosen.together and not chosen.releases:
         parser.error("--together needs a --release to compare with")
     return chosen

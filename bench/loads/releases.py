@@ -6,17 +6,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+from testkit.releases import RELEASES
 from testkit.servers import ROOT, ServerFailed
-
-COMMITS = {
-    "0.1.0": "37fcd43",
-    "0.2.0": "e062f1f1",
-    "0.3.0": "79013b06",
-    "0.4.0": "c797d4ab",
-    "0.5.0": "bd948adc",
-    "0.6.0": "33b455f4",
-}
-LAST_RELEASE = "0.6.0"
 
 
 def release_command(version: str) -> list[str]:
@@ -26,7 +17,7 @@ def release_command(version: str) -> list[str]:
         print(f"bench: compiling petcd {version} (a few minutes)", file=sys.stderr)
         copy.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=copy.parent) as scratch:
-            _compile(COMMITS[version], Path(scratch)).rename(copy)
+            _compile(RELEASES[version], Path(scratch)).rename(copy)
     return ["env", f"PYTHONPATH={copy}", sys.executable, "-m", "petcd.cli.etcd"]
 
 

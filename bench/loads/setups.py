@@ -11,11 +11,12 @@ from itertools import cycle
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.loads.releases import COMMITS, release_command
+from bench.loads.releases import release_command
 from petcd.server.process.self_signed import self_signed
 from testkit.clusters import Cluster, enable_tls, fresh_members
 from testkit.environment import with_slow_syncs
 from testkit.ports import free_port
+from testkit.releases import RELEASES
 from testkit.servers import ROOT, Server, ServerFailed, command_of
 
 SOURCE = Path(__file__).parent / "go_load"
@@ -221,7 +222,7 @@ async def running_target(
     if kind == PLAIN:
         command = ["env", f"PYTHONPATH={ROOT / 'src'}", *command_of("petcd")]
     else:
-        command = release_command(kind) if kind in COMMITS else command_of(kind)
+        command = release_command(kind) if kind in RELEASES else command_of(kind)
     members = fresh_members([kind] * (3 if setup.is_cluster else 1))
     urls = [enable_tls(m) if setup.is_cluster else f"http://127.0.0.1:{m.port}" for m in members]
     for member in members:

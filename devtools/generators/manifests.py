@@ -11,7 +11,7 @@ RELEASED_SIZE = "--set=persistence.size=10Gi"
 # For each file: what its cluster has, and the flag for `helm template`.
 MANIFESTS = {
     "petcd.yaml": (
-        "without TLS and authentication. Upgrades the manifests of petcd 0.2.0",
+        "without TLS and authentication",
         f"--values={CHART / 'values-insecure.yaml'}",
     ),
     "secure/petcd.yaml": (

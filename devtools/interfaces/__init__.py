@@ -1,6 +1,6 @@
 """Lists the public interfaces of a release, and finds what the current code no longer offers.
 
-    ./dev exec python -m devtools.interfaces COMMIT    writes tests/stored/interfaces/COMMIT.txt
+    ./dev exec python -m devtools.interfaces VERSION    writes tests/stored/interfaces/VERSION.txt
 
 Each line of a list is `SUBJECT` or `SUBJECT: PROPERTY ...`. Later code may add subjects and
 properties, but must not remove any. The modules `names`, `commands` and `routes` each print one
@@ -9,6 +9,7 @@ the package layout of every release.
 """
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterable
@@ -27,6 +28,26 @@ def list_interfaces(source: Path, http_paths: Iterable[str]) -> list[str]:
         output = subprocess.check_output(command, input=text, env=environment, text=True)
         lines.update(output.splitlines())
     return sorted(lines)
+
+
+def documented(lines: Iterable[str], manual: str) -> list[str]:
+    """Keep the commands, the routes, and those Python names that the text `manual` mentions.
+
+    A class's constructor counts only if the manual shows a call of it.
+    """
+    words = set(re.findall(r"\w+", manual))
+    called = set(re.findall(r"(?:petcd\.|etcd3\.|(?<![\w.]))(\w+)\(", manual))
+    kept = []
+    for line in lines:
+        kind, name, *_ = line.partition(":")[0].split()
+        parts = name.split(".")
+        is_named = all(part in words or part.startswith("__") for part in parts)
+        has_private_constructor = parts[-1][:1].isupper() and parts[-1] not in called
+        if kind not in ("name", "parameter") or (is_named and not has_private_constructor):
+            kept.append(line)
+        elif is_named and kind == "name":
+            kept.append(line.replace(" callable", "").rstrip(":"))
+    return kept
 
 
 def incompatibilities(released: Iterable[str], current: Iterable[str]) -> list[str]:

@@ -4,7 +4,6 @@ import os
 import re
 import sys
 from collections.abc import Iterator
-from contextlib import suppress
 from importlib import import_module
 from multiprocessing import get_context
 from tempfile import TemporaryFile
@@ -12,14 +11,13 @@ from tempfile import TemporaryFile
 # `etcd --help` omits its subcommands, as in etcd. "etcdctl2" is etcdctl with ETCDCTL_API=2.
 ROOTS = ("petcd", "etcd", "etcd gateway", "etcd grpc-proxy", "etcdctl", "etcdctl2", "etcdutl")
 ALIASES = ("petcd server", "petcd ctl", "petcd utl")
-# Imported once, instead of by each forked process. Not every release has these modules.
+# Imported once, instead of by each forked process.
 PRELOADED = ("petcd.cli.petcd_runner", "petcd.cli.framework.help_text", "petcd.server.server")
 
 _COMMAND_SECTION = re.compile(
     r"^(?:[A-Z ]*COMMANDS|Available Commands):\n((?:[ \t].*\n)+)", re.MULTILINE
 )
 _COMMAND = re.compile(r"^\s{1,4}([a-z][\w-]*(?: [\w-]+)*)(?:, \w+)*(?:\t|  )", re.MULTILINE)
-_COMMAND_IN_0_1_0 = re.compile(r"^  petcd (\w+)", re.MULTILINE)
 _FLAGS = re.compile(r"^[ \t]{1,8}(--?[a-zA-Z][\w-]*)(?:(?: value)?, (--?[\w-]+))?", re.MULTILINE)
 _PROSE = re.compile(r"^(?:DESCRIPTION|EXAMPLES):\n(?:[ \t].*\n|\n)+", re.MULTILINE)
 
@@ -58,14 +56,11 @@ def describe(command: str) -> Iterator[str]:
     flags = {flag for pair in _FLAGS.findall(_PROSE.sub("", text)) for flag in pair if flag}
     yield f"command {command}: {' '.join(sorted(flags))}".rstrip(": ")
     children = _COMMAND.findall("".join(_COMMAND_SECTION.findall(text)))
-    if command == "petcd":
-        children += _COMMAND_IN_0_1_0.findall(text)
     for child in {child.split()[0] for child in children}:
         yield from describe(f"{command} {child}")
 
 
 if __name__ == "__main__":
     for module in PRELOADED:
-        with suppress(ModuleNotFoundError):
-            import_module(module)
+        import_module(module)
     print("\n".join([line for root in ROOTS for line in describe(root)]))

@@ -10,11 +10,10 @@ import re
 import sys
 from annotationlib import Format
 from collections.abc import Iterator
-from enum import Enum
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import Any, get_overloads
+from typing import Any, TypeVar, get_overloads
 
 import petcd
 
@@ -44,6 +43,7 @@ def exported(module: ModuleType) -> list[str]:
         name
         for name, value in vars(module).items()
         if name[0] != "_" and (name in again or getattr(value, "__module__", "") == module.__name__)
+        if not isinstance(value, TypeVar)
     ]
 
 
@@ -62,10 +62,6 @@ def _is_ours(value: object) -> bool:
     return inspect.isclass(value) and value.__module__.startswith("petcd.")
 
 
-def _enum_constructor(*args: object, **kwargs: object) -> None:
-    """The signature of `Enum.__init__` in Python 3.11, on which the stored lists were made."""
-
-
 class Names:
     """Collects `lines`, and the classes that the described functions return."""
 
@@ -80,8 +76,6 @@ class Names:
         function = value
         if _is_ours(value):
             function = value.__new__ if issubclass(value, tuple) else value.__init__
-            if issubclass(value, Enum):
-                function = _enum_constructor
             if issubclass(value, BaseException):
                 properties += [base.__name__ for base in value.__mro__[1:-2]]
             self.describe_attributes(name, value)

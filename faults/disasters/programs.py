@@ -17,9 +17,8 @@ from faults.disasters.steps import Sequence
 from faults.disasters.verdict import ETCD, Outcome, decode_outcome
 from petcd.tools.cluster_files.authority import Authority
 from testkit import etcd_releases
-from testkit.releases import ROOT, extract_commit
+from testkit.releases import RELEASES, ROOT, extract_commit
 
-RELEASES = {"0.3.0": "79013b06", "0.4.0": "c797d4ab", "0.5.0": "bd948adc", "0.6.0": "33b455f4"}
 REFERENCES = (ETCD, *RELEASES)
 CHECKOUT = "checkout"
 # Increase this number when a change to the trial can change an outcome.

@@ -8,8 +8,9 @@ import json
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
+from testkit.releases import LAST_RELEASE
+
 ETCD = "etcd-3.7"
-LAST_RELEASE = "0.6.0"
 RUNS = 3
 CRASH_LOOP = 2  # crashes in one run
 

@@ -1,10 +1,6 @@
 """The order and the cost of the jobs of competing workers."""
 
-import asyncio
 import contextlib
-import os
-import subprocess
-import sys
 from collections.abc import Iterator
 
 import pytest
@@ -12,7 +8,6 @@ import pytest
 import petcd
 from tests.support.clients.queue_races import Race, measure
 from tests.support.comparison.peers import start
-from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.real_etcd
 
@@ -60,46 +55,6 @@ def test_no_job_overtakes_a_new_urgent_job(endpoint: str) -> None:
 @pytest.mark.parametrize("is_group", [False, True])
 def test_failing_jobs_are_finished_once(endpoint: str, is_group: bool) -> None:
     assert measure(endpoint, Race(10, 200, failing=0.3, is_group=is_group))["rate"]
-
-
-@pytest.mark.parametrize("version", ["0.5.0", "0.6.0"])
-def test_released_workers_share_the_backlog(endpoint: str, client, version: str) -> None:
-    script = """if True:
-        import asyncio, sys, petcd
-        async def work():
-            async with petcd.AsyncClient(sys.argv[1], timeout=60) as client:
-                queue = client.queue("q", ttl=600)
-                while job := await queue.pull(0):
-                    assert await job.done()
-                    print(job.value)
-                    done.append(job)
-                    if len(done) >= 300:  # Leave jobs for the other release.
-                        return
-        done = []
-        async def main():
-            await asyncio.gather(*[work() for _ in range(4)])
-        print(flush=True), input(), asyncio.run(main())
-    """
-
-    async def fill() -> None:
-        async with petcd.AsyncClient(endpoint, timeout=60) as producer:
-            await asyncio.gather(*map(producer.queue("q").push, map(str, range(400))))
-
-    asyncio.run(fill())
-    command, pipe = [sys.executable, "-c", script, endpoint], subprocess.PIPE
-    with contextlib.ExitStack() as stack:
-        programs = [
-            stack.enter_context(subprocess.Popen(command, env=env, stdin=pipe, stdout=pipe))
-            for env in (
-                None,
-                os.environ | {"PYTHONPATH": str(extract_release("src", version=version) / "src")},
-            )
-        ]
-        assert all(each.stdout.readline() for each in programs)
-        for each in programs:
-            each.stdin.write(b"\n"), each.stdin.flush()
-        done = [int(line) for each in programs for line in each.stdout]
-    assert sorted(done) == list(range(400)) and not any(each.returncode for each in programs)
 
 
 @pytest.mark.parametrize("limit", [5, 8])

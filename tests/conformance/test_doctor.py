@@ -7,7 +7,6 @@ expect, and ignore others.
 
 import asyncio
 import base64
-import itertools
 import json
 import shutil
 import ssl
@@ -24,7 +23,6 @@ from petcd.api.console.standalone import Standalone
 from petcd.cli import petcd_runner
 from petcd.client import methods
 from petcd.client.endpoint import parse_endpoint
-from petcd.core.cluster.ids import member_id
 from petcd.doctor.checks import CHECKS
 from petcd.server.observability.log import Logger
 from petcd.storage.backup.encryption import Keys
@@ -38,9 +36,8 @@ from testkit.ports import free_port, free_ports
 from testkit.proxied_cluster import ProxiedCluster
 from testkit.proxy import PASSING
 from testkit.requests import PUT
-from testkit.servers import Server, command_of
+from testkit.servers import Server
 from tests.support.harness.external_tools import etcd_kind
-from tests.support.harness.released import extract_release
 from tests.support.tls.certificates import Authority
 from tests.support.tls.secure_members import SecureMember
 from tests.support.tools.backup_histories import Backup, random_history
@@ -495,57 +492,20 @@ def test_a_member_with_data_starts_with_a_blank_security_setting_and_reports_it(
         wait_until(lambda: "a security setting is not in effect as written" in member.log())
 
 
-class Released(Server):
-    """A member that runs an earlier petcd release from `source`."""
-
-    source: Path
-
-    def command(self) -> list[str]:
-        flags = super().command()[len(command_of("petcd")) :]
-        return ["env", f"PYTHONPATH={self.source}", *command_of("petcd"), *flags]
-
-
 def test_a_mixed_cluster_has_version_skew_and_checks_that_cannot_run() -> None:
-    new, etcd = fresh_members(["petcd", etcd_kind("3.5")])
-    old = Released("petcd", name="m3")
-    old.source = extract_release("src") / "src"
-    with running([new, etcd, old]):
+    members = new, etcd, _ = fresh_members(["petcd", etcd_kind("3.5"), "petcd"])
+    with running(members):
         ctl(new, "put key value")
-        for ask in (command(old), own_route(new, compare_hashes=True)):
+        for ask in (command(etcd), own_route(new, compare_hashes=True)):
             report = until(ask, lambda r: "hashes" in r["passed"] and "versions" not in reasons(r))
             skew = next(each for each in report["findings"] if each["code"] == "version_skew")
-            assert "(m1); etcd 3.5." in skew["params"]["versions"]
-            assert skew["params"]["versions"].endswith("(m2); petcd 0.1.0 (m3)")
+            assert "(m1, m3); etcd 3.5." in skew["params"]["versions"]
             assert reasons(report)["backups"] == "not_reported"
             until(ask, lambda r: r.get("failure_tolerance") == 1)
             assert not has(report, "backup_missing")
         until(
-            command(old), lambda report: not {"disk", "network", "quota"} & reasons(report).keys()
+            command(etcd), lambda report: not {"disk", "network", "quota"} & reasons(report).keys()
         )
-
-
-def test_colliding_ids_are_reported_and_a_new_member_swaps_no_results() -> None:
-    members = new, _, old = [*fresh_members(["petcd", etcd_kind("3.7")]), Released("petcd")]
-    old.source = extract_release("src", version="0.3.0") / "src"
-    token = next(
-        token
-        for token in map(str, itertools.count())
-        if len({member_id([each.peer_url], token) & 0xFFFF for each in (new, old)}) == 1
-    )
-    for each in members:
-        each.flags = (f"--initial-cluster-token={token}",)
-
-    async def write_together() -> None:
-        for _ in range(60):
-            puts = (call(each, PUT, PutRequest(key=b"k").encode(), WAIT_S) for each in members)
-            responses = map(PutResponse.decode, await asyncio.gather(*puts))
-            assert len({each.header.revision for each in responses}) == len(members)
-            await asyncio.sleep(0.05)  # petcd 0.3.0 then takes its next ID from the clock.
-
-    with running(members):
-        for ask in (command(old), own_route(new)):
-            finding(ask, "member_ids_collide", "critical", old="bench")
-        asyncio.run(write_together())
 
 
 @pytest.mark.parametrize("series", ["3.5", "3.6", "3.7"])

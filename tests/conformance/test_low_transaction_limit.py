@@ -1,6 +1,6 @@
 """Queues and topics keep their guarantees with a low `--max-txn-ops`.
 
-`tests/robustness/test_transaction_limits.py` compares the lowest limits with release 0.5.0.
+`tests/robustness/test_transaction_limits.py` compares the lowest limits with the last release.
 """
 
 import asyncio

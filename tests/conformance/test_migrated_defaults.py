@@ -17,9 +17,8 @@ import pytest
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 from testkit.polling import wait_until
-from testkit.servers import Server, command_of
+from testkit.servers import Server
 from tests.support.harness.external_tools import etcd_kind
-from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -134,14 +133,3 @@ def restore(member: Server, snapshot: Path) -> Server:
         f"--initial-advertise-peer-urls={member.peer_url}",
     )
     return start_petcd(member)
-
-
-def test_a_cluster_that_a_release_migrated_keeps_its_guests(new: New, tmp_path: Path) -> None:
-    member = start_etcd(new(etcd_kind("3.5"), "a"))
-    source = extract_release("src", version="0.2.0") / "src"
-    member.program = ["env", f"PYTHONPATH={source}", *command_of("petcd")]
-    assert anonymous_statuses(start_petcd(member, "--take-over")) == {200}
-    member.program = []
-    assert anonymous_statuses(start_petcd(member)) == {200}
-    assert anonymous_statuses(restore(member, tmp_path / "1.db")) == {200}
-    assert anonymous_statuses(start_petcd(member, "--v2-guest-access=false")) == {401}

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import json
 import subprocess
-import sys
 import time
 import urllib.request
 from collections.abc import Iterator
@@ -21,10 +20,7 @@ from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.wire.kv import PutRequest, PutResponse
 from testkit.polling import wait_until
-from testkit.ports import free_port
 from testkit.servers import Server, real_etcd
-from tests.support.docs.examples import Shell
-from tests.support.harness.released import extract_release
 from tests.support.members.aged_server import start_aged
 from tests.support.members.member_content import Call, ask, describe
 from tests.support.members.stored_data import unpack
@@ -163,31 +159,3 @@ def test_a_restore_by_time_is_within_a_second_of_the_requested_time(tmp_path: Pa
         except Ambiguous as error:
             # A member that was stalled by the machine's load admits that its times are imprecise.
             assert "at unknown times" in str(error)
-
-
-def test_a_backup_of_the_last_release_is_continued_and_that_release_then_refuses_it(
-    tmp_path: Path,
-) -> None:
-    source = extract_release("src", version="0.2.0") / "src"
-    old, port = f"PYTHONPATH={source} {sys.executable} -m petcd.cli", free_port()
-    url = f"http://127.0.0.1:{port}"
-    flags = f"--backup-dir backups --listen-client-urls {url} --advertise-client-urls {url}"
-    flags += f" --listen-peer-urls http://127.0.0.1:{free_port()}"
-    directory = str(tmp_path / "backups")
-    with Shell(tmp_path) as shell:
-        for key, program in (("old", f"{old}.etcd"), ("new", "etcd --etcd-version 3.7")):
-            shell.run(f"{program} {flags} >>etcd.log 2>&1 & echo $! >pid")
-            shell.run(f"until etcdctl --endpoints {url} put {key} marked-{key}; do sleep 0.5; done")
-            shell.run(f"until grep -qs marked-{key} backups/*/*.backup; do sleep 0.2; done")
-            shell.run("until ls backups/*/snapshot-*.backup; do sleep 0.2; done")
-            if key == "new":
-                shell.run("until grep -qsF clusterVersion3.7 backups/*/seg*; do sleep 0.2; done")
-                wait_until(lambda: read_catalog(directory)[0].alive)
-            shell.run("kill $(cat pid)")
-            shell.run("while kill -0 $(cat pid); do sleep 0.2; done")
-        shell.run(f"{old}.petcd backup restore backups --data-dir old >refusal 2>&1 || true")
-    assert "upgrade petcd" in (tmp_path / "refusal").read_text() and not (tmp_path / "old").exists()
-    assert run(petcd_runner, "backup", "verify", directory).code == 0
-    with open_state(directory, Target(), None) as state:
-        assert len(list(state.keys(b"", b""))) == 2
-        assert dict(state.rows(b"cluster"))[b"clusterVersion"] == b"3.7.0"

@@ -13,8 +13,7 @@ from bench.scale.keys import write_keys
 from petcd.storage.snapshots import page_copy
 from petcd.wire.maintenance import DefragmentRequest
 from testkit.polling import wait_until
-from testkit.servers import Server, command_of
-from tests.support.harness.released import extract_release
+from testkit.servers import Server
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 
@@ -31,7 +30,7 @@ runpy.run_module("petcd.cli.etcd", run_name="__main__")
 
 
 @pytest.mark.parametrize(
-    ("kind", "is_misinformed"), [("petcd", False), ("etcd", False), ("etcd", True), ("0.5.0", True)]
+    ("kind", "is_misinformed"), [("petcd", False), ("etcd", False), ("etcd", True)]
 )
 def test_a_new_member_gets_a_snapshot_that_it_can_install(kind: str, is_misinformed: bool) -> None:
     async def scenario() -> None:
@@ -42,9 +41,6 @@ def test_a_new_member_gets_a_snapshot_that_it_can_install(kind: str, is_misinfor
         await added.start()
 
     with closing(Server("petcd", *FLAGS, name="a")) as leader, closing(Server(kind)) as added:
-        if kind == "0.5.0":
-            source = extract_release("src", version=kind) / "src"
-            added.program = ["env", f"PYTHONPATH={source}", *command_of("petcd")]
         if is_misinformed:
             leader.program = [sys.executable, "-c", MISINFORMED]
         asyncio.run(scenario())

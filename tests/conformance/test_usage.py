@@ -22,7 +22,6 @@ from petcd.cli import petcd_runner
 from petcd.cli.ctl.console import Console
 from testkit.polling import wait_until
 from testkit.servers import Server as Process
-from tests.support.harness.released import extract_release
 
 WAIT_S = 60
 PETCD = (sys.executable, "-m", "petcd.cli.petcd")
@@ -250,12 +249,8 @@ def process(kind):
 
 
 @pytest.mark.real_etcd
-@pytest.mark.parametrize("kind", ["etcd", "released"])
-def test_other_servers_show_what_their_api_allows(kind):
-    with process("etcd" if kind == "etcd" else "petcd") as other, petcd.Server() as own:
-        if kind == "released":
-            command, source = other.command(), extract_release("src") / "src"
-            other.command = lambda: ["env", f"PYTHONPATH={source}", *command]
+def test_etcd_shows_what_its_api_allows():
+    with process("etcd") as other, petcd.Server() as own:
         asyncio.run(other.start())
         endpoint = f"127.0.0.1:{other.port}"
         with petcd.Client(endpoint, timeout=WAIT_S) as client, own.client() as own_client:

@@ -1,4 +1,4 @@
-"""Checksums in real processes: the bit rot campaigns, salvage, promotion and older releases."""
+"""Checksums in real processes: the bit rot campaigns, salvage and promotion."""
 
 import asyncio
 import os
@@ -15,7 +15,6 @@ from petcd.storage.lmdb import pages
 from petcd.storage.lmdb.backend import LmdbBackend
 from testkit.polling import wait_until
 from testkit.servers import ROOT, Server
-from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.timeout(600)
 WAIT_S = 120.0
@@ -86,8 +85,7 @@ def test_a_sole_member_names_a_corrupt_key_and_the_rest_is_salvaged(
     loss, log = "lost: key 'account' at revision 3", (server.folder / "log").read_text()
     assert loss in log and "petcd backup restore" in log and "balance" not in log
     assert loss in utl(server, "verify").stderr
-    for words in (["defrag"], ["remove-checksums"]):
-        assert "wrong checksum" in utl(server, *words).stderr
+    assert "wrong checksum" in utl(server, "defrag").stderr
     salvaged = utl(server, "snapshot", "salvage", tmp_path / "rest.db")
     assert salvaged.returncode == 1 and loss in salvaged.stdout
     assert "already exists" in utl(server, "snapshot", "salvage", tmp_path / "rest.db").stderr
@@ -149,22 +147,3 @@ def test_an_etcd_learner_is_promoted_at_the_compact_revision(server: Server) -> 
     with closing(Server("etcd", name="learner")) as learner:
         words = "member", "promote", start_learner(server, learner)
         wait_until(lambda: ctl(server, *words).returncode == 0, timeout_s=WAIT_S, interval_s=1.0)
-
-
-@pytest.mark.parametrize("commit", ["e062f1f1", "abdf734"])
-def test_an_older_release_rejects_checksums_until_they_are_removed(
-    server: Server, commit: str
-) -> None:
-    source = extract_release("src", version=commit) / "src"
-    older = ["env", f"PYTHONPATH={source}", sys.executable, "-m", "petcd.cli.etcd"]
-    server.program = older
-    start_and_put(server, ("a", "1"))
-    server.kill()
-    server.program = []
-    assert start_and_put(server, ("b", "2")) == ["a", "1", "b", "2"]
-    server.stop()
-    server.program, before = older, database(server).read_bytes()
-    assert server.spawn().wait(WAIT_S) == 1
-    assert database(server).read_bytes() == before
-    assert utl(server, "remove-checksums").returncode == 0
-    assert start_and_put(server) == ["a", "1", "b", "2"]

@@ -1,7 +1,7 @@
-"""A cluster whose member IDs collide is upgraded from 0.3.0 under etcd's Go client.
+"""A cluster whose member IDs end in the same 16 bits gives etcd's Go client its own results.
 
-The members use mutual TLS and authentication. `PETCD_COLLISION_SECONDS` sets for how long leaders
-are killed after the upgrade.
+etcd's request IDs have only those bits of the member ID. The members use mutual TLS and
+authentication. `PETCD_COLLISION_SECONDS` sets for how long leaders are killed.
 """
 
 import asyncio
@@ -20,7 +20,6 @@ from petcd.core.cluster.ids import member_id
 from testkit.clusters import Cluster
 from testkit.go_programs import GoUnavailable, build_go_program
 from tests.support.harness.external_tools import missing_tool
-from tests.support.harness.released import extract_release
 from tests.support.tls.certificates import Authority
 from tests.support.tls.secure_members import SecureMember
 
@@ -44,15 +43,7 @@ async def go_clients(members: list[SecureMember], prefix: str) -> AsyncIterator[
         print(prefix, *report)
 
 
-async def restart_exited(cluster: Cluster) -> bool:
-    exited = [member for member in cluster.members if member.process.poll() is not None]
-    for member in exited:
-        cluster.spawn(member)
-    await cluster.wait_healthy(TIMEOUT_S)
-    return bool(exited)
-
-
-async def upgrade(cluster: Cluster) -> None:
+async def kill_leaders(cluster: Cluster) -> None:
     members = cluster.members
     for member in members:
         cluster.spawn(member)
@@ -61,23 +52,7 @@ async def upgrade(cluster: Cluster) -> None:
         etcdctl = ["-m", "petcd.cli.etcdctl", *members[0].etcdctl_flags(), *line.split()]
         subprocess.run([sys.executable, *etcdctl], check=True)
 
-    # The check must be able to fail. 0.3.0 swaps results, and exits if their types differ.
-    for attempt in range(20):
-        async with go_clients(members, f"before/{attempt}/") as report:
-            await asyncio.sleep(5)
-        if await restart_exited(cluster) or report[0] == "Illegal":
-            break
-    else:
-        pytest.fail("the clients did not provoke the fault of 0.3.0")
-
-    async with go_clients(members, "during/"):
-        for member in members:
-            await asyncio.sleep(2)
-            member.source = None
-            await cluster.restart(member)
-            await restart_exited(cluster)
-
-    async with go_clients(members, "after/") as report:
+    async with go_clients(members, "registers/") as report:
         end_s, kills = time.monotonic() + SECONDS, 0
         while time.monotonic() < end_s:
             await asyncio.sleep(5)
@@ -90,8 +65,8 @@ async def upgrade(cluster: Cluster) -> None:
 
 
 @pytest.mark.timeout(SECONDS + 600)
-def test_the_history_is_linearizable_once_all_members_are_upgraded(tmp_path: Path) -> None:
-    authority, source = Authority(tmp_path), extract_release("src", version="0.3.0")
+def test_the_history_is_linearizable_while_leaders_are_killed(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
     members = [SecureMember("petcd", authority, f"m{number}") for number in (1, 2, 3)]
     token = next(
         token
@@ -99,7 +74,6 @@ def test_the_history_is_linearizable_once_all_members_are_upgraded(tmp_path: Pat
         if len({member_id([member.peer_url], token) & 0xFFFF for member in members[:2]}) == 1
     )
     for member in members:
-        member.source = source / "src"
         member.flags += (f"--initial-cluster-token={token}",)
     with contextlib.closing(Cluster(members)) as cluster:
-        asyncio.run(upgrade(cluster))
+        asyncio.run(kill_leaders(cluster))

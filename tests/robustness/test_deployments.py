@@ -4,13 +4,11 @@ No container engine is involved. `deployment_files` lists what stands in for it.
 """
 
 import contextlib
-from dataclasses import replace
 
 import pytest
 
 import petcd
 from testkit.polling import wait_until
-from tests.support.harness.released import extract_release
 from tests.support.tools.deployment_files import PASSWORD, Container, Engine, compose
 
 # A member logs this line after a round in which no --join URL has responded.
@@ -93,29 +91,3 @@ def test_the_cluster_forms_and_survives_wiped_members_and_a_full_restart(tmp_pat
 
         engine.kill(first, second)
         assert not engine.is_healthy(third)
-
-
-@pytest.mark.timeout(400)
-def test_the_volumes_of_the_released_compose_file_keep_working_without_authentication(tmp_path):
-    release = extract_release("src", "deploy", version="0.2.0")
-    older, members = compose(release / "deploy"), compose()
-    for member in older:
-        member.environment["PYTHONPATH"] = str(release / "src")
-    with contextlib.closing(Engine(members, tmp_path)) as engine:
-        assert engine.start(replace(older[0], arguments=["--bootstrap-only"])).wait() == 0
-        for member in older:
-            engine.start(member)
-        wait_until_ready(engine, *older)
-        with client_of(engine, older[0]) as client:
-            client["greeting"] = "hello"
-        formed = voters(engine, older[2])
-
-        # One volume is lost during the upgrade, so its member joins with an unneeded password.
-        engine.kill(*older)
-        engine.wipe(older[2])
-        for member in members:
-            engine.start(member)
-        wait_until_ready(engine, *members)
-        assert changed(formed, voters(engine, members[2])) == ["petcd-2"]
-        with client_of(engine, members[2], anonymous=True) as client:
-            assert client["greeting"] == "hello"

@@ -8,7 +8,6 @@ from contextlib import closing, suppress
 
 import pytest
 
-from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import auth
 from petcd.wire.cluster import (
     MemberAddRequest,
@@ -22,7 +21,6 @@ from testkit.polling import async_wait_until
 from testkit.ports import free_port
 from testkit.requests import MEMBER_ADD, MEMBER_REMOVE, PUT, RANGE, one_put, one_range
 from testkit.servers import Server, replace_disk
-from tests.support.harness.released import extract_release
 from tests.support.tls.certificates import Authority
 from tests.support.tls.secure_members import AUTH, SecureMember
 
@@ -158,31 +156,6 @@ async def wait_for_etcd(servers):
 @pytest.mark.timeout(300)
 def test_a_joining_member_never_bootstraps_and_can_join_an_etcd_cluster(servers):
     asyncio.run(wait_for_etcd(servers))
-
-
-async def join_the_first_release(tmp_path, servers):
-    first = Server("petcd", name="m1")
-    command, source = first.command(), extract_release("src") / "src"
-    first.command = lambda: ["env", f"PYTHONPATH={source}", *command]
-    backups = tmp_path / "backups"
-    flags = (f"--join=http://127.0.0.1:{first.port}", f"--backup-dir={backups}", "--log-level=info")
-    joiner = Server("petcd", *flags, name="m2")
-    servers += [first, joiner]
-    first.spawn(), joiner.spawn()
-    await ready(first, joiner)
-    await logged(joiner, "automatic cluster operations are off")
-    assert not (await listed(first))["m2"].isLearner
-    await call(first, PUT, one_put(), TIMEOUT_S)
-
-    async def is_backed_up():
-        return any(each.end and each.end.revision == 2 for each in read_catalog(str(backups)))
-
-    await until(is_backed_up, first, joiner)
-
-
-@pytest.mark.timeout(300)
-def test_a_member_joins_and_backs_up_a_cluster_of_release_0_1_0(tmp_path, servers):
-    asyncio.run(join_the_first_release(tmp_path, servers))
 
 
 async def join_beside_a_standby(servers, kind):

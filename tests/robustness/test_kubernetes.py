@@ -18,6 +18,7 @@ from devtools.generators.manifests import MANIFESTS, RELEASED_SIZE
 from petcd.version import PETCD_VERSION
 from testkit.polling import wait_until
 from testkit.ports import free_ports
+from testkit.releases import LAST_RELEASE
 from tests.support.harness.external_tools import etcd_release, missing_tool
 from tests.support.harness.released import extract_release
 from tests.support.local_kubernetes.images import petcd_image
@@ -98,14 +99,6 @@ def wait_for_job(release):
         return next((each for each in ("succeeded", "failed") if status.get(each)), None)
 
     return release.wait(result, "the Job has not finished")
-
-
-def load_release(release, version, tag):
-    """Put an earlier release's image on the node, and return its deployment files."""
-    old = extract_release("src", "deploy", version=version)
-    compileall.compile_dir(old / "src", quiet=1)
-    release.node.load(petcd_image(release.directory, tag, old / "src" / "petcd"))
-    return old / "deploy"
 
 
 def apply(release, manifests):
@@ -478,30 +471,6 @@ def test_one_member_grows_to_three_with_mutual_tls_and_existing_secrets(release)
 
 
 @on_request
-def test_a_release_of_the_previous_chart_upgrades_although_its_values_have_mistakes(release):
-    old = load_release(release, "0.3.0", "petcd:0.3.0")
-    release.certificate = release.root_secret = "own"
-    create_secret(release, "own")
-    values = (
-        *MUTUAL_TLS,
-        "tls.peer.existingSecret=own",
-        "backup.enabled=true",
-        "global.storageClass=ignored",
-        TEST_VALUES,
-    )
-    release.helm("install", "petcd", old / "helm/petcd", "--set", ",".join(values))
-    members = release.settle(3)
-    notes = release.helm("upgrade", "petcd", CHART, "--reuse-values")
-    assert "has the same CA" in notes and "backup.keySecret is blank" in notes
-    assert release.settle(3) == members
-    wait_for_client_ca(release, "own")
-    assert release.api("GET", "pods/petcd-0")["spec"]["terminationGracePeriodSeconds"] == GRACE_S
-    release.upgrade("updateStrategy.type=OnDelete")
-    with pytest.raises(Rejected, match="extraEnv overrides ETCD_CLIENT_CERT_AUTH"):
-        release.upgrade("extraEnv[0].name=ETCD_CLIENT_CERT_AUTH")
-
-
-@on_request
 def test_a_second_rendering_cannot_replace_the_generated_secrets(release):
     apply(release, release.helm("template", "petcd", CHART, RELEASED_SIZE))
     release.settle(3)
@@ -512,19 +481,26 @@ def test_a_second_rendering_cannot_replace_the_generated_secrets(release):
     release.settle(3)
 
 
+def old_chart():
+    return extract_release("deploy") / "deploy/helm/petcd"
+
+
 @on_request
-def test_the_released_manifests_upgrade_to_the_new_manifests_and_to_the_chart(release):
-    release.root_secret, old = "", load_release(release, "0.2.0", "petcd:latest")
-    release.kubectl("create", "-f", old / "kubernetes/bootstrap.yaml")
-    assert wait_for_job(release) == "succeeded"
-    release.kubectl("delete", "jobs", "--all")
-    apply(release, (old / "kubernetes/petcd.yaml").read_text())
+def test_the_last_release_upgrades_pod_by_pod(release):
+    source = extract_release("src") / "src"
+    compileall.compile_dir(source, quiet=1)
+    release.node.load(petcd_image(release.directory, f"petcd:{LAST_RELEASE}", source / "petcd"))
+    release.helm("install", "petcd", old_chart(), "--set", TEST_VALUES)
     members = release.settle(3)
-    assert '"caller":"peer/' in release.pod(0).log()  # only 0.2.0 has this package
+    release.upgrade()
+    assert release.settle(3) == members
 
+
+@on_request
+def test_the_chart_adopts_the_plain_manifests(release):
+    release.root_secret = ""
     apply(release, (DEPLOY / "kubernetes/petcd.yaml").read_text())
-    assert release.settle(3) == members and '"caller":"peer/' not in release.pod(0).log()
-
+    members = release.settle(3)
     adopt = ("install", "petcd", CHART, "--take-ownership", "--server-side=false")
     with pytest.raises(Rejected, match="does not protect an existing cluster"):
         release.helm(*adopt, "--set=tls.peer.enabled=false")
@@ -533,23 +509,13 @@ def test_the_released_manifests_upgrade_to_the_new_manifests_and_to_the_chart(re
     assert changed(members, release.settle(4)) == []
 
 
-def old_chart(version="0.5.0"):
-    return extract_release("deploy", version=version) / "deploy/helm/petcd"
-
-
 @on_request
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0"])
-def test_an_upgrade_keeps_the_volume_size_of_an_earlier_chart(release, version):
+def test_an_upgrade_keeps_the_volume_size_of_an_earlier_chart(release):
     values = "--set=replicaCount=0,backup.enabled=true,backup.keySecret=key"
     for flags in ([], [values], ["--reset-then-reuse-values"], ["--reuse-values"]):
-        release.helm("install", "petcd", old_chart(version), values)
+        release.helm("install", "petcd", old_chart(), values, RELEASED_SIZE)
         notes = release.helm("upgrade", "petcd", CHART, *flags)
         assert release.template_size() == "10Gi" and "Expand the data volumes" in notes
-        is_set = "ETCD_BACKUP_RETENTION" in release.helm("get", "manifest", "petcd")
-        assert is_set == ("backup.retention=false" in notes) == ("--reuse-values" in flags)
-        if is_set:
-            release.upgrade("backup.retention=false")
-            assert "ETCD_BACKUP_RETENTION" not in release.kubectl("get", "statefulsets", "-oyaml")
         release.helm("uninstall", "petcd")
 
 
@@ -566,7 +532,7 @@ def test_an_explicit_volume_size_stays(release):
 @on_request
 def test_a_new_volume_size_keeps_the_existing_claims(release):
     values = f"--set={TEST_VALUES},image.tag={PETCD_VERSION}"
-    release.helm("install", "petcd", old_chart(), values)
+    release.helm("install", "petcd", old_chart(), values, RELEASED_SIZE)
     members = release.settle(3)
     release.stop_all(lambda: release.helm("uninstall", "petcd"))
     release.upgrade()

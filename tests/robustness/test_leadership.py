@@ -6,7 +6,6 @@
 import asyncio
 import json
 import urllib.request
-from pathlib import Path
 
 import pytest
 
@@ -16,15 +15,13 @@ from bench.failover.leadership import (
     load,
     member,
     slow_down_leader,
-    until_leader,
 )
-from petcd.server.autopilot.gate import OFF, ON
+from petcd.server.autopilot.gate import OFF
 from petcd.wire.maintenance import MoveLeaderRequest
 from testkit.clusters import Cluster, call, member_id, status
 from testkit.polling import async_wait_until
 from testkit.requests import MOVE_LEADER
 from testkit.servers import Server
-from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -82,25 +79,12 @@ def test_the_preferred_member_leads_again_after_a_crash_and_no_request_fails() -
     asyncio.run(run())
 
 
-class Older(Server):
-    """A member that runs etcd, or petcd from the directory `source`."""
-
-    source: Path | None = None
-
-    def command(self) -> list[str]:
-        variables = [f"PYTHONPATH={self.source}"] if self.source else []
-        return ["env", *variables, *super().command()]
-
-
-@pytest.mark.parametrize("kind", ["petcd", "etcd"])
-def test_leadership_stays_while_a_member_runs_etcd_or_release_0_1_0(kind) -> None:
+def test_leadership_stays_while_a_member_runs_etcd() -> None:
     leader = member(1, *FLAGS, "--leader-priority=0")
-    older = Older(kind, *FLAGS, name="m3")
-    if kind == "petcd":
-        older.source = extract_release("src") / "src"
+    etcd = Server("etcd", *FLAGS, name="m3")
 
     async def run() -> None:
-        async with cluster_of([leader, member(2, *FLAGS), older]) as cluster:
+        async with cluster_of([leader, member(2, *FLAGS), etcd]) as cluster:
             await until_logged(leader, OFF)
             await move_leader(cluster, leader)
             transfers = len(lines(leader, TRANSFERRING))
@@ -110,12 +94,5 @@ def test_leadership_stays_while_a_member_runs_etcd_or_release_0_1_0(kind) -> Non
             assert len(lines(leader, TRANSFERRING)) == transfers
             assert len(lines(leader, OFF)) == 1
             assert "petcd_automatic_operations_enabled 0" in metrics(leader)
-            if kind == "petcd":
-                older.stop()
-                older.source = None
-                await older.start()
-                await until_logged(leader, ON)
-                async with load(cluster.members[1:]):
-                    await until_leader(cluster, lambda found: found is not leader)
 
     asyncio.run(run())

@@ -22,10 +22,11 @@ from testkit.clusters import UNREACHABLE, call, status
 from testkit.connection import GrpcError
 from testkit.etcd_releases import SERIES
 from testkit.polling import async_wait_until
+from testkit.releases import RELEASES
 from testkit.requests import HASH_KV, PUT, RANGE, one_range
 from testkit.servers import ServerFailed, binaries_of
 from tests.support.harness.external_tools import etcd_kind
-from tests.support.harness.released import RELEASES, extract_release
+from tests.support.harness.released import extract_release
 from tests.support.tls.certificates import Authority
 from tests.support.tls.secure_members import (
     PASSWORD_CLIENTS,
@@ -296,7 +297,7 @@ def test_a_release_is_upgraded_member_by_member(version: str, tmp_path: Path) ->
         member.source = source
 
     async def upgrade() -> None:
-        async with migrating(members, "3.5", is_aged=version == [*RELEASES][-1]) as migration:
+        async with migrating(members, "3.5", is_aged=True) as migration:
             for member in members:
                 member.source = None
                 await migration.cluster.restart(member)

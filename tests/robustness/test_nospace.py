@@ -37,7 +37,6 @@ from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server
 from testkit.small_disks import CannotMount, fill, release, small_disk
-from tests.support.harness.released import extract_release
 from tests.support.tls.certificates import Authority, trusting
 from tests.support.tls.secure_members import SecureMember
 
@@ -319,15 +318,11 @@ def test_a_btrfs_quota_raises_the_alarm_until_it_is_raised(tmp_path: Path) -> No
         wait_until(lambda: _fill(site, _fifty_values, written + 1, 1), member.log)
 
 
-@pytest.mark.parametrize("other", ["etcd", "0.4.0"])
-def test_a_mixed_cluster_has_no_alarm_while_the_other_member_has_room(other: str) -> None:
+def test_a_mixed_cluster_has_no_alarm_while_the_etcd_member_has_room() -> None:
     """Values of this size take 1.35 times as many pages in LMDB as in etcd's file."""
     quota_bytes = 8_000_000
     flags = (f"--quota-backend-bytes={quota_bytes}", "--backend-batch-limit=1")  # current sizes
-    theirs = Server("etcd" if other == "etcd" else "petcd", *flags, name="theirs")
-    if other != "etcd":
-        source = extract_release("src", version=other) / "src"
-        theirs.program = ["env", f"PYTHONPATH={source}", sys.executable, "-m", "petcd.cli.etcd"]
+    theirs = Server("etcd", *flags, name="theirs")
     ours = Server("petcd", *flags, name="ours")
     with ExitStack() as stack:
         asyncio.run(stack.enter_context(closing(Cluster([ours, theirs]))).start())

@@ -16,7 +16,6 @@ from testkit.polling import wait_until
 from testkit.servers import Server
 from tests.support.comparison.v2_calls import Call, Player, put
 from tests.support.harness.external_tools import etcd_kind
-from tests.support.harness.released import extract_release
 
 pytestmark = pytest.mark.slow
 
@@ -68,27 +67,20 @@ def start() -> Iterator[Callable[..., Cluster]]:
         cluster.close()
 
 
-def members_of(*releases: str) -> list[Server]:
-    """Return a member of each release. An empty name selects this checkout."""
-    kinds = [etcd_kind("3.7") if release.startswith("etcd") else "petcd" for release in releases]
-    members = fresh_members(kinds, "--log-level", "warn")
-    for member, release in zip(members, releases, strict=True):
-        if release[:1].isdigit():
-            path = f"PYTHONPATH={extract_release('src', version=release)}/src"
-            member.program = ["env", path, sys.executable, "-m", "petcd.cli.etcd"]
-    return members
+def members_of(*kinds: str) -> list[Server]:
+    resolved = [etcd_kind("3.7") if kind == "etcd" else kind for kind in kinds]
+    return fresh_members(resolved, "--log-level", "warn")
 
 
-@pytest.mark.parametrize("release", ["0.4.0", "etcd 3.7"])
-def test_a_leftover_flag_on_a_member_of_another_release_does_not_stop_the_majority(release):
-    stale, *majority = members = members_of(release, "", "")
+def test_a_leftover_flag_on_an_etcd_member_does_not_stop_the_majority():
+    stale, *majority = members = members_of("etcd", "petcd", "petcd")
     with contextlib.closing(Cluster(members)) as cluster:
         asyncio.run(cluster.start())
         stale.kill()
         ctl(majority[0], "get", "key")  # waits for an election, unlike a write
         ctl(majority[0], "put", "key", "acknowledged")
         stale.flags = ("--force-new-cluster",)
-        for member in majority:  # 0.4.0 rejects the flag while a quorum responds.
+        for member in majority:
             cluster.pause(member)
         asyncio.run(stale.start())
         for member in majority:
@@ -101,10 +93,8 @@ def test_a_leftover_flag_on_a_member_of_another_release_does_not_stop_the_majori
             assert ctl(member, "get", "key", "--print-value-only") == "acknowledged\n"
 
 
-@pytest.mark.parametrize(
-    ("forced", "other"), [("", "0.4.0"), ("", "0.5.0"), ("", "etcd 3.7"), ("etcd 3.7", "")]
-)
-def test_lost_members_of_another_release_exit_when_they_return_after_a_recovery(forced, other):
+@pytest.mark.parametrize(("forced", "other"), [("petcd", "etcd"), ("etcd", "petcd")])
+def test_lost_members_of_the_other_kind_exit_when_they_return_after_a_recovery(forced, other):
     survivor, *lost = members = members_of(forced, other, other)
     with contextlib.closing(Cluster(members)) as cluster:
         asyncio.run(cluster.start())
@@ -117,25 +107,6 @@ def test_lost_members_of_another_release_exit_when_they_return_after_a_recovery(
             process.wait(TIMEOUT_S)  # etcd's exit code varies if it stops during its startup.
             assert "permanently removed" in (member.folder / "log").read_text()
         assert ctl(survivor, "get", "key", "--print-value-only") == "recovered\n"
-
-
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
-def test_a_forced_member_yields_to_a_working_majority_of_another_release(release):
-    stale, *majority = members = members_of("", release, release)
-    with contextlib.closing(Cluster(members)) as cluster:
-        asyncio.run(cluster.start())
-        for member in members:
-            member.kill()
-        stale.flags = ("--force-new-cluster",)
-        asyncio.run(stale.start())
-        stale.kill()
-        for member in majority:
-            member.spawn()
-        wait_until(lambda: all(map(log_position, majority)))
-        ctl(majority[0], "put", "key", "acknowledged")
-        stale.spawn().wait(TIMEOUT_S)
-        assert "has split this member" in (stale.folder / "log").read_text()
-        assert ctl(majority[1], "get", "key", "--print-value-only") == "acknowledged\n"
 
 
 def test_a_write_after_the_stored_commit_index_survives_both_kinds_of_recovery(start):

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 import petcd
+from testkit.releases import RELEASES
 from testkit.servers import Server
-from tests.support.harness.external_tools import etcd_kind
-from tests.support.harness.released import RELEASES, extract_release
+from tests.support.harness.released import extract_release
 
 # Imports the client once, and forks for each test. The child runs the lines of its input.
 INTERPRETER = """
@@ -180,10 +180,8 @@ def release(version: str) -> Path:
 
 
 @pytest.fixture(scope="module")
-def server(version: str) -> Iterator[Server]:
-    """Only the clients know the recipes' keys, so one kind of server per release is enough."""
-    kind = etcd_kind("3.7") if version == "0.1.0" else "petcd"
-    with contextlib.closing(Server(kind, "--unsafe-no-fsync")) as started:
+def server() -> Iterator[Server]:
+    with contextlib.closing(Server("petcd", "--unsafe-no-fsync")) as started:
         asyncio.run(started.start())
         yield started
 
@@ -244,35 +242,9 @@ def forked(interpreter: subprocess.Popen[str], endpoint: str) -> Iterator[Callab
             assert "exited\n" in interpreter.stdout
 
 
-def recipes_of(release: Path) -> set[str]:
-    methods = (release / "src/petcd/client/aio/recipes/methods.py").read_text()
-    return set(re.findall(r"^    def ([a-z]\w+)", methods, re.MULTILINE))
-
-
 def test_every_recipe_of_the_release_is_shared(release: Path) -> None:
-    assert recipes_of(release) | {"singleton"} == set(SHARED)
-
-
-def test_a_released_worker_finishes_delayed_jobs(released, server: Server) -> None:
-    endpoint = emptied(server)
-    with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
-        queue.push("retried"), queue.push("delayed", delay=300)
-        assert queue.pull().again(300)
-        with forked(released, endpoint) as run:
-            run('queue = client.queue("name"); assert all(queue.pull(30).done() for _ in "12")')
-        assert queue.size() == 0
-
-
-@pytest.mark.parametrize("version", ["0.6.0"], indirect=True)
-def test_the_delays_of_a_released_client_are_respected(version, released, server: Server) -> None:
-    endpoint = emptied(server)
-    with forked(released, endpoint) as run:
-        run('queue = client.queue("name"); queue.push("retried"); assert queue.pull().again(300)')
-        run('queue.push("later", delay=300); queue.push("soon", delay=1)')
-    with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
-        job = queue.pull(30)
-        assert job.value == "soon" and queue.pull(0) is None
-        assert queue.counts() == petcd.JobCounts(0, 2, 1, 0)
+    methods = (release / "src/petcd/client/aio/recipes/methods.py").read_text()
+    assert set(re.findall(r"^    def ([a-z]\w+)", methods, re.MULTILINE)) == set(SHARED)
 
 
 # Fails every third job once, and records the others in a transaction that the claim guards.
@@ -289,10 +261,9 @@ def work(queue):
 """
 
 
-@pytest.mark.parametrize("version", ["0.5.0", "0.6.0"], indirect=True)
 @pytest.mark.parametrize("kind", ["queue", "group"])
 def test_workers_of_two_releases_finish_each_job_once(
-    version: str, released, current, server: Server, kind: str
+    released, current, server: Server, kind: str
 ) -> None:
     endpoint = emptied(server)
     queue, topic = 'client.queue("name", ttl=600)', 'client.topic("name", ttl=600)'
@@ -314,29 +285,11 @@ def test_workers_of_two_releases_finish_each_job_once(
         new(f"assert {queue}.counts() == petcd.JobCounts(0, 0, 0, 0)")
 
 
-@pytest.mark.parametrize("version", ["0.5.0"], indirect=True)
-@pytest.mark.parametrize("finished", [2, 5])
-def test_jobs_that_a_released_worker_finished_do_not_count_as_expired(
-    version: str, released, server: Server, finished: int
-) -> None:
-    endpoint = emptied(server)
-    with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
-        for _ in range(5):
-            queue.push("job")
-        lease = client.range(prefix="name/jobs/")[0].lease
-        with forked(released, endpoint) as run:
-            run(f'assert all(client.queue("name").pull(0).done() for _ in range({finished}))')
-        client.leases.revoke(lease)
-        assert queue.counts() == petcd.JobCounts(0, 0, 0, 0, expired=5 - finished)
-
-
 @pytest.mark.parametrize("old", "ab")
 @pytest.mark.parametrize("recipe", SHARED)
 def test_both_versions_share_a_recipe(
-    release: Path, released, current, server: Server, recipe: str, old: str
+    released, current, server: Server, recipe: str, old: str
 ) -> None:
-    if recipe not in recipes_of(release):
-        pytest.skip("does not apply: the release does not have this recipe")
     endpoint = emptied(server)
     with forked(released, endpoint) as run_released, forked(current, endpoint) as run_current:
         for line in SHARED[recipe].strip().splitlines():
@@ -358,21 +311,3 @@ def test_the_examples_of_the_release_run_unchanged(release: Path, server: Server
                 continue
             assert lines == EXAMPLES[name]
     assert set(running) == set(EXAMPLES)
-
-
-def test_the_programs_in_the_docs_of_the_release_run(release: Path, server: Server, capsys) -> None:
-    """Only the server's address is replaced."""
-    docs = next((release / "docs").rglob("recipes.md")).parent
-    pages = "".join((docs / name).read_text() for name in ("client.md", "recipes.md"))
-    programs = re.findall(r"^```python\n(.*?)^```$", pages, re.MULTILINE | re.DOTALL)
-    assert len(programs) >= 20
-    for program in programs:
-        endpoint = emptied(server)
-        program = re.sub(r"(localhost|127\.0\.0\.1):2379", endpoint, program)
-        program = re.sub(r"((?:Async)?Client)\(\)", rf'\1("{endpoint}")', program)
-        exec(compile(program, "page", "exec"), {"__name__": "__main__"})
-        comments = re.findall(r"print\(.*\)  # (.*)$", program, re.MULTILINE)
-        expected = [line for comment in comments for line in comment.split(", then ")]
-        # A balancer starts at a random instance.
-        out = capsys.readouterr().out.replace("10.0.0.8:80 10.0.0.7:80", "10.0.0.7:80 10.0.0.8:80")
-        assert out.splitlines() == expected, program

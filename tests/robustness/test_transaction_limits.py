@@ -1,4 +1,4 @@
-"""The recipes with a low `--max-txn-ops`, judged by release 0.5.0."""
+"""The recipes with a low `--max-txn-ops`, judged by the last release."""
 
 import contextlib
 import json
@@ -21,7 +21,7 @@ def outcomes(endpoint: str, **env: str) -> dict[str, dict[str, object]]:
 @pytest.mark.parametrize("limit", range(1, 10))
 @pytest.mark.parametrize("server", ["petcd", "etcd"])
 def test_recipes_work_at_every_limit_at_which_the_last_release_works(server, limit) -> None:
-    source = extract_release("src", version="0.5.0") / "src"
+    source = extract_release("src") / "src"
     with contextlib.closing(start(server, f"--max-txn-ops={limit}", "--unsafe-no-fsync")) as peer:
         endpoint = f"127.0.0.1:{peer.server.port}"
         new, old = outcomes(endpoint), outcomes(endpoint, PYTHONPATH=str(source))

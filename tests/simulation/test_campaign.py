@@ -4,8 +4,9 @@ import re
 
 import pytest
 
+from sim.raft.released_core import COMMIT
 from sim.suites import SUITES
-from tests.support.harness.released import extract_release
+from tests.support.harness.released import commit_files
 from tests.support.harness.sim_runs import TIMEOUT_S, simulate
 
 # test_long_campaign.py runs the suite `cluster`.
@@ -34,7 +35,7 @@ EVIDENCE = {
 @pytest.mark.parametrize("suite", SHORT_SUITES)
 def test_simulation_runs_violate_no_invariant(suite: str) -> None:
     if suite == "raft-mixed":
-        extract_release("src", version="0.6.0")  # skips the test in a shallow clone
+        commit_files(COMMIT, "src")  # skips the test in a shallow clone
     totals, runs = simulate(suite, "--ci", niceness=0), SUITES[suite].ci
     for pattern in (rf"^runs +{len(runs)}$", r"^violations +0$", *EVIDENCE.get(suite, ())):
         assert re.search(pattern, totals, re.MULTILINE), totals

@@ -79,7 +79,7 @@ def test_the_plain_manifests_keep_their_immutable_claim_template(file):
         objects = yaml.safe_load_all((deploy / "kubernetes" / file).read_text())
         return [x["spec"]["volumeClaimTemplates"] for x in objects if x["kind"] == "StatefulSet"]
 
-    assert claims(DEPLOY) == claims(extract_release("deploy", version="0.5.0") / "deploy")
+    assert claims(DEPLOY) == claims(extract_release("deploy") / "deploy")
 
 
 def test_new_and_restored_members_get_20_gib(specs):

@@ -1,23 +1,30 @@
-"""The current code offers every interface of every release."""
+"""The current code offers every documented interface of the releases since 0.7.0."""
 
 import pytest
 
 from devtools.interfaces import ROOT, STORED, incompatibilities, list_interfaces
 from devtools.interfaces.names import Names
-from tests.support.harness.released import RELEASES
+from testkit.releases import RELEASES
 
 LISTS = {file.stem: file.read_text().splitlines() for file in STORED.glob("*.txt")}
+# The changelog names each of these changes.
+ACCEPTED = (
+    "command etcdutl remove-checksums is gone",
+    *(f"name petcd.{kind}Watch.has_news is gone" for kind in ("", "Async")),
+    *(f"name petcd.{kind}Lease.tell is gone" for kind in ("", "Async")),
+)
 
 
 @pytest.mark.timeout(600)
 def test_no_released_name_parameter_command_flag_or_route_is_gone():
-    assert LISTS.keys() >= {"abdf734", *RELEASES.values()}
+    assert LISTS.keys() == RELEASES.keys()
     routes = {line for lines in LISTS.values() for line in lines if line.startswith("route ")}
     current = list_interfaces(ROOT / "src", {line.split()[2] for line in routes})
     found = [
-        f"{commit}: {problem}"
-        for commit, lines in LISTS.items()
+        f"{version}: {problem}"
+        for version, lines in LISTS.items()
         for problem in incompatibilities(lines, current)
+        if problem not in ACCEPTED
     ]
     assert not found, "\n".join(found)
 

@@ -1,4 +1,4 @@
-# No TLS and no authentication, like a cluster from the manifests of petcd 0.2.0.
+# No TLS and no authentication.
 auth:
   enabled: false
 tls:

@@ -81,7 +81,7 @@ resources: # No CPU limit, because throttling delays heartbeats. A lower limit l
     memory: 1Gi
 
 # The longest time for which the member of a deleted pod keeps running while the quorum needs it.
-# Nothing can shorten this time after the deletion. 86400, the default of 0.3.0, counts as 90.
+# Nothing can shorten this time after the deletion.
 terminationGracePeriodSeconds: 90
 minReadySeconds: 10
 updateStrategy:

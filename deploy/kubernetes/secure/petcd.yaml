@@ -42,7 +42,6 @@ metadata:
     app.kubernetes.io/name: petcd
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [petcd], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [list]} # Only for members of petcd 0.3.0.
   - {apiGroups: [""], resources: [configmaps], resourceNames: [petcd], verbs: [patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -96,7 +95,7 @@ metadata:
   labels:
     app.kubernetes.io/name: petcd
   annotations:
-    petcd/rollout-checksum: "1e66691c6d909ec1"
+    petcd/rollout-checksum: "41bacc26e39f1f86"
 spec:
   replicas: 3
   serviceName: petcd-members

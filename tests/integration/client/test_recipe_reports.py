@@ -12,7 +12,6 @@ import pytest
 
 from petcd import errors
 from testkit.polling import wait_until
-from tests.support.harness.released import extract_release
 
 WAIT_S = 60
 UNUSED = """import petcd
@@ -181,17 +180,3 @@ def test_holders_are_named_and_waiters_are_not(petcd_client) -> None:
         client.put("b/read/0", "", lease=lease)
         assert [each.key for each in client.write_lock("b").holders()] == ["b/write/0"]
     assert client.lock("a").holders() == []
-
-
-def test_a_lock_is_shared_with_the_previous_release(petcd_client, petcd_server) -> None:
-    script = f"""import petcd
-lock = petcd.Client({petcd_server.endpoint!r}, timeout=60).lock("a", ttl=300)
-print(lock.acquire(timeout=0), flush=True)
-lock.acquire()"""
-    env = {**os.environ, "PYTHONPATH": str(extract_release("src", version="0.5.0") / "src")}
-    with petcd_client.lock("a", ttl=300) as lock:
-        old = subprocess.Popen([sys.executable, "-c", script], env=env, stdout=subprocess.PIPE)
-        first_try = old.stdout.readline()
-    old.communicate()
-    assert first_try == b"False\n" and not lock.acquire(timeout=0)
-    assert [(each.host, each.pid) for each in lock.holders()] == [(None, None)]

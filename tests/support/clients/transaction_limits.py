@@ -2,7 +2,7 @@
 
     python transaction_limits.py ENDPOINT
 
-The script also runs with the client of release 0.5.0.
+The script also runs with the client of the last release.
 """
 
 import asyncio

@@ -91,8 +91,6 @@ EXTENDED = {
         "robustness/test_systemd_hosts.py::test_an_upgrade_asks_nothing_and_keeps_the_settings[0.3",
         "robustness/test_systemd_hosts.py::test_replacing_debians_etcd_keeps_name_and_data[d",
         "robustness/test_systemd_hosts.py::test_debians_etcd_is_not_replaced",
-        "robustness/test_repair_with_older_release.py::test_a_mixed_cluster_repairs_or_says_why_it"
-        "_cannot[http]",
         "robustness/test_migration.py::test_petcd_takes_over_killed_members_and_exchanges_snapshot"
         "_files[3.6",
     ),

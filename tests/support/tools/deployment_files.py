@@ -44,9 +44,9 @@ class Container:
     health_check: list[str]
 
 
-def compose(directory: Path = DEPLOY) -> list[Container]:
-    """Read the compose.yaml in `directory`, with `PASSWORD` as the root password."""
-    text = (directory / "compose.yaml").read_text()
+def compose() -> list[Container]:
+    """Read compose.yaml, with `PASSWORD` as the root password."""
+    text = (DEPLOY / "compose.yaml").read_text()
     text = re.sub(r"\$\{ETCD_ROOT_PASSWORD:\?.*\}", PASSWORD, text)
     members = []
     for name, service in yaml.safe_load(text)["services"].items():

@@ -3,7 +3,7 @@
 {{- .Values.fullnameOverride | default (ternary $release (print $release "-petcd") (contains "petcd" $release)) -}}
 {{- end -}}
 
-{{/* A selector cannot change, so this is the only label, as in the manifests of petcd 0.2.0. */}}
+{{/* A selector cannot change, so this is the only label. */}}
 {{- define "petcd.label" -}}
 app.kubernetes.io/name: {{ include "petcd.name" . }}
 {{- end -}}
@@ -78,12 +78,6 @@ storageClassName: {{ trimPrefix "-" . | quote }}
 
 {{- define "petcd.servicePort" -}}
 {{- (.Values.service).port | default ((.Values.service).ports).client | default 2379 | int -}}
-{{- end -}}
-
-{{/* 86400 was the default of the chart 0.3.0, which `helm upgrade --reuse-values` would keep. */}}
-{{- define "petcd.gracePeriod" -}}
-{{- $seconds := int .Values.terminationGracePeriodSeconds }}
-{{- eq $seconds 86400 | ternary 90 $seconds -}}
 {{- end -}}
 
 {{/* What the members' pods and the restore Job's pod have in common. */}}

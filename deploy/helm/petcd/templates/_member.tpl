@@ -27,7 +27,7 @@ spec:
   serviceAccountName: {{ $name }}
   automountServiceAccountToken: true
   # A member stops within seconds, unless the quorum needs it.
-  terminationGracePeriodSeconds: {{ include "petcd.gracePeriod" . }}
+  terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
   {{- include "petcd.pod" . | nindent 2 }}
   {{- with .Values.topologySpreadConstraints }}
   topologySpreadConstraints: {{- toYaml . | nindent 4 }}

@@ -9,7 +9,6 @@ kind: Role
 {{ include "petcd.metadata" (list . "") }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [list]} # Only for members of petcd 0.3.0.
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}], verbs: [patch]}
   {{- if or .Values.tls.client.existingSecret .Values.tls.client.issuerRef }}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-client-ca], verbs: [patch]}

@@ -1,7 +1,6 @@
 """`etcd --bootstrap-only` creates an initial member's data directory, once."""
 
 import asyncio
-import os
 import socket
 import subprocess
 import sys
@@ -23,7 +22,6 @@ from petcd.storage.wal.memory import MemoryWal
 from petcd.transport import name_lookups
 from testkit.polling import wait_until
 from testkit.ports import free_port
-from tests.support.harness.released import RELEASES, extract_release
 
 LOG = Logger(level="fatal", style="json", outputs=())
 
@@ -83,22 +81,20 @@ def test_a_member_that_has_reached_a_cluster_does_not_bootstrap(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", RELEASES)
-def test_a_released_member_that_waits_for_its_quorum_prevents_a_bootstrap(tmp_path, version):
+def test_a_member_that_waits_for_its_quorum_prevents_a_bootstrap(tmp_path):
     peer_port = free_port()
     client, peer, lost = (f"http://127.0.0.1:{p}" for p in (free_port(), peer_port, free_port()))
     command = [sys.executable, "-m", "petcd.cli.etcd", f"--data-dir={tmp_path}/survivor"]
     command += [f"--{way}-client-urls={client}" for way in ("listen", "advertise")]
     command += [f"--{way}-peer-urls={peer}" for way in ("listen", "initial-advertise")]
     command += [f"--initial-cluster=default={peer},lost={lost}"]
-    source = extract_release("src", version=version) / "src"
     flags = (f"--join={client}", f"--initial-advertise-peer-urls=http://127.0.0.2:{peer_port}")
 
     def is_waiting():
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", peer_port)) == 0
 
-    with subprocess.Popen(command, env={**os.environ, "PYTHONPATH": str(source)}) as survivor:
+    with subprocess.Popen(command) as survivor:
         try:
             wait_until(is_waiting)
             with pytest.raises(ConfigError, match=f"not bootstrapping: .*({peer}|{client})"):
