@@ -9,38 +9,30 @@
 * In a run without a quota, no request is rejected for lack of space.
 * A backend does not grow much beyond its quota.
 
-A write that is rejected for lack of space was not applied, unless that write exhausted the quota.
-As in etcd, such a write is applied and still returns the error. `settled` determines which writes
-may be of this kind.
+`linear` checks that a write which is rejected for lack of space was not applied.
 
 Source: etcd's quota and alarm appliers.
 """
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from sim.check.case import is_stale
 from sim.check.history import (
     NO_SPACE,
     Event,
     Grant,
-    KeepAlive,
     Operation,
     Put,
     Refused,
-    TimeToLive,
     Txn,
     Violation,
 )
 from sim.check.invariants import broken
-from sim.check.model import FIRST_REVISION, has_written
-from sim.check.user_records import USER_REQUESTS
 from sim.check.v2_records import V2Set
 
 # What a member writes in one cycle, plus what deletes and leases add during the alarm.
 EXCESS_BYTES_MAX = 16 * 1024
-_UNRANKED = (KeepAlive, TimeToLive, *USER_REQUESTS)
 
 
 class _State(NamedTuple):
@@ -140,68 +132,3 @@ def takes_space(request: Any) -> bool:
     if type(request) is Txn:
         return any(takes_space(one) for one in request.then + request.otherwise)
     return type(request) in (Put, Grant, V2Set)
-
-
-def settled(
-    operations: Sequence[Operation], seen: Iterable[int], first_revision: int = FIRST_REVISION
-) -> Sequence[Operation]:
-    """Return the operations, with each rejected write that may have been applied marked as open.
-
-    A write may have been applied if an unacknowledged revision lies between the operations that
-    returned before its call and those called after its return. `seen` has the revisions that
-    watchers received.
-    """
-    doubtful = {
-        id(op)
-        for op in operations
-        if type(op.response) is Refused
-        and op.response.reason == NO_SPACE
-        and type(op.request) in (Put, Txn, V2Set)
-    }
-    if not doubtful:
-        return operations
-    windows = _Windows(operations, seen, first_revision)
-    found = []
-    for op in operations:
-        if id(op) not in doubtful:
-            found.append(op)
-        elif windows.has_a_gap(op):
-            found.append(Operation(op.client, op.session, op.member, op.call_s, op.request))
-    return found
-
-
-class _Windows:
-    """The revisions that a completed operation may have created, according to real-time order."""
-
-    def __init__(self, operations: Sequence[Operation], seen: Iterable[int], first: int) -> None:
-        ranked = [op for op in operations if _has_rank(op)]
-        written = {op.revision for op in ranked if has_written(op.response)}
-        last = max([0, *(op.revision for op in ranked), *seen])
-        self._gaps = sorted(set(range(first + 1, last + 1)) - written)
-        returns = sorted((op.return_s or 0.0, op.revision) for op in ranked)
-        self._return_s = [return_s for return_s, _ in returns]
-        self._highest = _running([revision for _, revision in returns], max)
-        calls = sorted((op.call_s, op.revision) for op in ranked)
-        self._call_s = [call_s for call_s, _ in calls]
-        self._lowest = _running([revision for _, revision in reversed(calls)], min)[::-1]
-
-    def has_a_gap(self, op: Operation) -> bool:
-        """Whether a revision in the operation's window has no known writer."""
-        assert op.return_s is not None
-        before = bisect_right(self._return_s, op.call_s)
-        after = bisect_right(self._call_s, op.return_s)
-        low = self._highest[before - 1] if before else 0
-        high = self._lowest[after] if after < len(self._lowest) else None
-        place = bisect_right(self._gaps, low)
-        return place < len(self._gaps) and (high is None or self._gaps[place] <= high)
-
-
-def _has_rank(op: Operation) -> bool:
-    return bool(op.revision) and not is_stale(op.request) and type(op.request) not in _UNRANKED
-
-
-def _running(numbers: list[int], choose: Any) -> list[int]:
-    found: list[int] = []
-    for number in numbers:
-        found.append(choose(found[-1], number) if found else number)
-    return found

@@ -61,10 +61,9 @@ def check_history(
     observed. `observers` are watchers that are not clients; their events are evidence, and are not
     checked.
     """
-    watchers = [*history.watchers, *observers]
+    operations, watchers = history.operations, [*history.watchers, *observers]
     answered = {op.revision for op in history.operations if has_written(op.response)}
     seen = watching.seen_events(watchers, answered)
-    operations = alarms.settled(history.operations, seen, first_revision)
     v2 = V2Evidence(history.v2_watches, history.operations, v2_resting)
     silence, alarm_evidence = Silence(watchers, alive, final_revision), AlarmEvidence(alarm_record)
 

@@ -220,10 +220,7 @@ class Done(NamedTuple):
 
 
 class Refused(NamedTuple):
-    """The request was certainly not applied. The constants below are the known reasons.
-
-    NO_SPACE is the exception: the write that exhausts the quota is applied and still fails.
-    """
+    """The request was certainly not applied. The constants below are the known reasons."""
 
     reason: str
 

@@ -28,7 +28,7 @@ Attributes = Mapping[str, str]
 
 # What describes the process and not its database.
 LOCAL: Attributes = {
-    "Applier": "now_s _who _headroom_bytes _decoded _decoded_bytes step_work",
+    "Applier": "now_s _who _decoded _decoded_bytes step_work",
     "AlarmStore": "changes",
     "AuthStore": "revocations tokens",
     "KeySpace": "counts watchers retained step_work",

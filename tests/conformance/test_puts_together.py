@@ -120,8 +120,5 @@ def test_batched_puts_respect_the_quota():
         outcomes = [each for _ in range(10) for each in together(server.endpoint, PAIRS)]
         written = [each for each in outcomes if type(each) is int]
         first_rejected = outcomes.index(f"etcdserver: {full}")
-        assert written[:first_rejected] == list(range(2, 2 + first_rejected))
-        # Until the alarm is applied, a put that fits can follow one that exceeded the estimated
-        # headroom. As in etcd, the put that exceeded the headroom has still used a revision.
-        assert written == sorted(set(written)) and first_rejected > 200 and written[-1] < 1500
+        assert written == list(range(2, 2 + len(written))) and 200 < first_rejected < 1500
         assert set(outcomes) - set(written) == {f"etcdserver: {full}"}

@@ -18,7 +18,7 @@ client's format: `rpc error: code = ... desc = ...`.
 lazy from typing import Self
 
 from petcd.base.reasons import TIMED_OUT
-from petcd.transport.grpc_status import status_text
+from petcd.transport.grpc_status import NOT_APPLIED, status_text
 lazy from petcd.transport.http2.client_call import ClientCall
 
 CONTEXT_DEADLINE = "context deadline exceeded"
@@ -27,6 +27,7 @@ CONTEXT_DEADLINE = "context deadline exceeded"
 NO_LEADER = "etcdserver: no leader"
 LEASE_NOT_FOUND = "etcdserver: requested lease not found"
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
+NO_SPACE = "etcdserver: mvcc: database space exceeded"
 PERMISSION_DENIED = "etcdserver: permission denied"
 AUTH_NOT_ENABLED = "etcdserver: authentication is not enabled"
 INVALID_AUTH_TOKEN = "etcdserver: invalid auth token"
@@ -248,6 +249,9 @@ class OutcomeUnknown(ClientError):
 
     The client never retries such a write. Retry it yourself only if it is idempotent, or after
     reading the key to check whether the write was applied. `__cause__` holds the underlying error.
+
+    etcd and petcd before 0.8.0 can apply a write and still report that the storage quota is
+    exceeded. With these servers, that report is an `OutcomeUnknown` too.
     """
 
     def explain(self) -> str:
@@ -284,10 +288,11 @@ def timeout_cause(error: DeadlineExceeded) -> str:
 def is_transient(error: ClientError) -> bool:
     """Return whether a retry may succeed without a change of the configuration.
 
-    A timeout is not transient if TLS or the protocol was the reason that no connection was made.
+    A timeout is not transient if TLS or the protocol was the reason that no connection was made,
+    and an unknown outcome is not transient if the storage quota was exceeded.
     """
     return isinstance(error, TRANSIENT) and not any(
-        cause in error.message for cause in _MISCONFIGURED
+        cause in error.message for cause in (*_MISCONFIGURED, NO_SPACE)
     )
 
 
@@ -357,4 +362,4 @@ def raise_end(call: ClientCall) -> None:
     """Raise the exception that corresponds to the gRPC status of a finished call. Do nothing if the
     status is OK."""
     if call.status:
-        raise error_of(call.status, call.details, call.unprocessed)
+        raise error_of(call.status, call.details, call.unprocessed or NOT_APPLIED in call.trailers)

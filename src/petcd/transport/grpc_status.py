@@ -193,6 +193,8 @@ _OF_RESET: Final = {
     ENHANCE_YOUR_CALM: RESOURCE_EXHAUSTED,
     INADEQUATE_SECURITY: PERMISSION_DENIED,
 }
+# The trailer of an error whose message does not tell that the request had no effect.
+NOT_APPLIED: Final = (b"petcd-applied", b"false")
 
 
 def status_of_http(http_status: int) -> int:

@@ -122,7 +122,7 @@ def denial(site: Site) -> Iterator[None]:
 def full_quota(site: Site) -> Iterator[None]:
     with as_root(site.members) as root:
         while not root.maintenance.alarms():
-            with contextlib.suppress(petcd.errors.ResourceExhausted):
+            with contextlib.suppress(petcd.errors.ResourceExhausted, petcd.errors.OutcomeUnknown):
                 root.put("filler", "x" * (1 << 20))
         yield
         root.compact(root.delete("filler").revision, physical=True)

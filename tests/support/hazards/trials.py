@@ -28,7 +28,10 @@ TTL_S = 300
 """So long that no lease expires during a trial: only a complete cleanup removes a key."""
 LOSSES = ("outage", "machine sleep", "reset")
 """The hazards in which every lease is lost."""
-REJECTIONS = {"denial": errors.PermissionDenied, "full quota": errors.ResourceExhausted}
+REJECTIONS = {
+    "denial": errors.PermissionDenied,
+    "full quota": (errors.ResourceExhausted, errors.OutcomeUnknown),
+}
 BRIEF_S = 6
 """The length of a fault that must cost no lease."""
 HANDOVER_S = 0.01

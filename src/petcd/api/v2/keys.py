@@ -49,7 +49,7 @@ from petcd.core.auth.errors import OldRevision
 from petcd.core.auth.identity import NOBODY
 from petcd.core.cluster.kinds import REFUSED
 from petcd.core.member.apply import V2, Outcome
-from petcd.core.member.errors import NoSpace, QuotaExceeded, V2NotWritable
+from petcd.core.member.errors import NoSpace, V2NotWritable
 from petcd.core.member.quota import PUT_OVERHEAD_BYTES
 from petcd.core.member.v2 import nodes, paths
 from petcd.core.member.v2.access import V2Access
@@ -445,8 +445,6 @@ class KeysHandler:
             self._responses.send_parts(respond, status, event.index, more, parts)
 
     def _fail_write(self, respond: HttpResponder, outcome: Outcome, more: Sequence[Header]) -> None:
-        if isinstance(outcome, QuotaExceeded):
-            self._host.raise_nospace()
         if isinstance(outcome, Exception):
             self._fail(respond, outcome, more)
         else:

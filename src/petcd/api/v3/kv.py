@@ -17,7 +17,7 @@ from petcd.api.large_responses import SMALL_BYTES
 from petcd.api.service_host import Applied, Host
 from petcd.api.v3.compaction import compact
 from petcd.api.v3.large_txn import LargeTxn, Write, needs_revision_check
-from petcd.api.v3.proposing import propose_body
+from petcd.api.v3.proposing import fail_write, propose_body
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.api.v3.unary import unary_handler
 from petcd.base.errors import Overloaded
@@ -296,16 +296,11 @@ class KvService:
         elif self._host.callers.should_retry(call, outcome):
             self.put(call, body)
         else:
-            self._fail_write(call, outcome)
+            _fail(call, outcome)
 
     def _reject_for_space(self, call: UnaryCall) -> None:
         self._host.raise_nospace()
-        call.fail(*status_of(NoSpace()))
-
-    def _fail_write(self, call: UnaryCall, outcome: Outcome) -> None:
-        if isinstance(outcome, QuotaExceeded):
-            self._host.raise_nospace()
-        _fail(call, outcome)
+        fail_write(call, NoSpace())
 
     # -- delete -------------------------------------------------------------------------------
 
@@ -386,8 +381,10 @@ class KvService:
             propose_body(self._host, call, TXN, body, self._respond_txn, (call, body))
         elif isinstance(outcome, TxnRequest):
             self._read_txn(call, outcome)
+        elif isinstance(outcome, QuotaExceeded):
+            self._reject_for_space(call)
         else:
-            self._fail_write(call, outcome)
+            _fail(call, outcome)
 
     def _read_txn(self, call: UnaryCall, request: TxnRequest) -> None:
         if is_serializable(request):
@@ -475,7 +472,7 @@ class KvService:
         elif self._host.callers.should_retry(call, outcome):
             self.txn(call, body)
         else:
-            self._fail_write(call, outcome)
+            _fail(call, outcome)
 
 
 def _reply_parts(call: UnaryCall, parts: list[bytes]) -> None:
@@ -487,4 +484,4 @@ def _reply_parts(call: UnaryCall, parts: list[bytes]) -> None:
 
 def _fail(call: UnaryCall, outcome: Outcome) -> None:
     assert isinstance(outcome, Exception), outcome
-    call.fail(*status_of(outcome))
+    fail_write(call, outcome)

@@ -12,12 +12,12 @@ from petcd.api.service_host import LeaseStatus as TtlAndKeys
 from petcd.api.tasks import Promise
 from petcd.api.v3.header import header_message
 from petcd.api.v3.keep_alive import Renewals
-from petcd.api.v3.proposing import propose_body
+from petcd.api.v3.proposing import fail_write, propose_body
 from petcd.api.v3.unary import Building, Response, encode_in_steps, serve_unary
 from petcd.base.steps import StepBudget
 from petcd.core.lease import LeaseExists, LeaseNotFound
 from petcd.core.member.apply import LEASE_GRANT, LEASE_REVOKE, Outcome
-from petcd.core.member.errors import NoSpace, QuotaExceeded
+from petcd.core.member.errors import NoSpace
 from petcd.core.member.quota import LEASE_OVERHEAD_BYTES
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Router
@@ -70,7 +70,7 @@ class LeaseService:
             return
         if host.headroom_bytes <= LEASE_OVERHEAD_BYTES:
             host.raise_nospace()
-            call.fail(*status_of(NoSpace()))
+            fail_write(call, NoSpace())
             return
         request.TTL = max(request.TTL, self._lessor.ttl_s_min)  # the leader's minimum may be lower
         if request.ID:
@@ -90,9 +90,7 @@ class LeaseService:
 
     def _respond_grant(self, call: Call, outcome: Outcome) -> None:
         if isinstance(outcome, Exception):
-            if isinstance(outcome, QuotaExceeded):
-                self._host.raise_nospace()
-            call.fail(*status_of(outcome))
+            fail_write(call, outcome)
             return
         lease_id, ttl_s, revision = cast(tuple[int, int, int], outcome)
         header = header_message(self._host, revision)

@@ -1,9 +1,11 @@
 """Proposes a client's request to the Raft log."""
 
+from petcd.api.errors import status_of
 from petcd.api.service_host import Applied, Host
 from petcd.core.auth.identity import NOBODY
-from petcd.core.member.errors import RequestTooLarge
-from petcd.transport.http2.call import UnaryCall
+from petcd.core.member.errors import NoSpace, RequestTooLarge
+from petcd.transport.grpc_status import NOT_APPLIED
+from petcd.transport.http2.call import Call, UnaryCall
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import TxnRequest
 
@@ -32,3 +34,14 @@ def propose_body[ContextT](
     if decoded is not None:
         host.member.applier.remember(request_id, body, decoded)
     host.propose(request_id, data, finish, context, call)
+
+
+def fail_write(call: UnaryCall, error: Exception) -> None:
+    """Respond to a write with an error.
+
+    etcd sends the message of NoSpace also for writes that it has applied, and clients match that
+    message byte for byte. A trailer therefore tells petcd's client that this write had no effect.
+    """
+    if isinstance(error, NoSpace) and isinstance(call, Call):
+        call.trailers = [NOT_APPLIED]
+    call.fail(*status_of(error))

@@ -20,6 +20,13 @@ from petcd.wire.codec import DecodeError
 
 _LOST = (e.Unavailable, e.DeadlineExceeded, e.Cancelled, e.Internal)
 """Errors after which the client cannot know whether the server applied a request that was sent."""
+_LOST_PREFIXES = (
+    e.RESPONSE_LOST_PREFIX,
+    "stream terminated by RST_STREAM",
+    e.CONTEXT_DEADLINE,  # etcd sends its own timeouts and cancellations with the code Unknown.
+    "context canceled",
+)
+"""The messages of such errors with other codes."""
 ATTEMPT_MIN_S = 0.1
 """A request is not retried with less than this time left."""
 
@@ -39,7 +46,8 @@ class Calls:
         """Send a request and decode the response. Raises ClientError.
 
         `timeout` is in seconds. `None` uses the default, and `math.inf` waits forever.
-        `idempotent` marks a write that the caller retries after OutcomeUnknown.
+        `idempotent` marks a write that the caller retries after OutcomeUnknown. That caller also
+        determines the outcome of a ResourceExhausted that is not `unprocessed`.
         """
         timeout_s = self.timeout_s if timeout is None else to_seconds(timeout)
         try:
@@ -54,6 +62,8 @@ class Calls:
             return call.decode(response)
         except e.ClientError as error:
             annotated = self.annotated(error, call)
+            if not idempotent and _is_doubtful(annotated):
+                raise _unknown(annotated) from annotated
             if annotated is error:
                 raise
             raise annotated from error
@@ -90,14 +100,21 @@ class Calls:
     async def repeat[T](self, attempt: Callable[[float], Awaitable[T]], until: float) -> T:
         """Call `attempt` with the deadline until it no longer raises a transient error.
 
-        Raises any other ClientError at once. At the deadline, raises OutcomeUnknown if any attempt
-        may have been applied, and otherwise the last error.
+        Raises any other ClientError at once. At the deadline or at a limit, raises OutcomeUnknown
+        if any attempt may have been applied, and otherwise the last error.
         """
         io, backoff = self.channel.io, Backoff(self.channel.io)
         unknown: e.OutcomeUnknown | None = None
         while True:
             try:
                 return await attempt(until)
+            except e.ResourceExhausted as error:
+                if _is_doubtful(error):
+                    raise _unknown(error) from error
+                if not isinstance(error, e.Overloaded) or io.now() + ATTEMPT_MIN_S >= until:
+                    if unknown is None:
+                        raise
+                    raise unknown from error
             except e.TRANSIENT as error:
                 unknown = error if isinstance(error, e.OutcomeUnknown) else unknown
                 if not e.is_transient(error) or io.now() + ATTEMPT_MIN_S >= until:
@@ -114,11 +131,11 @@ class Calls:
         OutcomeUnknown.
         """
         error = e.classified(error)
-        is_lost = isinstance(error, _LOST) or error.message.startswith(e.RESPONSE_LOST_PREFIX)
+        is_lost = isinstance(error, _LOST) or error.message.startswith(_LOST_PREFIXES)
         if is_lost and not call.reads and not error.unprocessed:
-            unknown = e.OutcomeUnknown(error.explain(), error.code)
-            unknown.endpoint = error.endpoint
-            error = unknown
+            error = _unknown(error)
+        elif error.message == e.NO_SPACE and (call.reads or call.path == methods.LEASE_GRANT):
+            error.unprocessed = True  # At worst, a lease without keys expires.
         return error.during(call.shown(), ", ".join(each.text for each in self.channel.endpoints))
 
     async def send_to[T](
@@ -148,3 +165,13 @@ class Calls:
         if not only.tls and all(each.tls for each in channel.endpoints):
             raise e.invalid(f"endpoint {only.text!r} is plaintext, but this client uses only TLS")
         return Calls(channel.child([only]), self.timeout_s)
+
+
+def _is_doubtful(error: e.ClientError) -> bool:
+    """Return whether a write at the storage quota may have been applied despite its error."""
+    is_at_quota = isinstance(error, e.ResourceExhausted) and error.message == e.NO_SPACE
+    return is_at_quota and not error.unprocessed
+
+
+def _unknown(error: e.ClientError) -> e.OutcomeUnknown:
+    return e.OutcomeUnknown(error.explain(), error.code).during(error.call, error.endpoint)

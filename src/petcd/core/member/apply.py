@@ -13,8 +13,9 @@ Invariants:
 
 * The result depends only on the entry and the replicated state, never on a clock, randomness or
   other local activity, so all members end up with the same data.
-* Local flags never change what is stored. The quota only turns the outcome of a write that has been
-  applied into QuotaExceeded. The proposer then raises the alarm, with another entry.
+* A member's own quota changes neither what is stored nor the outcome. Only the NOSPACE alarm, which
+  is replicated, rejects an entry. etcd stores the same, but reports an applied write that exceeds
+  the quota as rejected.
 * Every entry advances the applied index, even if its request is rejected.
 * Data and the applied index share one backend buffer, so they are committed in one transaction.
   The backend cannot commit while an entry is unfinished, so a crash replays the whole entry.
@@ -42,16 +43,10 @@ from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.lease import LeaseError, LeaseNotFound, Lessor
 from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.bare_requests import apply_bare_request
-from petcd.core.member.errors import ClusterCorrupt, NoSpace, NotSupported, QuotaExceeded
+from petcd.core.member.errors import ClusterCorrupt, NoSpace, NotSupported
 from petcd.core.member.membership_changes import publish_member, set_cluster_version, set_downgrade
 from petcd.core.member.migration import Migration
-from petcd.core.member.quota import (
-    LEASE_OVERHEAD_BYTES,
-    PUT_OVERHEAD_BYTES,
-    Quota,
-    puts_cost,
-    txn_cost_steps,
-)
+from petcd.core.member.quota import Quota, txn_cost_steps
 from petcd.core.member.timeline import PENDING, Timeline
 from petcd.core.member.unfinished import Unfinished
 from petcd.core.member.user_requests import AUTHENTICATE, CHANGES, REQUEST_TYPES, ROLE_DELETE
@@ -168,7 +163,6 @@ class Applier:
         self.before_entry: Callable[[int, bytes], None] | None = None
         self._backend = backend
         self._who: Identity | None = None  # The current entry's user. None if auth is disabled.
-        self._headroom_bytes = 0
         self._decoded: dict[int, tuple[bytes, TxnRequest]] = {}
         self._decoded_bytes = 0
         self._handlers: dict[int, Callable[[bytes], Outcome]] = {
@@ -197,13 +191,8 @@ class Applier:
         self.store.step_work = units
 
     def begin_batch(self, now_s: float) -> None:
-        """Record the time and the quota headroom before a batch of entries is applied.
-
-        The backend size is read only here, once per batch. Each write in the batch then subtracts
-        its estimated size from the headroom.
-        """
+        """Record the time before a batch of entries is applied."""
         self.now_s = now_s
-        self._headroom_bytes = self.quota.headroom_bytes(self._backend.size_in_use())
 
     def apply(self, data: bytes, index: int = 0) -> tuple[int, Outcome | Unfinished[Outcome]]:
         """Apply the normal entry at `index` and return (request ID, outcome).
@@ -314,17 +303,9 @@ class Applier:
         key, value, lease, prev_kv, ignore_value, ignore_lease = parse_put(body)
         if self._who is not None:
             self.access.check_put(self._who, key, lease, prev_kv)
-        outcome: Outcome
         if lease or prev_kv or ignore_value or ignore_lease:
-            outcome = self.store.put(key, value, lease, prev_kv, ignore_value, ignore_lease)
-        else:
-            outcome = self.store.put_plain(key, value)
-        self._headroom_bytes -= PUT_OVERHEAD_BYTES + len(key) + len(value)
-        if self._headroom_bytes <= 0:
-            # The quota is exceeded. As in etcd, the put has still been applied, but its outcome is
-            # QuotaExceeded, which triggers the NOSPACE alarm.
-            return QuotaExceeded()
-        return outcome
+            return self.store.put(key, value, lease, prev_kv, ignore_value, ignore_lease)
+        return self.store.put_plain(key, value)
 
     def _delete_range(self, body: bytes) -> Steps:
         self._reject_if_corrupt()
@@ -379,15 +360,14 @@ class Applier:
             raise NoSpace
         if self._who is not None:
             yield from self.access.check_txn_steps(self._who, request)
-        outcome = yield from self.store.txn_steps(request)
-        return self._charged(cost, outcome)
+        return (yield from self.store.txn_steps(request))
 
     def _txn_of_puts(self, puts: Puts) -> Outcome:
         if self.alarms.nospace:
             raise NoSpace
         if self._who is not None:
             self.access.check_puts(self._who, puts)
-        return self._charged(puts_cost(puts), self.store.txn_of_puts(puts))
+        return self.store.txn_of_puts(puts)
 
     def _compaction(self, body: bytes) -> Outcome:
         self._reject_if_corrupt()
@@ -401,17 +381,7 @@ class Applier:
         if self.alarms.nospace and not is_removal(body):
             self.v2.note_rejected(body)
             raise NoSpace
-        outcome = yield from self.v2.apply_steps(body, self.now_s)
-        cost = PUT_OVERHEAD_BYTES + len(body)
-        if cost >= self._headroom_bytes and is_removal(body):
-            return outcome
-        return self._charged(cost, outcome)
-
-    def _charged(self, cost_bytes: int, outcome: Outcome) -> Outcome:
-        if cost_bytes == 0:
-            return outcome
-        self._headroom_bytes -= cost_bytes
-        return QuotaExceeded() if self._headroom_bytes <= 0 else outcome
+        return (yield from self.v2.apply_steps(body, self.now_s))
 
     def _reject_if_corrupt(self) -> None:
         if self.alarms.corrupt:
@@ -425,7 +395,7 @@ class Applier:
             raise NoSpace
         request = LeaseGrantRequest.decode(body)
         ttl_s = self.lessor.grant(request.ID, request.TTL, self.now_s)
-        return self._charged(LEASE_OVERHEAD_BYTES, (request.ID, ttl_s, self.store.revision))
+        return request.ID, ttl_s, self.store.revision
 
     def _lease_revoke(self, body: bytes) -> Steps:
         self._reject_if_corrupt()

@@ -10,7 +10,7 @@ class NoSpace(RequestError):
 
 
 class QuotaExceeded(NoSpace):
-    """The request exceeds the quota, so its proposer must raise the NOSPACE alarm.
+    """The request is not proposed because it exceeds the quota, so the alarm must be raised.
 
     A request that an alarm has rejected must not raise it, because it may have been cleared since.
     """

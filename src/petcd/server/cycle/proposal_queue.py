@@ -136,6 +136,11 @@ class ProposalQueue:
         self._lanes: dict[object, Lane] = {}
         self._blocked: dict[Lane, None] = {}  # the lanes that have waiting proposals
 
+    @property
+    def has_clients(self) -> bool:
+        """Whether a client's connection has a pending proposal."""
+        return len(self._lanes) > int(None in self._lanes)
+
     def lane_of(self, share: object) -> Lane:
         """Return the lane of a connection. A new lane is not kept until `add` uses it."""
         lane = self._lanes.get(share)

@@ -1,4 +1,4 @@
-"""The checker of the NOSPACE alarm: which writes may be rejected, applied, or both."""
+"""The checker of the NOSPACE alarm: which writes may be rejected."""
 
 import pytest
 
@@ -7,7 +7,6 @@ from sim.check import history as h
 from sim.check.alarms import EXCESS_BYTES_MAX, AlarmRecord
 from sim.check.checkers import check_history
 from sim.check.invariants import InvariantViolation
-from sim.check.v2_records import V2Get
 
 pytestmark = pytest.mark.slow
 
@@ -112,25 +111,10 @@ def test_a_quota_error_without_a_quota_is_a_violation() -> None:
     assert found.invariant == "NOSPACE without a quota"
 
 
-def test_a_rejected_write_is_indeterminate_only_near_an_unexplained_revision() -> None:
-    before, after = put_at(0, 1, 2), put_at(5, 6, 3)
-    doubtful = refused(2, 3)
-    assert alarms.settled([before, doubtful, after], ()) == [before, after]
-    late = put_at(5, 6, 4)
-    kept = alarms.settled([before, doubtful, late], ())
-    assert [one.response for one in kept] == [before.response, None, late.response]
-    earlier = refused(0.2, 0.5)  # before revision 4 was asked for, but after nothing
-    assert len(alarms.settled([earlier, put_at(2, 3, 2), put_at(4, 5, 3)], ())) == 2
+def test_a_rejected_write_must_not_be_applied() -> None:
+    def violations(next_revision: int) -> list[h.Violation]:
+        history, record = h.History(), AlarmRecord(QUOTA)
+        history.operations += [put_at(0, 1, 2), refused(2, 3), put_at(5, 6, next_revision)]
+        return check_history(history, alarm_record=record).violations
 
-
-def test_a_stale_read_does_not_bound_the_time_of_a_write() -> None:
-    before, doubtful, late = put_at(0, 1, 3), refused(2, 3), put_at(5, 6, 5)
-    for stale in (h.Range(b"k", serializable=True), V2Get(b"/k")):
-        read = op(4, 4.5, stale, h.RangeResponse((), 0), 2)
-        assert len(alarms.settled([before, doubtful, read, late], ())) == 4
-
-
-def test_a_rejected_write_that_watchers_saw_is_indeterminate() -> None:
-    before, doubtful = put_at(0, 1, 2), refused(2, 3)
-    assert alarms.settled([before, doubtful], ()) == [before]
-    assert len(alarms.settled([before, doubtful], (3,))) == 2
+    assert not violations(3) and violations(4)

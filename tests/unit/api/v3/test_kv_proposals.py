@@ -10,7 +10,7 @@ from petcd.api.tasks import Promise, Tasks
 from petcd.api.v3.kv import KvService
 from petcd.base.errors import Overloaded
 from petcd.client.errors import RESPONSE_LOST_PREFIX
-from petcd.core.member.errors import NoSpace, QuotaExceeded
+from petcd.core.member.errors import NoSpace
 from petcd.core.mvcc.errors import Compacted, StoreReplaced
 from petcd.core.mvcc.store import DeleteOutcome
 from petcd.core.mvcc.txn_response import Message, TxnResult
@@ -112,13 +112,12 @@ def test_puts_that_exceed_the_quota_are_not_proposed(host, compare):
     assert (host.proposed, alarms) == ([], ["NOSPACE"])
 
 
-@pytest.mark.parametrize(("outcome", "count"), [(QuotaExceeded(), 1), (NoSpace(), 0)])
-def test_a_put_that_an_alarm_has_rejected_does_not_raise_it_again(host, outcome, count):
+def test_a_put_that_an_alarm_has_rejected_does_not_raise_it_again(host):
     call, alarms = FakeCall(), []
-    host.outcome, host.raise_nospace = outcome, lambda: alarms.append("NOSPACE")
+    host.outcome, host.raise_nospace = NoSpace(), lambda: alarms.append("NOSPACE")
     host.callers = SimpleNamespace(should_retry=lambda *_: False)
     KvService(host).put(call, PutRequest(key=b"k").encode())
-    assert (call.text, len(alarms)) == ("etcdserver: mvcc: database space exceeded", count)
+    assert (call.text, len(alarms)) == ("etcdserver: mvcc: database space exceeded", 0)
 
 
 def test_a_repeated_physical_compaction_fails_after_the_running_one_completes(host):

@@ -43,12 +43,9 @@ def test_nospace_rejects_what_adds_data_and_corrupt_rejects_all(rig, field, mess
 
 
 @each_request
-def test_a_request_that_fills_the_quota_reports_no_space(make_rig, field, message, cost_bytes):
-    for spare_bytes in (0, 1, 256 + len(V2_SYNC.encode())):
-        rig = make_rig()
-        rig.member.applier.quota = Quota(rig.backend.size_in_use() + cost_bytes + spare_bytes)
-        is_full = cost_bytes > 0 and spare_bytes == 0
-        assert isinstance(rig.request(field, message), NoSpace) == is_full
+def test_only_the_alarm_rejects_an_entry_for_lack_of_space(rig, field, message, cost_bytes):
+    rig.member.applier.quota = Quota(1)
+    assert not isinstance(rig.request(field, message), NoSpace)
 
 
 def test_the_nospace_alarm_clears_only_below_nine_tenths_of_the_quota():

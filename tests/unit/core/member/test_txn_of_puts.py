@@ -5,7 +5,7 @@ import random
 import pytest
 
 from petcd.core.member.apply import ALARM, LEASE_GRANT, TXN
-from petcd.core.member.errors import NoSpace, QuotaExceeded
+from petcd.core.member.errors import NoSpace
 from petcd.core.mvcc.errors import LeaseNotFound, MvccError
 from petcd.core.mvcc.txn_response import TxnResult
 from petcd.core.mvcc.validation import are_valid_puts, check_txn
@@ -35,7 +35,7 @@ def effects(rig, request):
         outcome.encode(b"") if isinstance(outcome, TxnResult) else type(outcome),
         [(c.revision, c.sub, c.kv, c.prev_revision) for c in store.take_changes()],
         [sorted(rig.member.lessor.keys_if_any(lease)) for lease in (1, 2)],
-        (store.revision, store.counts.txns, store.counts.puts, rig.member.applier._headroom_bytes),
+        (store.revision, store.counts.txns, store.counts.puts),
     )
 
 
@@ -57,7 +57,7 @@ def test_both_ways_have_the_same_effects(make_rig, seed):
         seen = effects(rigs[0], short)
         assert seen == effects(rigs[1], general)
         outcomes.add(bytes if isinstance(seen[0], bytes) else seen[0])
-    assert outcomes == {bytes, LeaseNotFound, NoSpace, QuotaExceeded}
+    assert outcomes == {bytes, LeaseNotFound, NoSpace}
 
 
 def test_both_ways_let_the_same_through():

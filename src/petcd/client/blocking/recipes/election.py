@@ -136,9 +136,11 @@ class Election[V](Holder, Stateful):
                 done = self._context.send(txn.transaction(self._context.raw, change))
             except e.NotFound:  # The lease has expired.
                 return False
-            except e.TRANSIENT:
+            except e.TRANSIENT as error:
                 if ownership.lost:
                     return False
+                if not e.is_transient(error):
+                    raise
                 self._context.pause(backoff)
                 continue
             if done.succeeded:
