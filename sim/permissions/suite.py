@@ -85,7 +85,7 @@ class PermissionRun:
                 self._judge(user, case)
 
     def _check_old_credentials(self) -> None:
-        """Neither a token nor a password outlives a new password, or a new user of its name."""
+        """No token, password or watch outlives a new password, or a new user of its name."""
         adding = UserChange("add user", USER, password="new")
         for changes in (
             [adding._replace(what="password")],
@@ -93,11 +93,28 @@ class PermissionRun:
         ):
             self._change(UserChange("password", USER, password=PASSWORD))
             self.server.log_in(USER)
+            watches = self._open_watches()
             for change in changes:
                 self._change(change)
+            self.server.schedule.run(self.server.schedule.now_s + WATCH_ENDS_S)
+            if not all(reply.has_ended or reply.is_denied for reply in watches):
+                broken("a watch outlived its password", str(changes))
             for user, request in ((USER, h.Alarms()), (NO_NAME, LogIn(USER, PASSWORD))):
                 if not self.server.send(user, request).has_ended:
                     broken("old credentials are accepted", f"{request} after {changes}")
+
+    def _open_watches(self) -> list[Reply]:
+        """Open a watch of each API on a file that the user may read."""
+        file = NAMES[0] + b"/k"
+        self._change(UserChange("grant", "", "own", file, b"", READ))
+        replies = [
+            self.server.send(USER, case.request)
+            for case in (*cases.range_cases(file, b""), *cases.v2_cases(NAMES[0]))
+            if case.kind.startswith(_STREAMS) and case.needs == (Need(READ, file),)
+        ]
+        assert len(replies) == 2, replies
+        assert not any(each.has_ended or each.is_denied for each in replies), replies
+        return replies
 
     def _enable_authentication(self) -> None:
         for user in (ROOT, USER):

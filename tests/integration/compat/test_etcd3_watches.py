@@ -164,7 +164,8 @@ def test_a_new_login_for_a_new_watch_does_not_end_a_quiet_watch():
         for value in "123":
             etcd.put("other", value)
         server.compact()
-        root.users.set_password("root", "secret")  # invalidates the tokens
+        root.users.disable()  # invalidates the tokens
+        root.users.enable()
         etcd.add_watch_callback("new", inbox)
         for key in ("quiet", "new"):
             etcd.put(key, key)

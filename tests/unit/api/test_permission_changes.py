@@ -46,7 +46,6 @@ def rechecks_after(change) -> int:
     "change",
     [
         lambda users: users.add_user(a.AuthUserAddRequest(name="bob")),
-        lambda users: users.change_password(a.AuthUserChangePasswordRequest(name="ann")),
         lambda users: users.add_role("new"),
         lambda users: users.grant_role("ann", "unused"),
         lambda users: users.delete_role("unused"),
@@ -62,6 +61,7 @@ def test_a_change_that_removes_no_access_rechecks_no_watch(change) -> None:
     "change",
     [
         lambda users: users.delete_user("ann"),
+        lambda users: users.change_password(a.AuthUserChangePasswordRequest(name="ann")),
         lambda users: users.revoke_role("ann", "readers"),
         lambda users: users.delete_role("readers"),
         lambda users: users.delete_role("guest"),

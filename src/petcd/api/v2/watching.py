@@ -14,7 +14,8 @@ cannot tell which events of index N the client has seen, so it skips the remaini
 Many watchers may wait for one event with a large value, so the server encodes an event once for all
 of them.
 
-While authentication is enabled, the server closes a waiting watch if its user loses permission.
+While authentication is enabled, the server closes a waiting watch if its user loses permission or
+gets a new password.
 """
 
 from collections.abc import Callable, Generator, Sequence
@@ -87,18 +88,20 @@ class Watching:
         except HistoryCleared as rejection:
             self._responses.fail(respond, keys_error(rejection), more)
             return
-        watch.who = who
+        watch.who, watch.password_hash = who, self._access.password_hash(who)
         respond.on_close = lambda: self._watchers.remove(watch)
         respond.start(200, self._responses.headers(self._store.revision, more))
 
     def recheck_permissions(self) -> Generator[None]:
-        """Close each watch whose user no longer has permission to watch its path.
+        """Close each watch whose user has a new password, or may no longer watch its path.
 
         A watch that started before authentication was enabled is checked as a request without
         credentials.
         """
+        access = self._access
         for count, watch in enumerate(self._watchers.open(), 1):
-            if not self._access.may_watch_now(watch.who, watch.path, watch.recursive):
+            is_current = watch.password_hash == access.password_hash(watch.who)
+            if not (is_current and access.may_watch_now(watch.who, watch.path, watch.recursive)):
                 self._watchers.end(watch)
             if count % steps.STEP_ROWS == 0:
                 yield

@@ -5,7 +5,7 @@
             '------------------------ deleted
 
 A slow client misses intermediate values but always receives the latest value. As with watches, the
-stream ends with an error if the user loses read permission for the election's keys.
+stream ends with an error if the user loses read permission, or gets a new password.
 """
 
 from petcd.api.errors import PERMISSION_DENIED, CallError, status_of
@@ -61,6 +61,7 @@ class _Observation:
     def _close(self) -> None:
         self._stop_watching()
         self._token.release()
+        self._all.permissions.forget_login(self._call)
 
     def _finish(self, code: int, message: str) -> None:
         self._close()
@@ -90,6 +91,7 @@ class _Observation:
         if isinstance(outcome, CallError):
             self._finish(*error_status(outcome))
             return
+        self._all.permissions.note_login(self._call)
         found = RangeResponse.decode(outcome)
         assert found.header is not None
         if found.kvs:

@@ -6,7 +6,7 @@ buffers a bounded backlog and then pauses that stream's watches. When the queue 
 watches read the events that they missed from the store's history.
 
 While authentication is enabled, a watch requires read permission for its range. The
-`watch_permissions` module cancels the watch when the user loses that permission.
+`watch_permissions` module cancels the watch when the user loses that permission or password.
 """
 
 from collections import deque
@@ -198,7 +198,9 @@ class _Requests:
             self._is_checking = False
             call.identity = call.identity or call.context
             reason = "" if rejection is None else status_text(*status_of(rejection))
-            if rejection is not None:
+            if rejection is None:
+                self._permissions.note_login(call)
+            else:
                 self._rejected(call, *status_of(rejection))
             self._stream.receive(request, reason)
             if self._call.read_paused:
@@ -216,4 +218,5 @@ class _Requests:
         self._token.release()
         self._sink.settle(0)
         self._permissions.streams.pop(self._stream, None)
+        self._permissions.forget_login(self._call)
         self._stream.close()

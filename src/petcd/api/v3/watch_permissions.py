@@ -1,12 +1,16 @@
-"""Cancels open watches whose user has lost read permission for the watched range.
+"""Cancels open watches whose user has lost read permission, or has got a new password.
 
 After each revocation of access, the member rechecks all watches in batches, and serves other
 requests between the batches. A watch that is no longer permitted gets a `canceled` response with
 the reason.
 
-Watches that are still permitted are unaffected. A watch is checked against the permissions of the
-user who opened its stream, even if that user's token has since expired. etcd, by contrast, never
-cancels an open watch when permissions change.
+A watch is checked against the permissions of the user who opened its stream, even if that user's
+token has since expired. A token stands for the password that its user had when the member accepted
+the token. The member compares that password's hash with the current hash, so it also notices a
+change that arrives in a snapshot, and a user who was deleted and added again. A client certificate
+does not depend on the password.
+
+etcd, by contrast, never cancels an open watch when users or permissions change.
 """
 
 from collections.abc import Generator
@@ -14,8 +18,10 @@ from collections.abc import Generator
 from petcd.api.errors import status_of
 from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host
+from petcd.api.v3.credentials import token_of
 from petcd.base import steps
 from petcd.core.auth import AuthError, Identity
+from petcd.core.auth.errors import PermissionDenied
 from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
@@ -36,7 +42,17 @@ class WatchPermissions:
         self.streams: dict[WatchStream, Call] = {}
         self._host = host
         self._users = host.member.applier.users
+        self._password_hashes: dict[Call, bytes | None] = {}
         self.refresh = PermissionChanges(host, self._steps).refresh
+
+    def note_login(self, call: Call) -> None:
+        """Remember the password of a user whose credentials the member has just accepted."""
+        if call.identity is not None and not call.has_ended:
+            self._password_hashes[call] = self._users.password_hash(call.identity.user)
+
+    def forget_login(self, call: Call) -> None:
+        """Undo `note_login` for a call that is ending."""
+        self._password_hashes.pop(call, None)
 
     def _steps(self) -> Generator[None]:
         checked = 0
@@ -60,6 +76,17 @@ class WatchPermissions:
             who: Identity = call.identity or call.context or self._host.callers.who(call)
             now = Identity(who.user, self._users.revision)
             self._host.member.applier.access.check_range(now, key, end)
+            self._check_password(call, who)
         except AuthError as rejection:
             return status_of(rejection)[1]
         return ""
+
+    def _check_password(self, call: Call, who: Identity) -> None:
+        """Raise PermissionDenied if the call's token is older than its user's password."""
+        # A member that lags can accept a JWT before it applies the JWT's password.
+        if who.revision >= self._users.revision:
+            self.note_login(call)
+        elif token_of(call) is not None:
+            hashes = self._password_hashes
+            if call not in hashes or hashes[call] != self._users.password_hash(who.user):
+                raise PermissionDenied

@@ -46,7 +46,9 @@ class WatchedTree:
             store=store,
             responses=answers,
             clock_ns=lambda: self.now_ns,
-            access=SimpleNamespace(as_watcher=lambda who, event: event),
+            access=SimpleNamespace(
+                as_watcher=lambda who, event: event, password_hash=lambda who: None
+            ),
         )
 
     def add(self, path, recursive, stream, since, deliver, told) -> object:

@@ -79,6 +79,10 @@ class V2Access:
 
     # -- rechecking earlier requests ---------------------------------------------------------------
 
+    def password_hash(self, who: Identity) -> bytes | None:
+        """Return the hash of the user's current password, or None if there is no password."""
+        return self._users.password_hash(who.user)
+
     def may_watch_now(self, who: Identity, path: bytes, recursive: bool) -> bool:
         """Return whether the current permissions still allow an existing watch."""
         return self._holds_now(who, lambda now: self.check_watch(now, path, recursive))

@@ -64,7 +64,7 @@ class V2Watch:
 
     __slots__ = (
         *("deliver", "ended", "history", "next_revision"),
-        *("path", "recursive", "stream", "told", "who"),
+        *("path", "recursive", "stream", "told", "who", "password_hash"),
     )
 
     def __init__(
@@ -92,6 +92,7 @@ class V2Watch:
         self.told = told
         self.history: Iterator[None] | None = None  # The catch-up that is in progress.
         self.who = NOBODY  # The user whose permissions apply.
+        self.password_hash: bytes | None = None  # That user's hash when the watcher was added.
 
     def wants(self, path: bytes, directory_gone: bool) -> bool:
         """Return whether this watcher should receive an event on `path`.
