@@ -53,7 +53,3 @@ def lines(stream: BinaryIO) -> Iterator[bytes]:
     while line:
         yield line.rstrip(b"\r\n")
         line = stream.readline()
-
-
-def to_os(text: str) -> str:
-    return text

@@ -19,8 +19,8 @@ from urllib.parse import quote, urlsplit
 
 from petcd.base.go_text.numbers import is_digits
 from petcd.base.process_trees import kill_tree
-from petcd.base.saved_text import to_os
 from petcd.client.endpoint import AddressError, split_host_port
+lazy from petcd.transport.tls.pem_files import system_ca_paths
 
 TIMEOUT_S = 3.0
 Check = Callable[[], bool]
@@ -82,8 +82,9 @@ def http_check(url: str) -> Check:
 
 
 def _tls_context() -> ssl.SSLContext:
-    """From 3.13 on, Python's default rejects many private CAs that Go and curl accept."""
-    context = ssl.create_default_context()
+    """Python's default rejects many private CAs that Go and curl accept."""
+    file, directory = system_ca_paths()
+    context = ssl.create_default_context(cafile=file, capath=directory)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.set_alpn_protocols(["http/1.1"])
     return context
@@ -110,7 +111,7 @@ def command_check(text: str) -> Check:
 
     Raises ValueError if the command is empty or has an unclosed quote.
     """
-    words = shlex.split(to_os(text))
+    words = shlex.split(text)
     if not words:
         raise ValueError("the command is empty")
 

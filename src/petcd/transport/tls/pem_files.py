@@ -24,6 +24,12 @@ _CERTIFICATE = re.compile(rb"-----BEGIN ((?:X509 )?CERTIFICATE)-----([^-]*)-----
 _HASHED_NAME = re.compile(r"[0-9a-f]{8}\.\d+")
 """The file name of a certificate in an OpenSSL CA directory: a subject hash and a sequence number.
 """
+_SYSTEM_CA_FILES = (
+    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Arch
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",  # Fedora, Red Hat, Amazon Linux
+    "/etc/ssl/ca-bundle.pem",  # SUSE
+)
+_SYSTEM_CA_DIR = "/etc/ssl/certs"
 _DER_SEQUENCE = b"\x30"
 
 
@@ -64,16 +70,32 @@ def read_certificates(path: str) -> list[Certificate]:
     return certificates
 
 
+def system_ca_paths() -> tuple[str | None, str | None]:
+    """Return the file and the directory with the system's CAs, each if it exists.
+
+    SSL_CERT_FILE and SSL_CERT_DIR replace the defaults. The OpenSSL in petcd's packages is not the
+    distribution's, and so does not know the distribution's paths.
+    """
+    defaults = ssl.get_default_verify_paths()
+    file: str | None = defaults.cafile
+    directory: str | None = defaults.capath
+    if not file and "SSL_CERT_FILE" not in os.environ:
+        file = next(filter(os.path.isfile, _SYSTEM_CA_FILES), None)
+    if not directory and "SSL_CERT_DIR" not in os.environ and os.path.isdir(_SYSTEM_CA_DIR):
+        directory = _SYSTEM_CA_DIR
+    return file, directory
+
+
 def read_trusted(ca_file: str) -> list[Certificate]:
     """Read the certificates of a CA file, or the system's CAs if `ca_file` is empty."""
     if ca_file:
         return read_certificates(ca_file)
-    defaults = ssl.get_default_verify_paths()  # honors SSL_CERT_FILE and SSL_CERT_DIR
-    paths = [defaults.cafile] if defaults.cafile else []
-    if defaults.capath:
+    file, directory = system_ca_paths()
+    paths = [file] if file else []
+    if directory:
         with contextlib.suppress(OSError):
-            names = filter(_HASHED_NAME.fullmatch, os.listdir(defaults.capath))
-            paths += [os.path.join(defaults.capath, name) for name in names]
+            names = filter(_HASHED_NAME.fullmatch, os.listdir(directory))
+            paths += [os.path.join(directory, name) for name in names]
     # One unreadable system certificate must not make the others unusable.
     blocks: set[bytes] = set()
     for path in paths:
