@@ -25,18 +25,15 @@ def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Programs:
     return programs
 
 
-@pytest.fixture(params=["python3", "systemd-socket-activate"])
-def listener(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    require_tool(request.param)
-    if request.param != "python3":
-        original = preflight.script
-        hidden = "command() { false; }\n"
-        monkeypatch.setattr(preflight, "script", lambda *a, **k: hidden + original(*a, **k))
+@pytest.fixture
+def listener() -> None:
+    require_tool("systemd-socket-activate")
 
 
 @pytest.mark.usefixtures("listener")
-def test_a_listener_accepts_connections_only_during_its_block() -> None:
-    urls = [f"https://127.0.0.1:{port}" for port in free_ports(2)]
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "0.0.0.0"])
+def test_a_listener_accepts_connections_only_during_its_block(host: str) -> None:
+    urls = [f"https://{host}:{port}" for port in free_ports(2)]
     with preflight.listening(LOGIN, urls) as answer:
         assert answer == "listening"
         assert preflight.failed_connections(LOGIN, urls) == {}

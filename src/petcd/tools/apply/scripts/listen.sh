@@ -25,26 +25,7 @@ fail() {
     echo "$1$holders"
 }
 
-if command -v python3 >/dev/null; then
-    exec 3>&1
-    error=$(python3 -I -c '
-import socket, sys
-held = []
-for address in sys.argv[1:]:
-    host, _, port = address.rpartition(":")
-    try:
-        listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind((host.strip("[]"), int(port)))
-        listener.listen(64)
-    except OSError as error:
-        sys.exit("%s: %s" % (address, error.strerror))
-    held.append(listener)
-print("listening", flush=True)
-sys.stdin.read()' "${words[@]}" 2>&1 >&3) || fail "$error"
-    exit 0
-fi
-
+words=("${words[@]/#localhost:/127.0.0.1:}") # systemd takes only IP addresses.
 coproc LC_ALL=C exec systemd-socket-activate --accept "${words[@]/#/--listen=}" true 2>&1
 listener=$COPROC_PID
 trap 'kill "$listener" 2>/dev/null' EXIT
