@@ -1,5 +1,5 @@
-# Builds and publishes a release: the sdist, a compiled wheel for each platform and Python version,
-# a pure-Python wheel for all others, Linux packages, the container image and the Helm chart.
+# Builds and publishes a release: the sdist, a compiled wheel for each platform, a pure-Python
+# wheel for all others, the Linux packages, the container image and the Helm chart.
 # `./dev release` runs the same steps locally. CONTRIBUTING.md has the one-time setup.
 name: release
 
@@ -45,7 +45,6 @@ jobs:
           - runner: ubuntu-24.04-arm
             arch: arm64
             image: quay.io/pypa/manylinux_2_28_aarch64@sha256:561427136aabf3787bffb294b3515748241e0962d1527ae28bea1e076bfb9d99 # 2026.08.15-1
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
     runs-on: ${{ matrix.machine.runner }}
     container: ${{ matrix.machine.image }}
     steps:
@@ -56,35 +55,25 @@ jobs:
         with:
           name: pypi-sdist
           path: dist
-      - run: '"python$PYTHON" ./dev release wheel'
-        env:
-          PYTHON: ${{ matrix.python }}
+      - run: python3.15 ./dev release wheel
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: pypi-linux-${{ matrix.machine.arch }}-${{ matrix.python }}
+          name: pypi-linux-${{ matrix.machine.arch }}
           path: dist/*-manylinux_*.whl # PyPI rejects the tag `linux`
           if-no-files-found: error
 
   macos:
     needs: sdist
-    strategy:
-      fail-fast: false
-      matrix:
-        machine:
-          - { runner: macos-15, arch: arm64 }
-          - { runner: macos-15-intel, arch: x86_64 }
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
-    runs-on: ${{ matrix.machine.runner }}
+    runs-on: macos-15
     env:
-      # These Pythons are universal2 builds, so both runners would otherwise build the same wheel.
-      ARCHFLAGS: -arch ${{ matrix.machine.arch }}
+      ARCHFLAGS: -arch arm64 # this Python would otherwise also build for Intel
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: pypi-sdist
@@ -92,8 +81,8 @@ jobs:
       - run: python ./dev release wheel
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: pypi-${{ matrix.machine.runner }}-${{ matrix.python }}
-          path: dist/*-macosx_*_${{ matrix.machine.arch }}.whl
+          name: pypi-macos
+          path: dist/*-macosx_*_arm64.whl
           if-no-files-found: error
 
   packages:
@@ -104,11 +93,11 @@ jobs:
         machine:
           - { runner: ubuntu-24.04, arch: amd64 }
           - { runner: ubuntu-24.04-arm, arch: arm64 }
-        python: ["3.11", "3.12", "3.13"]
     runs-on: ${{ matrix.machine.runner }}
-    # The oldest supported Debian: pip picks dependency wheels for this system's glibc, and the
-    # packages can then require that version.
-    container: python:${{ matrix.python }}-bookworm
+    container:
+      # The packages are tested on Debian hosts in namespaces. test.yml explains these options.
+      image: python:3.15-bookworm
+      options: --init --privileged --cgroupns=host --volume /dev:/dev --volume /tmp
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -116,14 +105,18 @@ jobs:
       - run: git config --global --add safe.directory "$PWD" # the runner's user owns the checkout
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          name: pypi-linux-${{ matrix.machine.arch }}-${{ matrix.python }}
+          name: pypi-linux-${{ matrix.machine.arch }}
           path: dist
-      - run: apt-get update && apt-get install -y --no-install-recommends rpm
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          init-shell: none
+      - run: apt-get update && apt-get install -y --no-install-recommends debootstrap iproute2 rpm
       - run: ./dev release packages
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: packages-${{ matrix.machine.arch }}-${{ matrix.python }}
+          name: packages-${{ matrix.machine.arch }}
           path: |
+            dist/*-linux-*.tar.gz
             dist/*.deb
             dist/*.rpm
           if-no-files-found: error
@@ -165,7 +158,10 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: ./dev release chart
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+        with:
+          python-version: "3.15"
+      - run: python ./dev release chart
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: chart

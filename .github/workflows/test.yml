@@ -36,10 +36,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.15"]
         part: ${{ fromJSON(needs.parts.outputs.names) }}
-        include:
-          - { python: "3.11", part: fast }
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
@@ -48,7 +45,7 @@ jobs:
       # --cgroupns      lets Podman limit memory, which the container's own root cgroup forbids.
       # /dev            has the loop devices that are created after the container has started.
       # other volumes   hold overlays, which Linux rejects on the container's own overlay.
-      image: python:${{ matrix.python }}-bookworm
+      image: python:3.15-bookworm
       options: >-
         --init --privileged --cgroupns=host
         --volume /dev:/dev --volume /tmp --volume /var/lib/containers
@@ -56,7 +53,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          fetch-depth: 0 # some tests run the code of release 0.1.0
+          fetch-depth: 0 # some tests run the code of the previous release
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version-file: faults/go_writer/go.mod

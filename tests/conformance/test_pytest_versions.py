@@ -13,11 +13,10 @@ from tests.support.clients.environments import Client, python_with
 
 pytestmark = pytest.mark.timeout(600)
 
-# The versions of pytest, pytest-asyncio and anyio. pytest 6.2.5 is the first for Python 3.10.
+# The versions of pytest, pytest-asyncio and anyio.
 VERSIONS = {
     "installed": None,
     "0.23": ("8.0.2", "0.23.8", "4.2.0"),
-    "extended-0.16": ("6.2.5", "0.16.0", "3.3.4"),
     "extended-0.21": ("7.4.4", "0.21.2", "3.7.1"),
     "extended-0.24": ("8.3.5", "0.24.0", "4.4.0"),
     "extended-0.26": ("8.3.5", "0.26.0", "4.9.0"),
@@ -91,8 +90,6 @@ def run_pytest(versions: str, folder: Path, *arguments: str) -> str:
     """Returns the output of a successful run, without its duration."""
     environment = {k: v for k, v in os.environ.items() if not k.startswith("PYTEST")}
     if wanted := VERSIONS[versions]:
-        if wanted[0] < "7" and sys.version_info >= (3, 12):
-            pytest.skip("does not apply: pytest 6 needs Python 3.11")
         names = ("pytest", "pytest-asyncio", "anyio")
         requirements = tuple(map("==".join, zip(names, wanted, strict=True)))
         python = python_with(Client(f"pytest-asyncio-{wanted[1]}", requirements))
@@ -111,8 +108,8 @@ def run_pytest(versions: str, folder: Path, *arguments: str) -> str:
 @pytest.mark.parametrize("versions", VERSIONS)
 def test_the_plugin_affects_only_its_users(versions: str, tmp_path: Path) -> None:
     number = versions.removeprefix("extended-")
-    modes = [()] if number == "0.16" else [(), ("--asyncio-mode=auto", "-k", "not anyio")]
-    scopes = () if number in ("0.16", "0.21") else ("class", "module", "session")
+    modes = [(), ("--asyncio-mode=auto", "-k", "not anyio")]
+    scopes = () if number == "0.21" else ("class", "module", "session")
     keyword = "scope" if number == "0.23" else "loop_scope"
     shared = "".join(SHARED_LOOP.format(keyword=keyword, scope=scope) for scope in scopes)
     (tmp_path / "test_using.py").write_text(USING.format(shared=shared))
