@@ -216,7 +216,7 @@ COMMANDS = {
     "package": Command(
         package,
         "package [--try]",
-        "build a .deb and an .rpm in dist/",
+        "build the .tar.gz, .deb and .rpm in dist/",
         "devtools/packaging/__main__.py",
     ),
     "image": Command(

@@ -3,43 +3,30 @@
 import hashlib
 import os
 import shutil
-import subprocess
 import textwrap
 from pathlib import Path
 
 from devtools.packaging import scripts
-from devtools.packaging.environment import PYTHON, Unfit
-from devtools.packaging.tree import DESCRIPTION, SETTINGS, SUMMARY, ZSH, Contents, settle
+from devtools.packaging.steps import run
+from devtools.packaging.tree import DESCRIPTION, RELEASE, SETTINGS, SUMMARY, ZSH, Contents, settle
 from petcd.version import ETCD_VERSION
 
-MACHINES = {"x86_64": "amd64", "aarch64": "arm64"}
-LIBRARIES = {"libgcc_s.so.1": "libgcc-s1", "libstdc++.so.6": "libstdc++6"}
 OTHER_ETCDS = ("etcd", "etcd-server", "etcd-client")
 LEVEL = 2  # a third of the time, a tenth more bytes
 ZSH_OF_DEBIAN = "usr/share/zsh/vendor-completions"
 
 
-def machine(contents: Contents) -> str:
-    """Debian's name of the processor."""
-    return MACHINES.get(contents.machine, contents.machine)
-
-
 def control(contents: Contents, installed_kib: int) -> str:
-    """What dpkg and apt know of the package. Raises environment.Unfit."""
-    unknown = contents.libraries - LIBRARIES.keys()
-    if unknown:
-        raise Unfit(f"no Debian package is known for {', '.join(sorted(unknown))}")
-    needed = [PYTHON, "passwd", f"libc6 (>= {contents.glibc})"]
-    needed += sorted(LIBRARIES[name] for name in contents.libraries)
+    """What dpkg and apt know of the package."""
     return f"""\
 Package: petcd
-Version: {contents.version}-{contents.release}
-Architecture: {machine(contents)}
+Version: {contents.version}-{RELEASE}
+Architecture: {contents.architecture}
 Maintainer: the petcd project
 Section: net
 Priority: optional
 Installed-Size: {installed_kib}
-Depends: {", ".join(needed)}
+Depends: passwd, libc6 (>= {contents.glibc})
 Provides: {", ".join(f"{name} (= {ETCD_VERSION})" for name in OTHER_ETCDS)}
 Conflicts: {", ".join(OTHER_ETCDS)}
 Description: {SUMMARY}
@@ -48,7 +35,7 @@ Description: {SUMMARY}
 
 
 def build(contents: Contents, into: Path, date: int, compression: str = "xz") -> Path:
-    """Packs a copy of the tree, whose files are links to its own. Raises CalledProcessError."""
+    """Packs a copy of the tree, whose files are links to its own. Raises Failed."""
     root = contents.root.with_name("deb")
     shutil.copytree(contents.root, root, symlinks=True, copy_function=os.link)
     (root / ZSH).rename(root / ZSH_OF_DEBIAN)
@@ -66,9 +53,7 @@ def build(contents: Contents, into: Path, date: int, compression: str = "xz") ->
         (described / name).write_text(f"#!/bin/sh\nset -e\n{script}\n")
         (described / name).chmod(0o755)
     settle(root, date)
-    package = into / f"petcd_{contents.version}-{contents.release}_{machine(contents)}.deb"
+    package = into / f"petcd_{contents.version}-{RELEASE}_{contents.architecture}.deb"
     options = ["--root-owner-group", f"-Z{compression}", f"-z{LEVEL}"]
-    command = ["dpkg-deb", *options, "--build", str(root), str(package)]
-    env = {**os.environ, "SOURCE_DATE_EPOCH": str(date)}
-    subprocess.run(command, env=env, capture_output=True, text=True, check=True)
+    run("dpkg-deb", *options, "--build", root, package, variables={"SOURCE_DATE_EPOCH": str(date)})
     return package

@@ -1,35 +1,32 @@
-"""Builds uncompressed .deb packages for tests, without compiling and without a network.
+"""Builds uncompressed .deb packages for tests, without compiling.
 
 The current package holds the petcd that this process imports: the checkout's sources, or the
 compiled wheel when the tests run on it.
 """
 
 import fcntl
-import hashlib
-import os
 import shutil
 import subprocess
-import sys
 import tempfile
-from collections.abc import Callable
 from importlib.metadata import distribution
 from pathlib import Path
 
 import petcd
+from devtools.environment import LOCK, ROOT, pip
 from devtools.packaging import deb, scripts, tree
-from devtools.packaging.environment import PYTHON
-from petcd.tools.compiling.wheel import description, pack
-from petcd.version import PETCD_VERSION
-from testkit.releases import extract_commit
+from devtools.packaging.cache import cached
+from devtools.packaging.steps import run
+from petcd.tools.compiling.wheel import belongs_in_wheel, description, pack
+from testkit.releases import LAST_RELEASE, RELEASES, extract_commit
 
-ROOT = Path(__file__).resolve().parents[2]
-CACHE = ROOT / ".cache" / "packages"
+PREVIOUS_COMMIT = RELEASES[LAST_RELEASE]
+DEBIAN_PYTHON = Path("/usr/bin/python3")
 DATE = 1_700_000_000
 _BUILD_RELEASE = f"""
 import pathlib, sys
-from {{module}} import deb, tree
+from devtools.packaging import deb, tree
 root, wheel, into = map(pathlib.Path, sys.argv[1:])
-deb.build(tree.make(root, wheel, bytecode=False), into, {DATE}, "none")
+deb.build(tree.make(root, wheel), into, {DATE}, "none")
 """
 _BUILD_NEXT = f"""
 dpkg-deb --raw-extract "$0" root
@@ -43,16 +40,13 @@ mkdir -p "${{1%/*}}"; mv next.deb "$1"
 def current_deb() -> Path:
     """Returns the package of the imported petcd. It is cached until a source file changes."""
     modules = Path(petcd.__file__).parent
-    digest = hashlib.sha256()
-    for path in sorted([*modules.rglob("*"), *ROOT.glob("devtools/packaging/*")]):
-        if path.is_file() and path.suffix != ".pyc":
-            digest.update(path.name.encode() + path.read_bytes())
+    files = sorted(filter(belongs_in_wheel, modules.rglob("*")))
 
     def build(work: Path, into: Path) -> None:
         wheel = pack(modules.parent, description(distribution("petcd")), work)
         deb.build(tree.make(work / "tree", wheel), into, DATE, "none")
 
-    return _cached("current", digest.hexdigest()[:16], build)
+    return _deb_in(cached("current", _inputs(*files), build))
 
 
 def wheel_deb(wheel: Path) -> Path:
@@ -61,7 +55,7 @@ def wheel_deb(wheel: Path) -> Path:
     def build(work: Path, into: Path) -> None:
         deb.build(tree.make(work / "tree", wheel), into, DATE, "none")
 
-    return _cached("wheel", hashlib.sha256(wheel.read_bytes()).hexdigest()[:16], build)
+    return _deb_in(cached("wheel", _inputs(wheel), build))
 
 
 def next_deb(package: Path) -> Path:
@@ -75,40 +69,33 @@ def next_deb(package: Path) -> Path:
     return result
 
 
-def released_deb(version: str, commit: str) -> Path:
-    """Returns the package that a release's own code builds. Raises releases.MissingCommit."""
+def previous_deb() -> Path:
+    """Returns the package that the previous release's code builds. Raises releases.MissingCommit.
+
+    That package needs the Python that built it, so this machine needs the hosts' Debian release.
+    """
 
     def build(work: Path, into: Path) -> None:
-        # Releases up to 0.4.0 have their packaging code in `package/`.
-        is_old = tuple(map(int, version.split("."))) <= (0, 4, 0)
-        release = extract_commit(commit, "src", "package" if is_old else "devtools")
-        program = _BUILD_RELEASE.format(module="package" if is_old else "devtools.packaging")
-        metadata = {
-            path.replace(PETCD_VERSION, version): text.replace(
-                f"Version: {PETCD_VERSION}".encode(), f"Version: {version}".encode()
-            )
-            for path, text in description(distribution("petcd")).items()
-        }
-        paths = [work / "tree", pack(release / "src", metadata, work), into]
-        env = {**os.environ, "PYTHONPATH": f"{release / 'src'}{os.pathsep}{release}"}
-        subprocess.run([sys.executable, "-Pc", program, *paths], env=env, check=True)
+        paths = ("src", "devtools", "pyproject.toml", LOCK.name, "README.md", "LICENSE", "NOTICE")
+        release = shutil.copytree(extract_commit(PREVIOUS_COMMIT, *paths), work / "release")
+        variables = {"PETCD_COMPILE": "0", "PIP_CONSTRAINT": (release / LOCK.name).as_uri()}
+        arguments = ("--no-deps", f"--wheel-dir={work}", str(release))
+        pip(*arguments, verb="wheel", variables=variables, is_locked=False)
+        [wheel] = work.glob("*.whl")
+        arguments = (f"--target={work / 'site'}", str(wheel), "packaging")
+        pip("--no-compile", *arguments, python=DEBIAN_PYTHON, variables=variables, is_locked=False)
+        command = (DEBIAN_PYTHON, "-PSc", _BUILD_RELEASE, work / "tree", wheel, into)
+        run(*command, variables={"PYTHONPATH": f"{work / 'site'}:{release}"})
 
-    return _cached(version, commit, build)
+    return _deb_in(cached("previous", [PREVIOUS_COMMIT.encode()], build))
 
 
-def _cached(kind: str, stamp: str, build: Callable[[Path, Path], None]) -> Path:
-    """Calls `build(work, into)` unless a package has this stamp. Keeps one package of each kind."""
-    directory = CACHE / f"{kind}-{stamp}-{PYTHON}"
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with open(CACHE / f"{kind}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not directory.exists():
-            for outdated in CACHE.glob(f"{kind}-*"):
-                shutil.rmtree(outdated)
-            with tempfile.TemporaryDirectory(dir=CACHE) as work:
-                into = Path(work, "result")
-                into.mkdir()
-                build(Path(work), into)
-                into.rename(directory)
+def _inputs(*files: Path) -> list[bytes]:
+    """Returns everything that the package of `files` depends on."""
+    paths = [*files, LOCK, *sorted(ROOT.glob("devtools/packaging/*.py"))]
+    return [path.name.encode() + path.read_bytes() for path in paths]
+
+
+def _deb_in(directory: Path) -> Path:
     [package] = directory.glob("*.deb")
     return package

@@ -17,9 +17,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from devtools.packaging.steps import Failed, check, step
+from devtools.packaging.runtime import PYTHON
+from devtools.packaging.steps import Failed, check, run, step
 from petcd.version import PETCD_VERSION
-from testkit.hosts.image import PYTHON, RELEASES, CommandFailed, debootstrap
+from testkit.hosts.image import CommandFailed, debootstrap
 from testkit.polling import wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -36,27 +37,18 @@ PASSWORD = "secret"
 ETCDCTL = ("etcdctl", f"--user=root:{PASSWORD}")
 
 
-def run(*command: str) -> str:
-    """Return the output of a command. Raises Failed."""
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    check(not done.returncode, f"{' '.join(command)}:\n{(done.stdout + done.stderr)[-3000:]}")
-    return done.stdout.strip()
-
-
 def create_base(root: Path) -> None:
     """Create the base image, using the directory `root`."""
-    # Debian's Python also provides the libraries that a Python built from source needs.
-    release, prefix = RELEASES.get(PYTHON, "bookworm"), Path(sys.base_prefix)
-    is_available = prefix != Path("/usr") or PYTHON in RELEASES
-    check(is_available, f"no Debian release has {PYTHON}; use a Python from outside /usr/bin")
-    debootstrap(root, release, "python3-venv", "libpython3-dev", "ca-certificates")
-    if prefix != Path("/usr"):
-        copy = root / prefix.relative_to("/")
-        copy.mkdir(parents=True, exist_ok=True)
-        run("cp", "--archive", "--remove-destination", f"{prefix}/.", str(copy))
-        run("chroot", str(root), "/sbin/ldconfig")
-        for parent in prefix.parents:  # The prefix may be in root's home directory.
-            run("chmod", "a+rx", str(root / parent.relative_to("/")))
+    prefix = Path(sys.base_prefix)
+    check(prefix != Path("/usr"), "the base image needs a Python from outside /usr/bin")
+    # Debian's Python provides the libraries that a Python built from source needs.
+    debootstrap(root, "python3-venv", "libpython3-dev", "ca-certificates")
+    copy = root / prefix.relative_to("/")
+    copy.mkdir(parents=True, exist_ok=True)
+    run("cp", "--archive", "--remove-destination", f"{prefix}/.", str(copy))
+    run("chroot", str(root), "/sbin/ldconfig")
+    for parent in prefix.parents:  # The prefix may be in root's home directory.
+        run("chmod", "a+rx", str(root / parent.relative_to("/")))
     if prefix != Path("/usr/local"):
         run("chroot", str(root), f"{prefix}/bin/{PYTHON}", "-m", "venv", "/usr/local")
     for path in [*root.glob("**/__pycache__/*.pyc"), *root.glob("var/cache/apt/archives/*.deb")]:

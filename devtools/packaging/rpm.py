@@ -1,12 +1,11 @@
 """Builds the package for Fedora, Red Hat and derivatives. Source: rpm's manual, rpm-spec(5)."""
 
-import os
-import subprocess
 from pathlib import Path
 
 from devtools.packaging import scripts
-from devtools.packaging.environment import HOME, PYTHON
-from devtools.packaging.tree import DESCRIPTION, SETTINGS, SUMMARY, Contents, settle
+from devtools.packaging.runtime import HOME
+from devtools.packaging.steps import run
+from devtools.packaging.tree import DESCRIPTION, RELEASE, SETTINGS, SUMMARY, Contents, settle
 from petcd.tools.cluster_files.systemd_files import CONFIG_MODE
 from petcd.version import ETCD_VERSION
 
@@ -23,17 +22,14 @@ DEFINITIONS = {
 
 def spec(contents: Contents) -> str:
     """How rpmbuild makes the package of the tree."""
-    libraries = [f"libc.so.6(GLIBC_{contents.glibc})", *sorted(contents.libraries)]
-    needed = [f"/usr/bin/{PYTHON}", "/usr/sbin/useradd"]
-    needed += [f"{name}{'' if '(' in name else '()'}(64bit)" for name in libraries]
     lines = [
         "Name: petcd",
         f"Version: {contents.version}",
-        f"Release: {contents.release}",
+        f"Release: {RELEASE}",
         f"Summary: {SUMMARY}",
         "License: Apache-2.0",
         "AutoReqProv: no",
-        *(f"Requires: {name}" for name in needed),
+        f"Requires: /usr/sbin/useradd, libc.so.6(GLIBC_{contents.glibc})(64bit)",
         f"Provides: etcd = {ETCD_VERSION}",
         "Conflicts: etcd",
         f"%description\n{DESCRIPTION}",
@@ -56,13 +52,13 @@ def listed(root: Path) -> list[str]:
 
 
 def build(contents: Contents, into: Path, date: int, payload: str = "w2.xzdio") -> Path:
-    """Raises CalledProcessError."""
+    """Raises Failed."""
     work = contents.root.with_name("rpm")
     work.mkdir()
     settle(contents.root, date)
     (contents.root / SETTINGS.lstrip("/")).chmod(CONFIG_MODE)
     (work / "petcd.spec").write_text(spec(contents))
-    package = into / f"petcd-{contents.version}-{contents.release}.{contents.machine}.rpm"
+    package = into / f"petcd-{contents.version}-{RELEASE}.{contents.machine}.rpm"
     folders = {
         "_topdir": str(work),
         "_rpmdir": str(into),
@@ -72,6 +68,5 @@ def build(contents: Contents, into: Path, date: int, payload: str = "w2.xzdio") 
     command = ["rpmbuild", "-bb", str(work / "petcd.spec")]
     for name, value in {**DEFINITIONS, **folders}.items():
         command += ["--define", f"{name} {value}"]
-    env = {**os.environ, "SOURCE_DATE_EPOCH": str(date)}
-    subprocess.run(command, env=env, capture_output=True, text=True, check=True)
+    run(*command, variables={"SOURCE_DATE_EPOCH": str(date)})
     return package

@@ -7,7 +7,8 @@
 
 petcd does not start on an existing etcd data directory until the operator requests a take-over. Red
 Hat's data directory is at the path that petcd's configuration uses. For Debian's etcd, the script
-copies the settings, which lead petcd to that directory.
+copies the settings, which lead petcd to that directory. GUARD_DATA runs before each
+installation and upgrade, because apt may purge Debian's package in the same run.
 
 The .deb creates etcd.conf from a template. If the file were a conffile, dpkg would stop at a
 question whenever both the operator and a release had changed it. rpm never asks.
@@ -19,32 +20,13 @@ installation and 0 on final removal.
 
 from petcd.tools.cluster_files.systemd_files import (
     CONFIG_FILE,
-    HARDENING,
+    GUARD_DATA,
     PACKAGE_CACHE_DIR,
     VOLUME_UNIT_PATHS,
 )
 
 TEMPLATE_FILE = "/usr/share/petcd/etcd.conf"
 DEBIAN_ETCD_FILE = "/etc/systemd/system/etcd.service.d/00-debian-etcd.conf"
-UNRESTRICTED_FILE = "/etc/systemd/system/etcd.service.d/00-unrestricted.conf"
-_DEFAULTS = {name: "no" if value == "yes" else "" for name, value in HARDENING.items()}
-_DEFAULTS |= {"CapabilityBoundingSet": "~", "ProtectProc": "default"}
-_UNRESTRICTED = "\n".join(f"{name}={value}" for name, value in _DEFAULTS.items())
-# An upgrade restarts the member unattended. A backup hook that calls sudo, or a drop-in with
-# User=root, works under the unit of 0.2.0 and would fail under the hardened unit.
-KEEP_UNRESTRICTED = f"""\
-    unit="$DPKG_ROOT/usr/lib/systemd/system/etcd.service"
-    if [ -e "$unit" ] && ! grep -q '^NoNewPrivileges=' "$unit" \\
-        && [ ! -e "$DPKG_ROOT/etc/systemd/system/etcd.service" ]; then
-        mkdir -p "$DPKG_ROOT/etc/systemd/system/etcd.service.d"
-        cat >"$DPKG_ROOT{UNRESTRICTED_FILE}" <<END
-# Written by a petcd upgrade. Delete this file to enable the hardening of etcd.service.
-[Service]
-{_UNRESTRICTED}
-END
-        echo "petcd: the service keeps its previous permissions; to harden it, delete"
-        echo "petcd: {UNRESTRICTED_FILE}"
-    fi"""
 FORGET = """\
     # A distribution's etcd that was removed leaves behind that it starts at boot. That would start
     # petcd now. An administrator's own unit stays as it is.
@@ -115,9 +97,8 @@ DEB = {
 if [ "$1" = install ]; then
 {KEEP_DEBIAN_SETTINGS}
 {FORGET}
-elif [ "$1" = upgrade ]; then
-{KEEP_UNRESTRICTED}
-fi""",
+fi
+{GUARD_DATA}""",
     "postinst": f"""\
 if [ "$1" = configure ]; then
 {MAKE_USER}
@@ -130,9 +111,6 @@ if [ "$1" = configure ]; then
         fi
     {WELCOME}
     fi
-    if [ -e "$DPKG_ROOT/var/lib/dpkg/info/etcd-server.postrm" ]; then
-        echo "petcd: do not purge the package etcd-server: that deletes /var/lib/etcd with all data"
-    fi
 fi""",
     "prerm": f"""\
 if [ "$1" = remove ]; then
@@ -140,7 +118,7 @@ if [ "$1" = remove ]; then
 fi""",
     "postrm": f"""\
 if [ "$1" = purge ]; then
-    rm -f "$DPKG_ROOT{UNRESTRICTED_FILE}" "$DPKG_ROOT{DEBIAN_ETCD_FILE}"
+    rm -f "$DPKG_ROOT{DEBIAN_ETCD_FILE}"
     rm -f "$DPKG_ROOT{VOLUME_UNIT_PATHS[0]}" "$DPKG_ROOT{VOLUME_UNIT_PATHS[1]}"
     rm -f "$DPKG_ROOT{CONFIG_FILE}"
     rm -rf "$DPKG_ROOT{PACKAGE_CACHE_DIR}"
@@ -154,8 +132,6 @@ RPM = {
     "pre": f"""\
 if [ "$1" = 1 ]; then
 {FORGET}
-else
-{KEEP_UNRESTRICTED}
 fi""",
     "post": f"""\
 {MAKE_USER}

@@ -1,9 +1,12 @@
-"""Prints each build step and its duration to stderr, in the format that `./dev` uses."""
+"""Runs the tools of a build, and prints each step and its duration as `./dev` does."""
 
+import os
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 
 class Failed(Exception):
@@ -14,6 +17,15 @@ def check(holds: bool, otherwise: str) -> None:
     """Raise Failed with the message `otherwise` unless the condition holds."""
     if not holds:
         raise Failed(otherwise)
+
+
+def run(*command: str | Path, variables: dict[str, str] | None = None) -> str:
+    """Return the output of a command that has these further `variables`. Raises Failed."""
+    env = {**os.environ, **(variables or {})}
+    done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+    words = " ".join(map(str, command))
+    check(not done.returncode, f"{words}:\n{(done.stdout + done.stderr)[-3000:]}")
+    return done.stdout.strip()
 
 
 @contextmanager

@@ -1,8 +1,8 @@
 """Builds the file tree that a package installs, in a staging directory that represents /.
 
 ```
-usr/lib/petcd/                   petcd and its dependencies (environment.py)
-usr/bin/                         copies of petcd's commands
+usr/lib/petcd/                   Python, petcd and its dependencies (bundle.py)
+usr/bin/                         petcd's commands
 usr/lib/systemd/system/          the systemd unit, as `petcd render` writes it
 etc/etcd/etcd.conf               a single-member configuration, as `petcd render` writes it;
                                  the .deb has it as a template (scripts.py)
@@ -14,21 +14,14 @@ import gzip
 import os
 import platform
 import re
-import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
 from packaging.utils import parse_wheel_filename
 
-from devtools.packaging.environment import (
-    HOME,
-    PACKAGES,
-    PYTHON,
-    compile_bytecode,
-    fill,
-    system_libraries,
-)
+from devtools.packaging import bundle
 from devtools.packaging.man_pages import pages
+from devtools.packaging.runtime import HOME
 from petcd.cli.ctl.table import ROOT as ETCDCTL
 from petcd.cli.framework.completion import SHELLS
 from petcd.cli.utl.table import ROOT as ETCDUTL
@@ -45,6 +38,8 @@ SUMMARY = "etcd in Python: a strongly consistent key-value store"
 DESCRIPTION = (
     "petcd works with etcd's clients and tools, and includes its own etcd, etcdctl and etcdutl."
 )
+RELEASE = "1"
+ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 ZSH = Path("usr/share/zsh/site-functions")
 COMPLETIONS = {
     "bash": "usr/share/bash-completion/completions/{}",
@@ -59,38 +54,29 @@ class Contents:
 
     root: Path
     version: str
-    release: str  # says for which Python it is, so that the next one is an upgrade
     machine: str
     glibc: str
-    libraries: frozenset[str]  # of the system, besides glibc
+
+    @property
+    def architecture(self) -> str:
+        """The name that Debian and etcd's releases use for `machine`."""
+        return ARCHITECTURES.get(self.machine, self.machine)
 
 
-def make(root: Path, wheel: Path, *, bytecode: bool = True) -> Contents:
-    """Everything below `root`, which must not exist. Raises environment.Unfit."""
-    fill(root, wheel)
-    if bytecode:
-        compile_bytecode(root)
-    programs = root / "usr" / "bin"
-    programs.mkdir()
-    for command in (root / HOME / "bin").iterdir():
-        if command.name != "python":
-            # Not a link: SELinux labels the target in /usr/lib as a library, and a service that
-            # starts from such a file stays in systemd's own domain.
-            shutil.copy(command, programs)
+def make(root: Path, wheel: Path) -> Contents:
+    """Everything below `root`, which must not exist. Raises Failed and DevError."""
+    bundle.make(root / HOME, wheel)
+    # Not links: SELinux labels the target in /usr/lib as a library, and a service that starts from
+    # such a file stays in systemd's own domain.
+    (root / "usr/bin").mkdir()
+    bundle.write_commands(root / HOME, root / "usr/bin", f"#!/{HOME}/bin/python -I\n")
     _write(root / "usr/lib/systemd/system/etcd.service", unit("/usr/bin/etcd"))
     alone = MemberAddress("default", "localhost")
     settings = environment_file(alone, [alone], f"{STATE_DIR}default.etcd", "etcd-cluster")
     _write(root / SETTINGS.lstrip("/"), settings)
     _write_for_people(root)
-    minor, libraries = system_libraries(root)
-    return Contents(
-        root=root,
-        version=version_of(wheel),
-        release=f"1.py{PYTHON.removeprefix('python')}",
-        machine=platform.machine(),
-        glibc=f"2.{minor}",
-        libraries=frozenset(libraries),
-    )
+    glibc = f"2.{bundle.glibc_minor(root / HOME)}"
+    return Contents(root, version_of(wheel), platform.machine(), glibc)
 
 
 def version_of(wheel: Path) -> str:
@@ -105,14 +91,10 @@ def _write_for_people(root: Path) -> None:
     for shell, place in COMPLETIONS.items():
         for group in (ETCDCTL, ETCDUTL):
             _write(root / place.format(group.name), SHELLS[shell](group.name, group) + "\n")
-    [licence] = (root / PACKAGES).glob("petcd-*.dist-info/licenses/LICENSE")
-    others = (
-        f"\nThe licences of the other packages in /{PACKAGES} are in their .dist-info "
-        "directories.\n"
-    )
-    _write(root / "usr/share/doc/petcd/copyright", licence.read_text() + others)
-    for notice in licence.parent.glob("NOTICE"):  # The wheels before 0.6.0 have none.
-        _write(root / "usr/share/doc/petcd/NOTICE", notice.read_text())
+    texts = bundle.metadata(root / HOME) / "licenses"
+    others = f"\nFor the other software in this package, see /{HOME}/licenses/README.\n"
+    _write(root / "usr/share/doc/petcd/copyright", (texts / "LICENSE").read_text() + others)
+    _write(root / "usr/share/doc/petcd/NOTICE", (texts / "NOTICE").read_text())
 
 
 def _write(path: Path, content: str | bytes) -> None:

@@ -56,7 +56,7 @@ def wheel_from_sdist(*, is_compiled: bool) -> None:
 
 
 def build_packages() -> None:
-    run_dev("package", str(built(COMPILED_WHEEL)))
+    run_dev("package", "--try", str(built(COMPILED_WHEEL)))
 
 
 def build_chart() -> None:
@@ -92,7 +92,9 @@ class Step(NamedTuple):
 STEPS = {
     "sdist": Step(build_sdist),
     "wheel": Step(build_compiled_wheel),
-    "packages": Step(build_packages, ("dpkg-deb", "rpmbuild")),
+    "packages": Step(
+        build_packages, ("debootstrap", "dpkg-deb", "micromamba", "rpmbuild"), needs_root=True
+    ),
     "chart": Step(build_chart, ("helm",)),
     "image": Step(build_image, ("buildah", "debootstrap", "podman", "runc"), needs_root=True),
 }

@@ -9,7 +9,7 @@ from testkit.hosts import manual
 from testkit.hosts.host import Host
 
 # Only in TLS 1.2 does the client's handshake fail if the server rejects its certificate.
-_HANDSHAKE = """python3 -c 'import socket, ssl, sys
+_HANDSHAKE = """/usr/lib/petcd/bin/python -c 'import socket, ssl, sys
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
 context.maximum_version = ssl.TLSVersion.TLSv1_2

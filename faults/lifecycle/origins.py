@@ -3,20 +3,14 @@
 import re
 from pathlib import Path
 
+from devtools.packaging.development import previous_deb
 from faults.lifecycle import admin, exposure
 from faults.lifecycle.site import DATA_VOLUME, LOAD_INTERVAL_S, Site
 from testkit.hosts import manual
 from testkit.hosts.image import DEBIAN_ETCD
 
-SETTINGS = "/etc/etcd/etcd.conf"
 _MEMBERS = "--member m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3"
 _KEEP_COPY = "cp -a petcd-tls first-copy"
-_ADD_USER_IN_0_5 = """. petcd-tls/etcdctl.env
-petcd init --client app
-etcdctl role add app
-etcdctl role grant-permission app readwrite /app/ --prefix
-etcdctl user add app --no-password
-etcdctl user grant-role app app"""
 
 
 def install(site: Site) -> None:
@@ -33,43 +27,24 @@ def install(site: Site) -> None:
     site.cluster.start_load("app", LOAD_INTERVAL_S)
 
 
-def upgrade_from_0_5(site: Site) -> None:
-    """Upgrades a production cluster that 0.5.0's own printed commands have created."""
-    site.prepare_all()
-    site.quota = 2**30
-    flags = f"--backup-dir {site.layout.backup_dir} --set quota-backend-bytes={site.quota}"
-    output = site.run(site.operator, f"petcd init {_MEMBERS} {flags}")
-    _paste(site, output, "petcd install")
-    site.run(site.operator, _ADD_USER_IN_0_5)
-    site.cluster.start_load("app", LOAD_INTERVAL_S)
-    site.run(site.operator, _KEEP_COPY)
+def upgrade_previous_release(site: Site) -> None:
+    """Installs the production cluster with the previous release, and upgrades it under load."""
+    current, site.package = site.package, previous_deb()
+    install(site)
     exposure.remember_secrets(site)
+    site.package, before = current, site.starts()
     site.deliver(site.operator)
     admin.follow(site, "Upgrade")
+    assert all(map(site.has_package, site.members.values())), "a host has the old package"
+    assert not before.items() & site.starts().items(), "a member has not restarted"
 
 
-def _paste(site: Site, output: str, word: str) -> None:
-    """Runs those printed commands of an earlier release that contain `word`."""
-    with site.root_login(*site.members.values()):
-        for command in manual.printed_commands(output):
-            if word in command:
-                site.run(site.operator, command)
-
-
-def upgrade_from_0_4(site: Site) -> None:
-    """Upgrades the TLS cluster of 0.4.0's manual, and adds the production setup."""
+def add_production_setup(site: Site) -> None:
+    """Installs a cluster that has only TLS, and adds the production setup."""
     site.prepare_all()
-    _paste(site, site.run(site.operator, f"petcd init {_MEMBERS}"), "scp ")
-    for name, host in site.members.items():
-        host.write(SETTINGS, f'ETCD_CONFIG_FILE="/etc/etcd/{name}/etcd.yaml"\n')
-        site.run(host, "chown -R etcd: /etc/etcd; systemctl enable --now --no-block etcd")
+    site.run(site.operator, f"petcd init {_MEMBERS}")
+    admin.apply(site, "petcd apply")
     site.cluster.start_load("root", LOAD_INTERVAL_S)
-    for host in site.members.values():
-        host.wait_for("systemctl is-active etcd")
-    for host in site.members.values():
-        site.install_package(host)
-        site.run(host, "systemctl start etcd")
-    site.install_package(site.operator)
 
     heading = "Add the production setup to a TLS cluster"
     describe, apply, *authentication = admin.commands(heading, limit=6)

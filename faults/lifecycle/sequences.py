@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from devtools.packaging.development import released_deb
+from devtools.packaging.development import previous_deb
 from faults.lifecycle import (
     admin,
     disasters,
@@ -23,10 +23,6 @@ from faults.lifecycle.site import Layout, Site, Step
 from testkit.hosts.image import CommandFailed
 from testkit.hosts.production import production_hosts
 
-RELEASES: dict[Step, tuple[str, str]] = {
-    origins.upgrade_from_0_4: ("0.4.0", "c797d4ab"),
-    origins.upgrade_from_0_5: ("0.5.0", "bd948adc"),
-}
 RANDOM_STEPS = 2
 INTERRUPTIONS = 0.1
 
@@ -122,17 +118,21 @@ NAMED = {
             operations.respond_to_stolen_host,
         ),
     ),
-    "from-0.5": Sequence(
+    "from-0.7": Sequence(
         _PLAIN,
         (
-            *(origins.upgrade_from_0_5, mistakes.apply_stale_copy),
-            *(without_apply.paste_lines_of_0_5, failures.replace_machine, operations.retire_host),
+            *(origins.upgrade_previous_release, mistakes.apply_stale_copy),
+            *(failures.replace_machine, operations.retire_host),
         ),
     ),
-    "from-0.4": Sequence(
+    "from-tls": Sequence(
         _PLAIN,
         (
-            *(origins.upgrade_from_0_4, operations.renew_certificates, failures.replace_machine),
+            *(
+                origins.add_production_setup,
+                operations.renew_certificates,
+                failures.replace_machine,
+            ),
             *(failures.cut_power, operations.add_host, operations.rotate_ca, operations.restore),
         ),
     ),
@@ -177,8 +177,8 @@ def draw(seed: int) -> Sequence:
 def running_site(name: str, sequence: Sequence, deb: Path, logs: Path) -> Iterator[Site]:
     """Boots a sequence's hosts. `logs` gets the transcript, and finally each host's journal."""
     preinstalled = None if sequence.is_bare else deb
-    if release := RELEASES.get(sequence.steps[0]):
-        preinstalled = released_deb(*release)
+    if sequence.steps[0] is origins.upgrade_previous_release:
+        preinstalled = previous_deb()
     logs.mkdir(parents=True, exist_ok=True)
     with (
         tempfile.TemporaryDirectory(prefix="petcd-lifecycle-") as directory,

@@ -178,15 +178,6 @@ class Site:
             self.prepare(host)
         self.expect_refusal(self.operator, "ssh root@10.0.0.1 true", "Permission denied")
 
-    @contextlib.contextmanager
-    def root_login(self, *hosts: Host) -> Iterator[None]:
-        """Permits `ssh root@HOST`, which the printed commands of earlier releases need."""
-        for host in hosts:
-            host.run(f"cp {_ADMIN_KEYS} {_ROOT_KEYS}")
-        yield
-        for host in hosts:
-            host.run(f"rm {_ROOT_KEYS}")
-
     def prepare(self, host: Host) -> None:
         """Gives a host its volumes, and replaces root's SSH login with that of a sudo user."""
         if host.name not in self.volumes:

@@ -1,16 +1,10 @@
-"""Changes with `petcd install` alone, as Ansible or a script for 0.5.0 makes them."""
+"""Changes with `petcd install` alone, as Ansible makes them."""
 
 from concurrent.futures import ThreadPoolExecutor, wait
 
-from faults.lifecycle import admin, operations
+from faults.lifecycle import admin
 from faults.lifecycle.mistakes import continuous_writes
 from faults.lifecycle.site import Site
-
-_LINE_OF_0_5 = (
-    "ssh root@{host} mkdir -p /run/petcd && "
-    "scp -rq /root/{directory}/members/{name} root@{host}:/run/petcd/ && "
-    "ssh root@{host} petcd install /run/petcd/{name}"
-)
 
 
 def install_while_member_is_down(site: Site) -> None:
@@ -48,17 +42,3 @@ def _install_all(site: Site) -> list[int]:
             is_safe = len(down) < 2 or site.unit(down[0], "ActiveState") == "active"
             assert is_safe, f"{down} are down at the same time"
     return [run.result().returncode for run in runs]
-
-
-def paste_lines_of_0_5(site: Site) -> None:
-    """The saved lines install a renewal, but do not go back to the first copy of the directory."""
-    site.run(site.operator, admin.commands("Renew certificates")[0])
-    for name, host in site.members.items():
-        with site.root_login(host):
-            current, outdated = (
-                _LINE_OF_0_5.format(host=host.address, directory=directory, name=name)
-                for directory in ("petcd-tls", "first-copy")
-            )
-            site.run(site.operator, current)
-            site.expect_refusal(site.operator, outdated, "outdated")
-    operations.check_certificates(site)

@@ -1,4 +1,4 @@
-"""Debian hosts with a real systemd and OpenSSH, on a private network. They need root.
+"""Debian hosts with a real systemd and OpenSSH and no Python, on a private network. They need root.
 
     with running_hosts(tmp_path, 3, operator=True) as hosts:
         hosts["h1"].install(deb)

@@ -6,7 +6,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from testkit.hosts.image import CommandFailed
+from testkit.hosts.image import CommandFailed, package_installation
 from testkit.hosts.keeper import BOOT
 from testkit.polling import wait_until
 
@@ -91,7 +91,8 @@ class Host:
     def install(self, deb: Path) -> str:
         """Installs a package unattended, as apt does, and returns what dpkg printed."""
         self.copy(deb, "/tmp")
-        return self.run(f"dpkg --install /tmp/{deb.name} 2>&1; rm /tmp/{deb.name}")
+        path = f"/tmp/{deb.name}"
+        return self.run(f"{package_installation(path)} 2>&1; rm {path}")
 
     def filter_packets(self, *rules: str) -> None:
         """Replaces the host's firewall. A rule is `input` or `output`, and an nftables rule.

@@ -12,16 +12,18 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-PYTHON = f"python{sys.version_info.major}.{sys.version_info.minor}"
-RELEASES = {"python3.11": "bookworm", "python3.13": "trixie"}  # a petcd package needs its Python
+RELEASE = "bookworm"
 MIRROR = "http://deb.debian.org/debian"
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive"}
+# The hosts have no Python and reach no mirror. These directories hold packages that are not
+# installed, with their dependencies.
 DEBIAN_ETCD = "/usr/src/debian-etcd"
-"""The directory on each host with Debian's etcd-server and etcd-client packages."""
+DEBIAN_PYTHON = "/usr/src/debian-python"
+DEBIAN_DNF = "/usr/src/debian-dnf"
 
 _PACKAGES = (
-    *("systemd", "systemd-sysv", "dbus", "python3", "iproute2", "procps", "curl", "sudo"),
-    *("openssh-server", "openssh-client"),
+    *("systemd", "systemd-sysv", "dbus", "iproute2", "procps", "curl", "sudo"),
+    *("openssh-server", "openssh-client", "ca-certificates"),
 )
 _CUSTOMIZE = f"""
 : > /etc/machine-id
@@ -43,7 +45,7 @@ TimeoutStartSec=90
 ExecStart=sh -c 'while [ -e /.disks/%i.detached ]; do sleep 0.2; done'
 END
 
-mkdir -p /root/.ssh /.disks {DEBIAN_ETCD}
+mkdir -p /root/.ssh /.disks
 ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
 cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
 rm /etc/ssh/ssh_host_*  # Each machine creates its own key at its first boot.
@@ -51,15 +53,20 @@ printf '%s\\n' 'StrictHostKeyChecking accept-new' 'LogLevel ERROR' > /root/.ssh/
 sed -i /pam_loginuid/d /etc/pam.d/sshd  # needs a capability that the hosts lack
 echo force-unsafe-io > /etc/dpkg/dpkg.cfg.d/no-fsync
 
-cd {DEBIAN_ETCD}
-apt-get -qq download etcd-server etcd-client
+download() {{
+  mkdir -p "$1/partial"
+  apt-get -qq install --download-only --no-install-recommends -o Dir::Cache::Archives="$@"
+}}
+download {DEBIAN_ETCD} etcd-server etcd-client
+download {DEBIAN_PYTHON} python3
+download {DEBIAN_DNF} dnf rpm
 apt-get clean
 : > /etc/resolv.conf
 """
 _INSTALL = """
 umask 022; cd "$0"; mkdir files work root
 mount -t overlay none -o "lowerdir=$1,upperdir=files,workdir=work" root
-cp "$2" root/package.deb; chroot root dpkg --install /package.deb; rm root/package.deb
+cp "$2" root/package.deb; chroot root sh -ec "$3"; rm root/package.deb
 """
 
 
@@ -86,8 +93,6 @@ def machine_obstacle() -> str:
     """Returns why this machine cannot run hosts even with all tools, or ""."""
     if sys.platform != "linux" or os.geteuid():
         return "real hosts need root on Linux"
-    if PYTHON not in RELEASES:
-        return f"real hosts need a Debian release's Python: run ./dev with {' or '.join(RELEASES)}"
     cgroup = own_cgroup()
     if cgroup is None or not os.access(cgroup, os.W_OK):
         return "real hosts need a writable cgroup v2 hierarchy"
@@ -104,10 +109,10 @@ def machine_obstacle() -> str:
     return f"this machine cannot isolate hosts: {ended.stderr}" if ended.returncode else ""
 
 
-def debootstrap(root: Path, release: str, *packages: str) -> None:
+def debootstrap(root: Path, *packages: str) -> None:
     """Installs a minimal Debian system and `packages` in `root`. Raises CommandFailed."""
     options = ["--variant=minbase", f"--include={','.join(packages)}"]
-    _run_with_private_mounts("debootstrap", *options, release, str(root), MIRROR)
+    _run_with_private_mounts("debootstrap", *options, RELEASE, str(root), MIRROR)
 
 
 def _run_with_private_mounts(*command: str) -> None:
@@ -120,10 +125,9 @@ def _run_with_private_mounts(*command: str) -> None:
 
 def base_image() -> Path:
     """Returns the image's root directory. Concurrent callers wait for one build."""
-    release = RELEASES[PYTHON]
     digest = hashlib.sha256(f"{_PACKAGES}{_CUSTOMIZE}".encode()).hexdigest()[:8]
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    directory = cache / "petcd" / f"hosts-{release}-{digest}"
+    directory = cache / "petcd" / f"hosts-{RELEASE}-{digest}"
     directory.parent.mkdir(parents=True, exist_ok=True)
     with open(f"{directory}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -131,10 +135,23 @@ def base_image() -> Path:
             partial = Path(f"{directory}.partial")
             shutil.rmtree(partial, ignore_errors=True)
             partial.mkdir(mode=0o700)  # The image has setuid programs and private keys.
-            debootstrap(partial / "root", release, *_PACKAGES)
+            debootstrap(partial / "root", *_PACKAGES)
             _run_with_private_mounts("chroot", str(partial / "root"), "bash", "-ec", _CUSTOMIZE)
             partial.rename(directory)
     return directory / "root"
+
+
+def installation_of(directory: str, packages: str) -> str:
+    """Returns a host's command that installs Debian's `packages` from one of the directories."""
+    options = f"--no-download --no-install-recommends -o Dir::Cache::Archives={directory}"
+    return f"DEBIAN_FRONTEND=noninteractive apt-get -qq install {options} {packages}"
+
+
+def package_installation(path: str) -> str:
+    """Returns a host's command that installs a .deb. The previous release's also needs Python."""
+    python = installation_of(DEBIAN_PYTHON, "python3")
+    needs_python = f"dpkg-deb --field {path} Depends | grep -q python3"
+    return f"if {needs_python}; then {python}; fi; dpkg --install {path}"
 
 
 def package_layer(deb: Path) -> Path:
@@ -147,7 +164,8 @@ def package_layer(deb: Path) -> Path:
             partial = Path(f"{directory}.partial")
             shutil.rmtree(partial, ignore_errors=True)
             partial.mkdir(mode=0o700)
-            _run_with_private_mounts("sh", "-ec", _INSTALL, str(partial), str(base), str(deb))
+            script = package_installation("/package.deb")
+            _run_with_private_mounts("sh", "-ec", _INSTALL, *map(str, (partial, base, deb)), script)
             partial.rename(directory)
     return directory / "files"
 

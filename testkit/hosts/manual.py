@@ -1,4 +1,4 @@
-"""Takes commands from the manual and from petcd's output, so that tests run what operators read."""
+"""Takes commands from the manual, so that tests run what operators read."""
 
 import re
 import textwrap
@@ -28,8 +28,3 @@ def blocks(heading: str, page: str = "production.md", language: str = "sh") -> l
     texts = re.findall(rf"(?ms)^ *```{language}\n(.*?)^ *```", section(heading, page))
     scripts = [textwrap.dedent(text) for text in texts]
     return [Block("".join(re.findall(r"\A# (On .*)", each)), each) for each in scripts]
-
-
-def printed_commands(output: str) -> list[str]:
-    """Returns the commands in the output of `petcd init`, which are its indented lines."""
-    return re.findall(r"(?m)^  (\S.*)", output)

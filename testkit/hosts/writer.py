@@ -15,7 +15,7 @@ DIRECTORY = Path("/root/application")
 
 
 def connect(name: str) -> petcd.Client[str]:
-    """A directory of 0.4.0 has no etcdctl.env, and a plaintext cluster has only that file."""
+    """A cluster with only TLS has no etcdctl.env, and a plaintext cluster has only that file."""
     paths = [*DIRECTORY.glob("etcdctl.env"), *DIRECTORY.glob("members/*/etcd.yaml")]
     text = "".join(path.read_text() for path in paths)
     urls = ",".join(re.findall(r"(?m)(?:ENDPOINTS=|^advertise-client-urls: )(\S+)", text))

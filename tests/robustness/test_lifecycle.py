@@ -59,7 +59,6 @@ def test_without_a_package_the_installation_adds_the_user_and_the_unit(tmp_path:
         host.copy(current_deb(), "/tmp")
         host.run(
             "dpkg-deb --extract /tmp/petcd_*.deb /tmp/files; mv /tmp/files/usr/lib/petcd /opt\n"
-            "sed -i 1s,/usr/lib,/opt, /opt/petcd/bin/{petcd,etcd*}\n"
             + manual.blocks("Install with pip", "deployment.md")[0].script.splitlines()[-1]
         )
         host.run("petcd init --member m1=10.0.0.1 --backup-dir /var/backups/etcd")

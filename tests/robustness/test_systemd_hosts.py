@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from devtools.packaging.development import current_deb, released_deb
+from devtools.packaging.development import current_deb, previous_deb
 from testkit.hosts.host import Host
 from testkit.hosts.image import DEBIAN_ETCD
-from tests.support.harness.released import RELEASES, extract_release
+from testkit.releases import LAST_RELEASE
 from tests.support.tools.real_hosts import real_hosts
 
 pytestmark = pytest.mark.timeout(1200)  # The first test may have to build the image.
@@ -228,20 +228,20 @@ def test_sighup_is_logged_and_log_lines_have_their_priorities(host: Host) -> Non
     assert warnings and all(line.startswith('{"level":"warn"') for line in warnings)
 
 
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
-def test_an_upgrade_asks_nothing_and_keeps_the_settings(new_host: Host, version: str) -> None:
-    extract_release("src", version=version)  # skips in a shallow clone
+def test_an_upgrade_asks_nothing_and_keeps_the_settings(new_host: Host) -> None:
     host = new_host
-    host.install(released_deb(version, RELEASES[version]))
+    host.install(previous_deb())
     configure(host, "ETCD_DATA_DIR=/var/lib/etcd/mine")
     settings = host.run(f"cat {SETTINGS}")
-    assert version in host.run(f"etcd --version; systemctl enable --now etcd; {PUT} kept here")
+    assert LAST_RELEASE in host.run(f"etcd --version; systemctl enable --now etcd; {PUT} kept here")
     pid = unit(host, "MainPID")
 
     host.install(current_deb())
     assert host.run(f"cat {SETTINGS}; systemctl is-enabled etcd") == f"{settings}enabled\n"
     wait_for_unit(host, "StatusText", "serving clients")
     assert host.run(f"{GET} kept") == "here\n" and unit(host, "MainPID") != pid
+    host.run("test ! -e /usr/lib/petcd/lib/python3.11; dpkg --purge python3 python3.11")
+    assert host.run(f"systemctl restart etcd; {GET} kept") == "here\n"
 
 
 # By case: the files that configure Debian's etcd, and the name of its member.
@@ -277,7 +277,7 @@ def replace_debians_etcd(host: Host, files: dict[str, str]) -> str:
 @pytest.mark.parametrize("case", DEBIAN_SETUPS)
 def test_replacing_debians_etcd_keeps_name_and_data(new_host: Host, case: str) -> None:
     host, (files, name) = new_host, DEBIAN_SETUPS[case]
-    assert "do not purge the package etcd-server" in host.run(replace_debians_etcd(host, files))
+    host.run(replace_debians_etcd(host, files))
     assert unit(host, "UnitFileState") != "enabled"
     assert host.attempt("systemctl enable --now etcd").returncode == 1
     assert unit(host, "ActiveState") == "failed" and "take-over" in unit(host, "StatusText")
@@ -285,6 +285,29 @@ def test_replacing_debians_etcd_keeps_name_and_data(new_host: Host, case: str) -
     configure(host, "ETCD_TAKE_OVER=true")
     assert host.run(f"systemctl start etcd; {GET} kept") == "here\n"
     assert host.run("etcdctl member list").split(", ")[2] == name
+
+
+@pytest.mark.parametrize("case", ["package", "purged-at-once", "without-package"])
+def test_purging_debians_etcd_keeps_the_data_the_user_and_the_start_at_boot(
+    new_host: Host, case: str
+) -> None:
+    host = new_host
+    install = replace_debians_etcd(host, {})
+    if case == "without-package":
+        host.run(
+            "apt-get -qq remove etcd-server etcd-client; dpkg-deb -x /tmp/petcd_*.deb files\n"
+            "mv files/usr/lib/petcd /opt; ln -s /opt/petcd/bin/{petcd,etcdctl} /usr/local/bin\n"
+            "petcd init --member m1=10.0.0.1 --backup-dir /var/backups/etcd\n"
+            "petcd install --new-cluster petcd-tls/members/m1\n"
+            f". /etc/etcd/etcdctl.env; {PUT} kept here"
+        )
+    else:
+        host.run(install + " --purge" * (case == "purged-at-once"))
+        configure(host, "ETCD_TAKE_OVER=true")
+        host.run("systemctl enable --now etcd")
+    host.run("apt-get -qq purge '~c'; test ! -e /etc/init.d/etcd; systemctl is-enabled etcd")
+    connect = ". /etc/etcd/etcdctl.env; " * (case == "without-package")
+    assert host.run(f"systemctl restart etcd; {connect}{GET} kept") == "here\n"
 
 
 def test_debians_etcd_is_not_replaced_if_two_files_could_hold_the_settings(new_host: Host) -> None:

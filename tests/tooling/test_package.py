@@ -2,10 +2,10 @@
 
 import gzip
 import json
+import os
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Callable
 from dataclasses import replace
 from importlib.metadata import distribution
@@ -13,17 +13,17 @@ from pathlib import Path
 
 import pytest
 
-from devtools.packaging import deb, man_pages, rpm, scripts, tree
-from devtools.packaging.environment import HOME, PACKAGES, PYTHON, compile_bytecode
+from devtools.packaging import archive, deb, man_pages, rpm, tree
+from devtools.packaging.runtime import CONDA_PACKAGES, HOME, LIBRARY, SITE_PACKAGES
 from devtools.packaging.tree import Contents
 from petcd.cli.container import etcd_arguments
 from petcd.cli.petcd_commands import ROOT as PETCD
 from petcd.server.config.settings import load_config
-from petcd.tools.cluster_files.systemd_files import HARDENING, STATE_DIR
+from petcd.tools.cluster_files.systemd_files import STATE_DIR
 from petcd.tools.compiling.wheel import description, pack
 from petcd.version import PETCD_VERSION
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # The first test builds the runtime.
 
 ROOT = Path(__file__).resolve().parents[2]
 DATE = 1_700_000_000
@@ -37,19 +37,18 @@ def needs(tool: str) -> None:
 
 @pytest.fixture(scope="module")
 def contents(tmp_path_factory: pytest.TempPathFactory) -> Contents:
+    needs("micromamba")
     folder = tmp_path_factory.mktemp("package")
     wheel = pack(ROOT / "src", description(distribution("petcd")), folder)
-    return tree.make(folder / "tree", wheel, bytecode=False)
+    return tree.make(folder / "tree", wheel)
 
 
 @pytest.fixture(scope="module")
 def small(contents: Contents) -> Contents:
     """Without most modules, for tests that pack and install again and again."""
     root = contents.root.with_name("small") / "tree"
-    left_out = shutil.ignore_patterns("petcd", "uvloop", "cryptography", "dns", "yaml", "lmdb")
-    shutil.copytree(contents.root / PACKAGES.parent, root / PACKAGES.parent, ignore=left_out)
-    left_out = shutil.ignore_patterns(PYTHON)
-    shutil.copytree(contents.root, root, symlinks=True, ignore=left_out, dirs_exist_ok=True)
+    left_out = shutil.ignore_patterns(LIBRARY.name, "lib*.so*")
+    shutil.copytree(contents.root, root, symlinks=True, ignore=left_out)
     return replace(contents, root=root)
 
 
@@ -81,35 +80,65 @@ def dpkg(tmp_path: Path) -> Callable[..., str]:
     return run
 
 
-def test_the_commands_run_from_the_contents_of_the_package(
-    contents: Contents, tmp_path: Path
+@pytest.fixture(scope="module")
+def unpacked(contents: Contents, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The archive's directory, at a path with a space."""
+    folder = tmp_path_factory.mktemp("an archive")
+    made = archive.build(contents, folder, DATE, level=1)
+    subprocess.run(["tar", "-xf", made], cwd=folder, check=True)
+    return folder / made.name.removesuffix(".tar.gz")
+
+
+def test_the_archives_commands_run_through_a_link_but_not_as_a_copy(
+    unpacked: Path, tmp_path: Path
 ) -> None:
-    home = tmp_path / "petcd"
-    shutil.copytree(contents.root / HOME / "bin", home / "bin", symlinks=True)
-    (home / "lib").symlink_to(contents.root / HOME / "lib")
-    python = Path(sys.executable).resolve()  # the system may have another one, or none
-    assert (home / "bin/python").readlink() == Path(f"/usr/bin/{PYTHON}")
-    (home / "bin/python").unlink()
-    (home / "bin/python").symlink_to(python)
-    (home / "pyvenv.cfg").write_text(f"home = {python.parent}\n")
-    command = [home / "bin/python", "-IB", home / "bin/etcdctl", "version"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.stdout.startswith("etcdctl version: 3.5."), done.stderr
-    modules = "import bcrypt, google_crc32c, lmdb, uvloop.loop"
-    subprocess.run([home / "bin/python", "-IB", "-c", modules], check=True)
+    (tmp_path / "linked").symlink_to(unpacked / "etcdctl")
+    shutil.copy(unpacked / "etcdctl", tmp_path / "copied")
+    env = {"PATH": os.defpath, "PYTHONHOME": "/missing"}
+    linked, copied = (
+        subprocess.run([name, "version"], cwd=tmp_path, env=env, capture_output=True, text=True)
+        for name in ("./linked", "./copied")
+    )
+    assert linked.stdout.startswith("etcdctl version: 3.5."), linked.stderr
+    assert copied.returncode == 127 and "link to it instead of copying it" in copied.stderr
+
+
+def test_the_archive_needs_only_glibc_2_28_and_has_all_bytecode(
+    contents: Contents, unpacked: Path
+) -> None:
+    modules = [path.name.partition(".")[0] for path in (unpacked / LIBRARY).glob("lib-dynload/*")]
+    modules += ["bcrypt", "google_crc32c.cext", "jinja2", "lmdb.cpython", "nacl.secret", "uvloop"]
+    modules += ["OpenSSL", "opentelemetry.sdk.trace", "petcd.cli.etcd_member", "yaml.cyaml"]
+    program = f"import {', '.join(modules)}; print(open('/proc/self/maps').read())"
+    maps = subprocess.check_output([unpacked / "bin/python", "-Ic", program], text=True)
+    outside = [path for path in re.findall(r" (/.*\.so.*)", maps) if str(unpacked) not in path]
+    glibc = r"(ld-linux[\w-]*|lib(c|dl|m|pthread|rt|util))\.so\.\d"
+    assert not {path for path in outside if not re.fullmatch(glibc, Path(path).name)}
+    assert contents.glibc == "2.28"
+    assert all(path.stat().st_mtime == DATE for path in unpacked.rglob("*.pyc"))
+
+
+def test_the_archive_trusts_the_systems_cas(unpacked: Path) -> None:
+    needs("update-ca-certificates")
+    program = (
+        "from petcd.tools.health_checks import _tls_context\n"
+        "from petcd.transport.tls.pem_files import read_trusted\n"
+        "assert read_trusted('') and _tls_context().get_ca_certs()"
+    )
+    subprocess.run([unpacked / "bin/python", "-Ic", program], env={}, check=True)
+
+
+def test_the_archive_has_all_licenses(unpacked: Path) -> None:
+    assert "Apache License" in (unpacked / "LICENSE").read_text()
+    for name in CONDA_PACKAGES:
+        assert list((unpacked / "licenses" / name).iterdir()), name
+    for metadata in (unpacked / SITE_PACKAGES).glob("*.dist-info"):
+        assert list(metadata.rglob("LICEN*", case_sensitive=False)), metadata.name
+
+
+def test_the_packages_commands_are_not_links(contents: Contents) -> None:
     launcher = contents.root / "usr/bin/etcd"  # SELinux would use the label of a link's target.
-    assert not launcher.is_symlink() and launcher.read_text() == (home / "bin/etcd").read_text()
-
-
-def test_bytecode_is_written_into_the_package_despite_a_cache_prefix(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    module = tmp_path / "tree" / PACKAGES / "module.py"
-    module.parent.mkdir(parents=True)
-    module.write_text("a = 1\n")
-    monkeypatch.setattr(sys, "pycache_prefix", str(tmp_path / "elsewhere"))
-    compile_bytecode(tmp_path / "tree")
-    assert list(module.parent.glob("__pycache__/module.*.pyc"))
+    assert not launcher.is_symlink() and launcher.read_text().startswith(f"#!/{HOME}/bin/python")
 
 
 def test_the_packages_include_the_notice(contents: Contents) -> None:
@@ -122,10 +151,9 @@ def test_the_deb_declares_its_dependencies_and_conflicts(package: Path) -> None:
         ["dpkg-deb", "--field", package], capture_output=True, text=True, check=True
     )
     fields = dict(re.findall(r"^(\S+): (.*)$", shown.stdout, re.MULTILINE))
-    assert {PYTHON, "passwd"} <= set(fields["Depends"].split(", "))
-    assert re.search(r"libc6 \(>= 2\.\d+\)", fields["Depends"])
+    assert fields["Depends"] == "passwd, libc6 (>= 2.28)"
     assert fields["Conflicts"] == "etcd, etcd-server, etcd-client"
-    assert fields["Version"] == f"{PETCD_VERSION}-1.py{PYTHON[6:]}"
+    assert fields["Version"] == f"{PETCD_VERSION}-1"
 
 
 def test_settings_and_data_outlive_upgrades_and_removals(
@@ -156,19 +184,25 @@ def test_settings_and_data_outlive_upgrades_and_removals(
     assert data.exists() and not settings.exists()
 
 
-def test_an_upgrade_does_not_restrict_a_service_that_ran_without_hardening(
-    package: Path, dpkg: Callable[..., str], tmp_path: Path
+@pytest.mark.parametrize("is_upgrade", [False, True])
+def test_purging_debians_removed_etcd_keeps_the_data(
+    package: Path, dpkg: Callable[..., str], tmp_path: Path, is_upgrade: bool
 ) -> None:
-    unit = tmp_path / "usr/lib/systemd/system/etcd.service"
-    drop_in = tmp_path / scripts.UNRESTRICTED_FILE.lstrip("/")
-    for _ in ("installation", "upgrade"):
+    control, data = tmp_path / "etcd-server/DEBIAN", tmp_path / "var/lib/etcd/default"
+    for folder in (control, data):
+        folder.mkdir(parents=True, mode=0o755)
+    fields = "Package: etcd-server\nVersion: 1\nArchitecture: all\nMaintainer: m\nDescription: d\n"
+    (control / "control").write_text(fields)
+    (control / "postrm").write_text(f'#!/bin/sh\n[ "$1" != purge ] || rm -r "{data.parent}"\n')
+    (control / "postrm").chmod(0o755)
+    subprocess.run(["dpkg-deb", "--build", control.parent], check=True)
+    if is_upgrade:
         dpkg("--install", str(package))
-        assert not drop_in.exists()
-    unit.write_text(re.sub(rf"(?m)^({'|'.join(HARDENING)})=.*\n", "", unit.read_text()))
-    assert scripts.UNRESTRICTED_FILE in dpkg("--install", str(package))
-    assert "\n[Service]\nNoNewPrivileges=no\n" in drop_in.read_text()
-    dpkg("--purge", "petcd")
-    assert not drop_in.exists()
+    dpkg("--force-conflicts", "--install", f"{control.parent}.deb")
+    dpkg("--remove", "etcd-server")
+    dpkg("--install", str(package))
+    dpkg("--purge", "etcd-server")
+    assert data.exists()
 
 
 def test_an_upgrade_does_not_recreate_deleted_settings(
@@ -195,9 +229,13 @@ def test_rpm_finds_every_file_and_keeps_changed_settings(small: Contents) -> Non
         command = ["rpm", "--query", "--package", str(made), *words]
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
 
-    assert f"/usr/bin/{PYTHON}" in asked("--requires")
+    assert "python" not in " ".join(asked("--requires"))
     assert asked("--configfiles") == ["/etc/etcd/etcd.conf"]
-    packed = {name for name in asked("--list") if not (small.root / name[1:]).is_dir()}
+    packed = {
+        name
+        for name in asked("--list")
+        if not (small.root / name[1:]).is_dir(follow_symlinks=False)
+    }
     there = {path for path in small.root.rglob("*") if path.is_symlink() or path.is_file()}
     assert packed == {f"/{path.relative_to(small.root)}" for path in there}
 

@@ -10,6 +10,7 @@ import yaml
 
 from devtools.environment import ROOT, project_table
 from devtools.output import DevError
+from devtools.packaging import runtime
 from devtools.release import sources, steps, trial
 
 REPOSITORY = "https://example.invalid/owner/name"
@@ -96,16 +97,13 @@ def test_the_quickstart_runs_and_its_output_is_compared(tmp_path: Path) -> None:
         trial.run_quickstart(README + wrong, Path(sys.executable).parent, tmp_path)
 
 
-def test_the_workflow_builds_a_wheel_for_each_supported_python() -> None:
-    classifiers = " ".join(project_table()["project"]["classifiers"])
+def test_the_workflow_publishes_only_after_every_other_job() -> None:
     jobs = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
-    for job in ("linux", "macos"):
-        assert jobs[job]["strategy"]["matrix"]["python"] == re.findall(r"3\.\d+", classifiers)
     assert set(jobs["pypi"]["needs"]) == set(jobs) - {"pypi", "github"}
 
 
-def test_the_workflow_and_the_image_use_the_newest_supported_python() -> None:
-    version = re.findall(r"3\.\d+", " ".join(project_table()["project"]["classifiers"]))[-1]
-    job = yaml.safe_load((ROOT / ".github/workflows/test.yml").read_text())["jobs"]["test"]
-    assert job["strategy"]["matrix"]["python"] == [version]
-    assert f"ARG PYTHON={version}" in (ROOT / "Containerfile").read_text().splitlines()
+def test_the_workflows_the_image_and_the_packages_use_the_required_python() -> None:
+    version = project_table()["project"]["requires-python"].removeprefix(">=")
+    for path in [*ROOT.glob(".github/workflows/*"), ROOT / "Containerfile", Path(runtime.__file__)]:
+        found = re.findall(r"(?i)python(?:-version)?[-:=\" (]*(3\.\d+)", path.read_text())
+        assert set(found) == {version}, path

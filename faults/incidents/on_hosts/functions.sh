@@ -5,7 +5,7 @@
 # addresses PEER and OTHER of the other two hosts, and the peer's client URL PEER_URL.
 NAME=m${HOSTNAME#h}
 ETC=/etc/etcd/$NAME DATA=/data/etcd/$NAME.etcd BACKUP=/backup/daily/etcd
-PYTHON=/usr/lib/petcd/bin/python MARKER=the-first-value-of-this-cluster
+PYTHON=/usr/lib/petcd/bin/python3 MARKER=the-first-value-of-this-cluster
 DROP_IN=/etc/systemd/system/etcd.service.d/fault.conf
 for file in /etc/etcd/etcdctl.env /root/petcd-tls/etcdctl.env; do
   if [ -e $file ]; then . $file; fi
@@ -54,7 +54,7 @@ metric() {
 # delay_packets SECONDS ADDRESS ...
 delay_packets() {
   [ -e /dev/tun ] || mknod /dev/tun c 10 200
-  background python3 /mnt/delay.py "$@"
+  background $PYTHON /mnt/delay.py "$@"
   until ip rule | grep -q fwmark; do sleep 0.1; done
 }
 

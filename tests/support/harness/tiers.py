@@ -88,7 +88,6 @@ EXTENDED = {
         "robustness/test_disasters.py::test_the_recoveries_of_other_tools",
         "robustness/test_host_installation.py::test_a_cluster",
         "robustness/test_lifecycle.py::test_without_a_package",
-        "robustness/test_systemd_hosts.py::test_an_upgrade_asks_nothing_and_keeps_the_settings[0.3",
         "robustness/test_systemd_hosts.py::test_replacing_debians_etcd_keeps_name_and_data[d",
         "robustness/test_systemd_hosts.py::test_debians_etcd_is_not_replaced",
         "robustness/test_migration.py::test_petcd_takes_over_killed_members_and_exchanges_snapshot"

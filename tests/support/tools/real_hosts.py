@@ -1,8 +1,8 @@
 """Real hosts for tests. `testkit.hosts` describes them."""
 
 import contextlib
+import os
 import shutil
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,18 +11,18 @@ import pytest
 from testkit.hosts import image
 from testkit.hosts.host import Host
 from testkit.hosts.network import running_hosts
-from tests.support.harness.external_tools import missing_tool
+from tests.support.harness.external_tools import missing_tool, require_tool
 
 
 def require_hosts() -> None:
     """Skips the current test, with the reason, on a machine that cannot run hosts."""
-    is_system_python = Path(sys.executable).resolve() == Path("/usr/bin/python3").resolve()
-    if image.PYTHON not in image.RELEASES and not is_system_python:
-        pytest.skip("run `.ci/run hosts`, because a .deb needs the Python of a Debian release")
+    if os.environ.get("PETCD_SKIP_HOSTS"):
+        pytest.skip("run `.ci/run hosts`")
     if obstacle := image.machine_obstacle():
         pytest.skip(obstacle)
     if missing := image.missing_tools():
         missing_tool(missing)
+    require_tool("micromamba")  # for the packages
 
 
 @contextlib.contextmanager

@@ -29,6 +29,7 @@ from petcd.tools.cluster_files.host_files import read_or_none
 from petcd.tools.cluster_files.installation import InstallError, Plan
 from petcd.tools.cluster_files.installed import Owner, service_user
 from petcd.tools.cluster_files.systemd_files import (
+    GUARD_DATA,
     STATE_DIR,
     VOLUME_UNIT_PATHS,
     VOLUMES_UNIT,
@@ -200,7 +201,8 @@ def plan_units(plan: Plan, program: str) -> None:
 
 
 def enable() -> None:
-    """Load the units, and start the member at boot."""
+    """Load the units, start the member at boot, and keep Debian's etcd from undoing that."""
+    run("sh", "-ec", GUARD_DATA)
     run("systemctl", "enable", "etcd")  # This command also reloads the units.
     run("systemctl", "start", "--job-mode=ignore-dependencies", VOLUMES_UNIT)
 

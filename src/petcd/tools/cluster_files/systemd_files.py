@@ -28,6 +28,20 @@ VOLUMES_UNIT = "etcd-volumes.service"
 VOLUME_UNIT_PATHS = (UNITS_DIR + VOLUMES_UNIT, UNITS_DIR + "etcd.service.d/00-volumes.conf")
 PERMANENT_EXIT_CODE = 78
 """A member's exit code under systemd after an error that a restart cannot cure (`EX_CONFIG`)."""
+_PURGE_GUARD = '[ "$1" != purge ] || exit 0 # added by petcd, which uses /var/lib/etcd'
+GUARD_DATA = f"""\
+for package in etcd etcd-server; do
+    script="$DPKG_ROOT/var/lib/dpkg/info/$package.postrm"
+    if [ -e "$script" ] && ! grep -qxF '{_PURGE_GUARD}' "$script"; then
+        sed -i '1a {_PURGE_GUARD}' "$script"
+    fi
+done"""
+"""A shell script that makes a purge of Debian's etcd packages delete only their own files.
+
+dpkg keeps a removed package's `postrm` script for a later purge, such as `apt purge '~c'`. That
+script would delete STATE_DIR, the user and the link that starts etcd.service at boot. dpkg has no
+interface to disable a script. Installing Debian's package again restores the original.
+"""
 # Data, backups, logs and sockets can be in any directory that the user may write, so these settings
 # omit ProtectSystem=strict, ProtectHome, PrivateTmp and RemoveIPC. Metrics read /proc/stat, which
 # ProcSubset would hide. pyOpenSSL fails under MemoryDenyWriteExecute.
