@@ -1,6 +1,6 @@
 """The `retention` suite: automatic compaction under a steady load, crashes and clock steps.
 
-Every third seed sets a retention. The others have the default, with different quotas, and a rate at
+Every third seed sets a retention. The others have `auto`, with different quotas, and a rate at
 which the floor of history just fits the smallest quota. A run checks that:
 
 * no compaction discards history that is younger than the retention or the floor;
@@ -48,7 +48,7 @@ class History(StaticCluster):
             config = replace(_CONFIG, name=each.name, initial_advertise_peer_urls=each.peer_urls)
             if self._is_set:
                 kept = f"{RETENTION_S}s"
-                config = replace(config, auto_compaction_retention=kept, is_retention_given=True)
+                config = replace(config, auto_compaction_retention=kept)
             else:
                 config = replace(config, quota_backend_bytes=quota_bytes)
             self.create(config, each, 1, members)

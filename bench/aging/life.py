@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from bench.aging.site import ETCD, HOUR_S, Layout, Site, database_file, running_site
+from bench.aging.site import ETCD, HOUR_S, RETENTION_S, Layout, Site, database_file, running_site
 from bench.aging.verdicts import Settings, Verdict, megabytes
 from bench.aging.workload import Workload
 
@@ -170,6 +170,7 @@ async def compare(members: int, settings: Settings) -> list[Verdict]:
     is_short = settings.days < DAYS_TO_FILL_LOGS
     max_wals = 1 if is_short else MAX_WALS
     flags = (f"--max-wals={max_wals}", "--snapshot-catchup-entries=100") if is_short else ()
+    flags = (*flags, f"--auto-compaction-retention={RETENTION_S}s")  # Otherwise, history grows.
     layout = Layout(members, flags, settings.python, has_backup=True)
     async with asyncio.TaskGroup() as group:
         petcd, etcd = (group.create_task(live(kind, layout, settings)) for kind in ("petcd", ETCD))

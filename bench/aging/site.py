@@ -2,7 +2,7 @@
 
 petcd runs with `testkit.stepped_clock`, so its own timers compact, expire and back up. A Go
 program's clock cannot be replaced. For etcd, `advance` therefore sends the compactions and lease
-revocations that a retention of 12 hours and the leases' TTLs would have caused.
+revocations that `RETENTION_S` and the leases' TTLs would have caused.
 """
 
 import asyncio

@@ -54,7 +54,7 @@ TRANSIENT: Attributes = {
     "V2View": "rejected",
 }
 # What a running compaction removes from memory before it removes the rows.
-_COMPACTED: Attributes = {"KeyIndex": "history dead", "HiddenRows": "revisions"}
+_COMPACTED: Attributes = {"KeyIndex": "history history_bytes dead", "HiddenRows": "revisions"}
 _POSITION = ("is_sole_voter", "applied_index", "applied_term")
 
 

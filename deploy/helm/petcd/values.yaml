@@ -28,7 +28,7 @@ service:
     client: ""
   annotations: {}
 
-# Default: 12 hours of history, but the whole history if the data comes from etcd.
+# Default: auto, which keeps the history until its space is needed.
 autoCompactionMode: "" # periodic or revision
 autoCompactionRetention: "" # For example, 12h. 0 disables automatic compaction.
 
@@ -62,8 +62,8 @@ backup:
   existingClaim: "" # Default: a new claim, which `helm uninstall` keeps.
   size: 50Gi
   storageClass: ""
-  # false: 72 hours, but the oldest history is deleted if space is short. A period, such as 7d, is
-  # always retained, so the backup pauses while its volume is full.
+  # false or auto: 72 hours, but the oldest history is deleted if space is short. A period, such as
+  # 7d, is always retained, so the backup pauses while its volume is full.
   retention: false
   keySecret: false # A Secret whose entry `key` is from `petcd backup keygen`. false: no encryption.
 

@@ -8,10 +8,10 @@ Only the leader compacts, with an ordinary compaction entry, so members of any v
 same compaction. `durability.auto_compaction` has the policy. The retention is the leader's own. An
 early compaction also needs every member's consent, so the leader asks them again just before:
 
-* No member may have a retention that an operator has set.
-* No member may run etcd or an older petcd, whose flags and backups are unknown.
+* Every member must have the retention `auto`.
+* No member may run etcd, whose flags and backups are unknown.
 * The smallest quota counts, because any member's alarm stops the whole cluster. The smallest disk
-  counts too, because a member is worth more than old history.
+  and the least memory count too, because a member is worth more than old history.
 * The backups that read from any member hold their history (see `durability.backup_holds`).
 
 If a member does not respond, its last report counts.
@@ -29,18 +29,24 @@ from random import Random
 from typing import Final, NamedTuple
 
 from petcd.api.tasks import Promise, Tasks
-from petcd.core.cluster.kinds import HISTORY_LEVEL, level_of
 from petcd.core.member.apply import COMPACTION
 from petcd.core.member.meta import AGES, META
 from petcd.server.config.flag_values import read_retention
 from petcd.server.config.settings import ServerConfig
-from petcd.server.durability.auto_compaction import Hold, Usage, early_revision, regular_revision
+from petcd.server.durability.auto_compaction import (
+    Hold,
+    Usage,
+    early_revision,
+    memory_quota,
+    regular_revision,
+)
 from petcd.server.durability.quota_forecast import QuotaForecast
 from petcd.server.durability.revision_ages import RevisionAges, Sample
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.network import PeerCalls, call_peer
 from petcd.server.runtime import Runtime
 from petcd.storage.backend import Backend
+from petcd.storage.memory import MemoryBackend
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest
@@ -55,9 +61,9 @@ POLL_S: Final = 15.0
 POLL_TIMEOUTS: Final = 2  # how many election timeouts a peer has for its response
 # Writes of this share of the quota cause a check at once.
 BURST_SHARE: Final = 1 / 32
-# The shares of the quota from which a member warns, with a fixed and with the default retention.
+# The shares of the quota from which a member warns, with a fixed retention and with `auto`.
 WARNING_SHARE: Final = 0.5
-DEFAULT_WARNING_SHARE: Final = 0.8
+AUTO_WARNING_SHARE: Final = 0.8
 V2_SAMPLES: Final = 256
 
 EARLY: Final = "compacting history early because the database is approaching its quota"
@@ -97,7 +103,8 @@ class Retention:
         self._log = log
         self._mode = config.auto_compaction_mode
         self._kept = read_retention(self._mode, config.auto_compaction_retention)
-        self._is_fixed = config.is_retention_given or not self._kept
+        self._is_fixed = self._kept is not None
+        self._is_enabled = self._kept != 0
         tenth_s = self._kept / 10 if self._kept and self._mode != "revision" else inf
         self.interval_s = max(INTERVAL_S_MIN, min(CHECK_S, tenth_s))
         self._save_s = min(SAVE_S, tenth_s)
@@ -112,7 +119,7 @@ class Retention:
         self._wake_bytes = -inf  # the headroom at which the next check is due
         self._compact_revision = max(0, member.store.finished_compact_revision)
         self._settled_bytes = self._v2_bytes = self._v2_rejections = 0
-        if self._kept:
+        if self._is_enabled:
             self._load()
 
     def check(self) -> None:
@@ -121,7 +128,7 @@ class Retention:
         if quota_bytes > 0:
             self._wake_bytes = self._runtime.headroom_bytes - BURST_SHARE * quota_bytes
             self._warn(now_s)
-        if not self._kept or self._is_stopped:
+        if not self._is_enabled or self._is_stopped:
             return
         self._ages.add(now_s, self._member.store.revision)
         self._follow_compaction()
@@ -145,7 +152,7 @@ class Retention:
 
     def stop(self) -> None:
         """Store the samples, and start nothing more."""
-        if self._kept and not self._is_stopped:
+        if self._is_enabled and not self._is_stopped:
             self._ages.add(self._now_s(), self._member.store.revision)
             self._save()
         self._is_stopped = True
@@ -186,9 +193,16 @@ class Retention:
     @property
     def _target_bytes(self) -> int:
         """The size below which this member wants compaction to keep the data."""
-        runtime = self._runtime
-        planned_bytes = self._backend.planned_quota(self._member.applier.quota.configured_bytes)
-        return min(runtime.quota_bytes, runtime.disk_quota, planned_bytes)
+        runtime, backend = self._runtime, self._backend
+        planned_bytes = backend.planned_quota(self._member.applier.quota.configured_bytes)
+        used_bytes, history_bytes = backend.size_in_use(), self._member.store.history_memory_bytes()
+        memory_bytes = memory_quota(
+            used_bytes,
+            history_memory_bytes=history_bytes + used_bytes * isinstance(backend, MemoryBackend),
+            free_memory_bytes=runtime.memory.free_bytes,
+        )
+        quota_bytes = inf if runtime.quota_bytes < 0 else runtime.quota_bytes
+        return int(min(quota_bytes, runtime.disk_quota, planned_bytes, memory_bytes))
 
     @property
     def _is_migrated(self) -> bool:
@@ -275,8 +289,7 @@ class Retention:
         calls = {
             each.id: call_peer(self._calls, each.id, HISTORY_PATH, b"", timeout_s)
             for each in member.membership.members()
-            if each.id != member.id
-            and level_of(member.membership.kind_of(each.id) or "") >= HISTORY_LEVEL
+            if each.id != member.id and member.membership.kind_of(each.id)
         }
         for peer_id, call in calls.items():
             status, body = await call
@@ -302,7 +315,7 @@ class Retention:
             if report.compact_revision == self._compact_revision:
                 v2_bytes = max(v2_bytes, report.v2_bytes)
         is_compacting = member.store.compact_revision > self._compact_revision
-        is_known = member.membership.supports(HISTORY_LEVEL)
+        is_known = not member.membership.has_started_etcd
         if is_fixed or is_compacting or not is_known or max(quotas) <= 0:
             return None
         return Usage(
@@ -326,7 +339,7 @@ class Retention:
 
     async def _compact_regularly(self) -> bool:
         now_s, store = self._now_s(), self._member.store
-        if not self._may_compact or self._is_migrated:
+        if not self._may_compact or self._kept is None:
             return False
         revision = regular_revision(
             self._mode,
@@ -378,7 +391,7 @@ class Retention:
 
     def _warn(self, now_s: float) -> None:
         used_bytes, is_kept = self._backend.size_in_use(), self._is_fixed or self._is_migrated
-        share = WARNING_SHARE if is_kept else DEFAULT_WARNING_SHARE
+        share = WARNING_SHARE if is_kept else AUTO_WARNING_SHARE
         forecast, quota_bytes = self._forecast, self._runtime.quota_bytes
         if forecast is not None and forecast.observe(now_s, used_bytes, quota_bytes, share):
             remedy = "set a shorter --auto-compaction-retention, " if is_kept else ""

@@ -76,8 +76,10 @@ def test_advancing_the_clock_triggers_auto_compaction(connect):
         assert client.get(b"a", revision=last)
 
 
-def test_advancing_the_clock_keeps_the_history_without_auto_compaction(connect):
-    with petcd.Server(auto_compaction_retention="0") as server:
+@pytest.mark.parametrize("retention", [None, "auto", "0"])
+def test_age_alone_discards_no_history_by_default(connect, retention):
+    flags = {} if retention is None else {"auto_compaction_retention": retention}
+    with petcd.Server(**flags) as server:
         client = connect(server)
         first = client.put(b"a")
         client.put(b"a")

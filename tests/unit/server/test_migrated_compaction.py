@@ -14,21 +14,22 @@ ETCD, RELEASED = "", "0.2.0+4"
     ("earlier_kinds", "flags", "compacts"),
     [
         ([ETCD], [], False),
-        ([ETCD], ["--auto-compaction-mode=periodic"], False),
+        ([ETCD], ["--auto-compaction-retention=auto"], False),
         ([ETCD], ["--auto-compaction-retention=12h"], True),
         ([ETCD, RELEASED], [], True),
         ([RELEASED], [], True),
         ([], [], True),
     ],
 )
-def test_only_a_newly_migrated_cluster_keeps_its_history(
+def test_only_a_newly_migrated_cluster_keeps_its_history_near_the_quota(
     in_memory_cluster, monkeypatch, earlier_kinds, flags, compacts, entries
 ):
     kinds = [*earlier_kinds, publication.kind_of_petcd("0.3.0")]
     monkeypatch.setattr(publication, "kind_of_petcd", lambda version: kinds[0])
     cluster = in_memory_cluster(
         "a",
-        is_retention_given=load_config(flags, {}).is_retention_given,
+        auto_compaction_retention=load_config(flags, {}).auto_compaction_retention,
+        quota_backend_bytes=100_000,
         snapshot_count=entries,
         snapshot_catchup_entries=entries,
         strict_reconfig_check=False,
@@ -40,7 +41,7 @@ def test_only_a_newly_migrated_cluster_keeps_its_history(
         cluster.start("a")
     for _ in range(6):
         cluster.run(0.5)
-        cluster.put("a", b"key", b"value")
+        cluster.put("a", b"key", bytes(13_000))
     cluster.join("b", *do(cluster, "a", "add", ["http://b:2380"], False))
     cluster.run_until(lambda: cluster["b"].published, 10.0)
     do(cluster, "b", "remove", cluster["a"].id)

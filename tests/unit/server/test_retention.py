@@ -8,6 +8,7 @@ from petcd.core.member.apply import V2
 from petcd.core.member.errors import NoSpace
 from petcd.core.member.meta import AGES, META
 from petcd.server import retention
+from petcd.server.durability import auto_compaction
 from petcd.server.durability.backup_holds import STALLED_S_MAX
 from petcd.server.membership import publication
 from petcd.wire.fast.hot import internal_request
@@ -69,11 +70,13 @@ class Load:
         cluster = self.cluster
         for _ in range(int(duration_s / STEP_S)):
             node = self.leader
-            outcome = cluster.put(node.name, b"key", bytes(int(QUOTA * STEP_S / fills_s)))
+            value = bytes(int(QUOTA * STEP_S / fills_s))
+            is_full = node.engine.runtime.headroom_bytes <= len(value)  # The API would reject it.
+            outcome = cluster.put(node.name, b"key", value)
             self.written_s[node.member.store.revision + 1] = cluster.loop.now_s
             each_step()
             cluster.run(STEP_S)
-            if isinstance(outcome[0], NoSpace):
+            if isinstance(outcome[0], NoSpace) or is_full:
                 self.rejected += 1
                 node.engine.runtime.raise_nospace()
             if self.compacted > self._compacted:
@@ -86,7 +89,7 @@ class Load:
 def load(in_memory_cluster):
     def start(names="a", kept=None, **settings):
         if kept is not None:
-            settings |= {"auto_compaction_retention": kept, "is_retention_given": True}
+            settings |= {"auto_compaction_retention": kept}
         return Load(in_memory_cluster(*names, quota_backend_bytes=QUOTA, **SLOW, **settings))
 
     return start
@@ -100,6 +103,28 @@ def test_a_floor_that_only_just_fits_costs_no_write_through_leader_changes(load)
     assert run.rejected == 0
     assert 240 <= run.youngest_s < 330
     assert run.log.of(retention.EARLY)
+
+
+def test_history_of_any_age_stays_while_there_is_room(load):
+    run = load()
+    run.run(50, fills_s=100)
+    run.leader.engine.memory.free_bytes = -1  # This history is too small to be the cause.
+    run.leader.engine.timers.skip(400 * 86_400)
+    run.cluster.run(5)
+    assert run.compacted == 0
+
+
+@pytest.mark.parametrize("quota_bytes", [QUOTA, -1])
+def test_the_member_with_the_least_memory_decides(load, monkeypatch, quota_bytes):
+    monkeypatch.setattr(auto_compaction, "FREE_MEMORY_BYTES_MIN", 1)
+    run = load("abc")
+    for name in "abc":
+        run.restart(name, quota_backend_bytes=quota_bytes)
+    run.run(400, fills_s=4000)
+    assert run.compacted == 0
+    run.cluster[run.cluster.followers()[0]].engine.memory.free_bytes = QUOTA // 12
+    run.run(30, fills_s=4000)
+    assert run.compacted > 0 and run.youngest_s >= 300
 
 
 def test_the_smallest_quota_decides(load):
@@ -151,18 +176,18 @@ def test_catching_up_does_not_count_as_growth(load):
 
 def test_a_retention_on_a_follower_prevents_early_compaction(load):
     run = load("abc")
-    run.restart(run.cluster.followers()[0], is_retention_given=True)
+    run.restart(run.cluster.followers()[0], auto_compaction_retention="12h")
     run.run(400, fills_s=400)
     assert run.compacted == 0
 
 
-def test_an_older_member_prevents_early_compaction_until_its_upgrade(load, monkeypatch):
+def test_an_etcd_member_prevents_early_compaction_until_its_migration(load, monkeypatch):
     run = load("abc")
     older = run.cluster.followers()[0]
     with monkeypatch.context() as patch:
-        patch.setattr(publication, "kind_of_petcd", lambda version: "0.4.0+6")
+        patch.setattr(publication, "kind_of_petcd", lambda version: "")
         run.restart(older)
-        run.run(400, fills_s=400)
+    run.run(400, fills_s=400)
     assert run.compacted == 0
     run.restart(older)
     run.cluster.run_until(lambda: run.compacted, 10.0)
@@ -266,7 +291,7 @@ def beat(run, size_bytes, count=1, path="/beat", **fields):
         data = internal_request(request_id, V2, request.encode())
         runtime.propose(request_id, data, list.append, outcome)
         run.cluster.run(0.01)
-        run.rejected += isinstance(outcome[0], NoSpace)
+        run.rejected += isinstance(outcome[0], NoSpace) or runtime.headroom_bytes <= 0
 
 
 def test_v2_history_never_stops_a_migrated_cluster(migrated):
@@ -288,12 +313,12 @@ def test_a_migrated_cluster_keeps_v2_history_that_fits(migrated):
 
 
 def test_v2_history_of_an_earlier_release_is_recognized(migrated):
-    migrated.restart("a", is_retention_given=True, auto_compaction_retention="0")
+    migrated.restart("a", auto_compaction_retention="0")
     beat(migrated, 8000, 520, Expiration=migrated.cluster.wall_start_ns + 10**15)
     migrated.leader.engine.runtime.raise_nospace()
     migrated.cluster.run(5)
     assert migrated.leader.member.alarms.nospace
-    migrated.restart("a", is_retention_given=False, auto_compaction_retention="12h")
+    migrated.restart("a", auto_compaction_retention="auto")
     migrated.cluster.run_until(lambda: not migrated.leader.member.alarms.nospace, 20.0)
 
 
@@ -307,12 +332,12 @@ def test_v2_history_of_an_earlier_release_is_recognized(migrated):
     ],
 )
 def test_a_rejected_set_identifies_uncounted_v2_history(migrated, filled, retried, clears):
-    migrated.restart("a", is_retention_given=True, auto_compaction_retention="0")
+    migrated.restart("a", auto_compaction_retention="0")
     for number in range(130):
         beat(migrated, 32_000, path=filled.format(number % 5))
     migrated.leader.engine.runtime.raise_nospace()
     migrated.cluster.run(5)
-    migrated.restart("a", is_retention_given=False, auto_compaction_retention="12h")
+    migrated.restart("a", auto_compaction_retention="auto")
     migrated.cluster.run(5)
     assert migrated.leader.member.alarms.nospace
     beat(migrated, 10, path=retried)

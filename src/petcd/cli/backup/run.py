@@ -4,6 +4,7 @@ This module handles flags, signals and the lock on the directory. `backup_agent.
 """
 
 import os
+import re
 import signal
 import threading
 from collections.abc import Callable, Iterator
@@ -25,11 +26,11 @@ from petcd.cli.backup.arguments import (
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
-from petcd.cli.framework.flags import DURATION, STRING, UINT, Flag, FlagSet
+from petcd.cli.framework.flags import DURATION, STRING, Flag, FlagSet
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.storage.backup.hook import Hook, parse_command
 from petcd.storage.backup.housekeeping import Housekeeper
-from petcd.storage.backup.space import Guarantee
+from petcd.storage.backup.space import AUTO_RETENTION_COUNT, AUTO_RETENTION_S, Guarantee
 from petcd.storage.backup.unencrypted import is_unencrypted_backup
 from petcd.tools.backup_agent.loop import BackupLoop, Log, Settings
 from petcd.tools.backup_agent.source import Source
@@ -46,6 +47,8 @@ def run(session: Session) -> None:
     hook_command = _check_flags(flags)
     write_line = session.log()
 
+    retention_s, count = _retention(flags)
+
     def log(level: str, message: str, **fields: str | int) -> None:
         write_line(level, CALLER, message, fields)
 
@@ -58,16 +61,11 @@ def run(session: Session) -> None:
         stop = stack.enter_context(_stop_on_signal())
         finished = stack.enter_context(_hook(hook_command, flags.seconds("hook-timeout"), log))
         housekeeper = Housekeeper(
-            retention_s=period_s(flags, "retention"),
-            retention_count=flags.integer("retention-count"),
+            retention_s=AUTO_RETENTION_S if retention_s is None else retention_s,
+            retention_count=count or AUTO_RETENTION_COUNT,
             finished=finished,
             report=lambda message: log("error", message),
-            guarantee=Guarantee(
-                keeps_period="retention" in flags.given,
-                snapshots=flags.integer("retention-count")
-                if "retention-count" in flags.given
-                else 1,
-            ),
+            guarantee=Guarantee(retention_s is not None, count or 1),
             warn=partial(log, "warn"),
         )
         housekeeper.start()
@@ -99,14 +97,22 @@ def _check_no_key_was_meant(session: Session, directory: str) -> None:
         raise UsageError("--key-file names no key file, so the backup would not be encrypted")
 
 
+def _retention(flags: FlagSet) -> tuple[float | None, int | None]:
+    """Return the retention's period and count, each None for `auto`. Raises UsageError."""
+    period, count = flags.string("retention"), flags.string("retention-count")
+    if count != "auto" and not re.fullmatch("0*[1-9][0-9]{0,17}", count):
+        raise UsageError("--retention-count must be greater than 0, or auto")
+    retention_s = None if period == "auto" else period_s(flags, "retention")
+    return retention_s, None if count == "auto" else int(count)
+
+
 def _check_flags(flags: FlagSet) -> tuple[str, ...]:
     """Validate the flags, and return the words of `--hook`. Raises UsageError."""
-    for name in ("hash-interval", "hook-timeout", "retention-count"):
+    for name in ("hash-interval", "hook-timeout"):
         if flags.integer(name) <= 0:
             raise UsageError(f"--{name} must be greater than 0")
     if not period_s(flags, "snapshot-interval"):
         raise UsageError("--snapshot-interval must be greater than 0")
-    period_s(flags, "retention")
     try:
         return parse_command(flags.string("hook")) if flags.string("hook") else ()
     except ValueError as error:
@@ -181,7 +187,8 @@ etcd's v2 data is never backed up. If the cluster compacts changes before this c
 them, the command logs the gap and takes a snapshot. A petcd member with --backup-dir has none of
 these limits.
 
-On a full disk, the command removes its oldest files. With --retention, it pauses instead.""",
+The retention `auto` keeps 72 hours and 2 snapshots, but removes the oldest files on a full disk.
+With any other --retention, a full disk pauses the backup.""",
     (
         ("% backup run --endpoints 10.0.0.1:2379,10.0.0.2:2379 /backup", "back up a cluster"),
         ("% backup run --key-file backup.key --retention 7d /backup", "encrypt; keep a week"),
@@ -195,9 +202,13 @@ On a full disk, the command removes its oldest files. With --retention, it pause
             "time between hashes for `backup verify`",
             guard=None,
         ),
-        Flag("retention", STRING, "72h", "keep every state of this period restorable", guard=None),
+        Flag("retention", STRING, "auto", "keep every state of this period restorable", guard=None),
         Flag(
-            "retention-count", UINT, 2, "keep at least this many snapshots, however old", guard=None
+            "retention-count",
+            STRING,
+            "auto",
+            "keep at least this many snapshots, however old",
+            guard=None,
         ),
         Flag("hook", STRING, "", "command to run with the path of each finished file", guard=None),
         Flag("hook-timeout", DURATION, 5 * _MINUTE, "time limit for one run of --hook", guard=None),

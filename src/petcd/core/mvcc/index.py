@@ -45,6 +45,8 @@ from petcd.core.mvcc.sorted_keys import SortedKeys
 from petcd.core.mvcc.turnover import Turnover
 
 RECORD_BYTES: Final = 16
+# The objects and table entries of one key in `history`, `to_trim` and `dead`.
+_HISTORY_KEY_BYTES: Final = 230
 _pack: Final = Struct(">QQ").pack
 _pack_two: Final = Struct(">QQQQ").pack
 _unpack_from: Final = Struct(">QQ").unpack_from
@@ -55,14 +57,20 @@ Record = tuple[int, int, bool]
 
 
 class KeyIndex:
-    """Maps each key to its revisions, and keeps the live and the deleted keys sorted."""
+    """Maps each key to its revisions, and keeps the live and the deleted keys sorted.
 
-    __slots__ = ("_deletions", "dead", "history", "live", "ordered", "to_trim", "turnover")
+    `history_bytes` estimates the memory that a compaction of all history would free.
+    """
+
+    __slots__ = (
+        "_deletions", "dead", "history", "history_bytes", "live", "ordered", "to_trim", "turnover",
+    )  # fmt: skip
 
     def __init__(self) -> None:
         self.live: KeyMap[Packed] = KeyMap()
         self.ordered = SortedKeys()
         self.history: KeyMap[bytearray] = KeyMap()
+        self.history_bytes = 0
         self.dead = SortedKeys()
         self.to_trim = KeyQueue()
         self.turnover = Turnover(0)
@@ -103,7 +111,9 @@ class KeyIndex:
 
     def _append(self, key: bytes, new_records: bytes) -> None:
         records = self.history.get(key)
+        self.history_bytes += len(new_records)
         if records is None:
+            self.history_bytes += _HISTORY_KEY_BYTES + len(key)
             self.history.add(key, bytearray(new_records))
             self.to_trim.push(key)
         else:
@@ -297,9 +307,11 @@ class KeyIndex:
                 n -= 1
         n = min(n, limit)
         dropped = _unpack_records(records, 0, n)
+        self.history_bytes -= n * RECORD_BYTES
         if n * RECORD_BYTES < len(records):
             del records[: n * RECORD_BYTES]
         else:
+            self.history_bytes -= _HISTORY_KEY_BYTES + len(key)
             self.history.pop(key)
             if not current:
                 self.dead.remove(key)

@@ -385,6 +385,10 @@ class Store:
         """
         return read_history(self._space, start_revision, start_sub, end_revision, with_prev)
 
+    def history_memory_bytes(self) -> int:
+        """Estimate the memory that the index needs for old revisions and deleted keys."""
+        return self._space.index.history_bytes
+
     def rows_since(self, first: int) -> int:
         """Estimate the number of changes from the revision ``first`` on."""
         return self._space.history_length.rows(first, self._space.revision)

@@ -30,7 +30,6 @@ from petcd.storage.backup.errors import BackupError, KeyRejected
 from petcd.storage.backup.hook import Hook
 from petcd.storage.backup.housekeeping import Housekeeper
 from petcd.storage.backup.shortage import FILLING
-from petcd.storage.backup.space import Guarantee
 from petcd.wire.doctor import BackupFacts
 
 RETRY_S_MIN = 0.5
@@ -113,7 +112,7 @@ class BackupService:
             finished=self._finished,
             report=partial(self._failed, _CLEANUP_FAILED),
             check=directory.check,
-            guarantee=Guarantee(backup.is_retention_given, backup.given_retention_count or 1),
+            guarantee=backup.guarantee,
             warn=thread_log.warn,
         )
         self._housekeeper.start()

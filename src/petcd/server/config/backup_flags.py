@@ -9,7 +9,9 @@ from typing import Any
 from petcd.base.frozen import Frozen
 from petcd.base.guards import STRICT
 from petcd.server.config.flag import Flag, Kind, petcd_only
+from petcd.server.config.flag_values import AUTO
 from petcd.storage.backup.hook import parse_command
+from petcd.storage.backup.space import AUTO_RETENTION_COUNT, AUTO_RETENTION_S, Guarantee
 
 _INTERVAL_S_MIN = 1.0
 
@@ -31,17 +33,18 @@ BACKUP = petcd_only(
     Flag(
         "backup-retention",
         Kind.PERIOD,
-        "72h",
+        AUTO,
         "How far back the backup stays restorable, such as 7d. Older backup files are deleted. "
-        "A full disk shortens the default. If you set this flag, a full disk pauses the backup.",
+        "'auto' keeps 72 hours, or less on a full disk. With a period, a full disk pauses the "
+        "backup.",
         guard=None,
     ),
     Flag(
         "backup-retention-count",
         Kind.UINT,
-        "2",
+        AUTO,
         "Minimum number of backup snapshots to retain with all later changes, regardless of age. "
-        "On a full disk, the default drops to 1.",
+        "'auto' keeps 2, or 1 on a full disk.",
         guard=None,
     ),
     Flag(
@@ -91,8 +94,7 @@ class BackupConfig(Frozen):
     snapshot_interval_s: float
     retention_s: float
     retention_count: int
-    is_retention_given: bool
-    given_retention_count: int  # 0 for the default
+    guarantee: Guarantee
     hook: tuple[str, ...]
     hook_timeout_s: float
     key_file: str
@@ -108,14 +110,16 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
     """
     if not value("backup-dir"):
         for flag in BACKUP:
-            if flag.name in given and value(flag.name) and "backup-dir" not in given:
+            is_set = flag.name in given and value(flag.name) and value(flag.name) != AUTO
+            if is_set and "backup-dir" not in given:
                 raise ValueError(f"--{flag.name} requires --backup-dir")
         return None
     for name in ("snapshot-interval", "retention", "hook-timeout", "verify-interval"):
         time_s = value(f"backup-{name}")
-        if time_s < _INTERVAL_S_MIN and (time_s or name != "verify-interval"):
+        if time_s != AUTO and time_s < _INTERVAL_S_MIN and (time_s or name != "verify-interval"):
             raise ValueError(f"--backup-{name} must be at least 1s")
-    if value("backup-retention-count") < 1:
+    period_s, count = value("backup-retention"), value("backup-retention-count")
+    if count != AUTO and count < 1:
         raise ValueError("--backup-retention-count must be at least 1")
     try:
         hook = parse_command(value("backup-hook"))
@@ -124,10 +128,9 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
     return BackupConfig(
         directory=value("backup-dir"),
         snapshot_interval_s=value("backup-snapshot-interval"),
-        retention_s=value("backup-retention"),
-        retention_count=value("backup-retention-count"),
-        is_retention_given="backup-retention" in given,
-        given_retention_count=value("backup-retention-count") * ("backup-retention-count" in given),
+        retention_s=AUTO_RETENTION_S if period_s == AUTO else period_s,
+        retention_count=AUTO_RETENTION_COUNT if count == AUTO else count,
+        guarantee=Guarantee(period_s != AUTO, 1 if count == AUTO else count),
         hook=hook,
         hook_timeout_s=value("backup-hook-timeout"),
         key_file=value("backup-key-file"),

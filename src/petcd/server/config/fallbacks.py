@@ -75,22 +75,18 @@ def _raft_timeouts(settings: Settings) -> list[str]:
 def _revision_retention(settings: Settings) -> list[str]:
     """In revision mode, turn a retention that is a duration into a number of revisions.
 
-    petcd's default retention is a duration, so in revision mode it is replaced by etcd's default of
-    0, which disables automatic compaction. As in etcd, a duration that the user gave counts as one
-    revision per nanosecond, so `1s` retains a billion revisions.
+    As in etcd, a duration counts as one revision per nanosecond, so `1s` retains a billion
+    revisions.
     """
     flag = FLAGS["auto-compaction-retention"]
     text = settings.text(flag.name)
     if settings.text("auto-compaction-mode") != "revision" or _is_integer(text):
         return []
     advice = f"set --{flag.name} to the number of revisions to keep"
-    if flag.name not in settings.given:
-        settings.set(flag, "0")
-        return [f"automatic compaction is off: with --auto-compaction-mode=revision, {advice}"]
     try:
         revisions = parse_duration(text)
     except DurationFault:
-        return []  # The configuration is validated later, which reports the invalid value.
+        return []  # The value is `auto`, or the later validation reports it.
     settings.set(flag, str(revisions))
     return [f"--{flag.name}={text} keeps {revisions} revisions in revision mode; {advice}"]
 

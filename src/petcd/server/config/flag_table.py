@@ -304,11 +304,10 @@ CLUSTERING = (
     Flag(
         "auto-compaction-retention",
         T,
-        "12h",
+        "auto",
         "Key history to retain: a duration in periodic mode (a bare number means hours), or a "
-        "number of revisions in revision mode. 0 disables automatic compaction. Without this "
-        "flag, less is retained near the quota, and a cluster that was migrated from etcd compacts "
-        "only if v2 history fills the quota.",
+        "number of revisions in revision mode. 'auto' keeps all history until the quota, the disk "
+        "or the memory needs the room. 0 disables automatic compaction.",
         note="etcd's default is 0, which lets the history grow until it fills the quota",
         guard=None,
     ),

@@ -12,7 +12,7 @@ from petcd.base.guards import blank_text, is_blank, replaced_text
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.server.config.flag import Flag, Kind
 from petcd.server.config.flag_table import EXPERIMENTAL, FLAGS
-from petcd.server.config.flag_values import read_duration_s, read_list, read_urls
+from petcd.server.config.flag_values import AUTO, read_duration_s, read_list, read_urls
 
 CHOICES = {
     "initial-cluster-state": ("new", "existing"),
@@ -162,7 +162,12 @@ _READERS: dict[Kind, Callable[[str], Any]] = {
 
 
 def read_value(flag: Flag, text: str) -> Any:
-    """Parse a flag's string. Raises ValueError with the message that Go's flag package gives."""
+    """Parse a flag's string. Raises ValueError with the message that Go's flag package gives.
+
+    If the flag's default is `auto`, that text is its own value.
+    """
+    if text == flag.default == AUTO:
+        return AUTO
     try:
         return _READERS[flag.kind](text)
     except (NumberFault, DurationFault) as error:

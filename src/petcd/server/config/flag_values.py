@@ -13,18 +13,23 @@ from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.base.go_text.strings import trim_space
 from petcd.base.go_text.units import parse_duration
 
+# The default of a retention flag, which keeps less than usual only if space is short.
+AUTO = "auto"
+
 
 def read_duration_s(text: str) -> float:
     """Parse a Go duration such as 1h30m or 250ms into seconds. "0" needs no unit."""
     return seconds_of(parse_duration(text))
 
 
-def read_retention(mode: str, text: str) -> float:
+def read_retention(mode: str, text: str) -> float | None:
     """Parse --auto-compaction-retention into revisions ("revision" mode) or seconds.
 
     In "periodic" mode, a number without a unit means hours. A result of 0 disables automatic
-    compaction.
+    compaction, and None stands for `auto`.
     """
+    if text == AUTO:
+        return None
     try:
         number = parse_int(text or "0")
     except NumberFault:

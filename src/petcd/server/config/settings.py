@@ -170,7 +170,6 @@ class ServerConfig(Frozen):
     etcd_version: str
     auto_compaction_mode: str
     auto_compaction_retention: str
-    is_retention_given: bool
     snapshot_catchup_entries: int
     watch_progress_interval_s: float
     warning_apply_s: float
@@ -364,7 +363,6 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         auto_compaction_mode=settings.text("auto-compaction-mode"),
         auto_compaction_retention=settings.text("auto-compaction-retention"),
         # The defaults of these two flags do not apply in a cluster that was migrated from etcd.
-        is_retention_given="auto-compaction-retention" in given,
         v2_guest_access=value("v2-guest-access") if "v2-guest-access" in given else None,
         snapshot_catchup_entries=value("snapshot-catchup-entries"),
         watch_progress_interval_s=value("watch-progress-notify-interval"),

@@ -1,11 +1,12 @@
 """The policy of automatic compaction: pure functions that choose the revision to compact to.
 
-`regular_revision` applies the retention, as etcd's compactor does. Unlike etcd, petcd has a default
-retention, so that history cannot grow without bound.
+`regular_revision` applies a retention that is a duration or a number, as etcd's compactor does.
+Such a retention is never shortened.
 
-`early_revision` shortens the default retention when the database nears its quota. A retention that
-an operator has set is never shortened. Nobody knows in advance how many bytes a compaction frees,
-so each early compaction discards a share of the revisions, and the next one sees the result:
+`early_revision` applies the retention `auto`, which keeps all history until the database nears its
+quota. A small disk counts as a smaller quota, and so does a lack of memory (`memory_quota`).
+Nobody knows in advance how many bytes a compaction frees, so each early compaction discards a share
+of the revisions, and the next one sees the result:
 
     use of the quota    discards             keeps
     from 75%            a quarter            5 minutes, and what any backup still needs
@@ -14,15 +15,16 @@ so each early compaction discards a share of the revisions, and the next one see
 If 5 minutes of writes fit, the remaining minute covers the gap between samples, the interval of
 the checks, an election, and the time in which a compaction deletes its rows.
 
-A cluster that was migrated from etcd has no default retention: etcd would have kept its v3 history
-and stopped at the quota. etcd keeps no history of v2 keys, though. Such a cluster therefore
-compacts, without a minimum age, only while its v2 history exceeds the free space. A compaction
-cannot spare the v3 revisions in between.
+In a cluster that was migrated from etcd, v3 writes never cause an early compaction: etcd would have
+kept their history and stopped at the quota. etcd keeps no history of v2 keys, though. Such a
+cluster therefore compacts, without a minimum age, only while its v2 history exceeds the free space.
+A compaction cannot spare the v3 revisions in between.
 
 `petcd.server.retention` supplies the facts, and proposes the compactions.
 """
 
 from collections.abc import Callable, Sequence
+from math import inf
 from typing import Final, NamedTuple
 
 from petcd.core.member.quota import CLEAR_SHARE
@@ -36,6 +38,9 @@ URGENT_FLOOR_S: Final = 240.0
 # Less v2 history than this share of the quota is no reason to discard v3 history, because the
 # overhead of etcd's pages takes more.
 V2_SHARE_MIN: Final = 0.01
+# Less free memory counts as this much, so that a shortage never discards a history that is too
+# small to have caused it.
+FREE_MEMORY_BYTES_MIN: Final = 16 << 20
 
 # Returns the highest revision that is at least the given number of seconds old, or 0.
 Reached = Callable[[float], int]
@@ -81,6 +86,19 @@ def regular_revision(
         return revision - int(kept) if is_due else 0
     due = reached(kept)
     return due if due > compact_revision and idle_s >= min(kept, PERIODIC_INTERVAL_S_MAX) else 0
+
+
+def memory_quota(used_bytes: int, *, history_memory_bytes: int, free_memory_bytes: int) -> float:
+    """Return the quota that makes `early_revision` keep the history within the member's memory.
+
+    `used_bytes` is `EARLY_SHARE` of the result when the history takes as much memory as is free.
+    The free memory then still holds the second copy of that history which installing a snapshot
+    needs. A process rarely returns freed memory, so the history's own size must show the relief.
+    """
+    if not history_memory_bytes:
+        return inf
+    free_bytes = max(free_memory_bytes, FREE_MEMORY_BYTES_MIN)
+    return used_bytes * (1 + (1 / EARLY_SHARE - 1) * free_bytes / history_memory_bytes)
 
 
 def early_revision(usage: Usage, reached: Reached) -> int:

@@ -18,6 +18,7 @@ from contextlib import ExitStack
 from petcd.base.reasons import NO_WAL
 from petcd.core.cluster import format_id
 from petcd.core.member.meta import load_applied
+from petcd.server.config.flag_values import AUTO
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
 from petcd.server.start.first_start import FirstStart
@@ -178,10 +179,8 @@ def describe(opened: Opened, config: ServerConfig) -> dict[str, object]:
     membership = opened.member.membership
     local = membership.local
     retention = config.auto_compaction_retention
-    if not config.is_retention_given and opened.member.applier.migration.keeps_etcd_defaults:
-        retention = "0 (migrated from etcd)"
-    elif not config.is_retention_given and not opened.member.committed_index:
-        retention += " (0 if migrated from etcd)"  # A joining member has no data yet.
+    if retention == AUTO and opened.member.applier.migration.keeps_etcd_defaults:
+        retention += " (migrated from etcd: only for v2 history)"
     return {
         "name": config.name,
         "member_id": format_id(membership.local_id),

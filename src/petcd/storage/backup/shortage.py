@@ -1,10 +1,10 @@
 """What a backup does about a disk that is too small for its retention.
 
-With the default retention, the backup gives up its oldest chains, but only if it can then continue.
+With the retention `auto`, the backup gives up its oldest chains, but only if it can then continue.
 It makes room for its own growth at once. Space that others have taken, and a limit that the free
 space does not show, count only after `PATIENCE_S`: a pause ends, but removed history is lost.
 
-A retention that an operator has set is kept: the backup warns ahead, and removes each chain as soon
+Any other retention is kept: the backup warns ahead, and removes each chain as soon
 as the retention permits. Either way, `retention.expire` removes only files of the writer's own
 branch, before an intact snapshot.
 """

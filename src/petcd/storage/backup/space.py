@@ -44,8 +44,12 @@ class NoRoom(OSError):
         super().__init__(errno.ENOSPC, os.strerror(errno.ENOSPC) + kept, path)
 
 
+AUTO_RETENTION_S: Final = 72 * 3600.0
+AUTO_RETENTION_COUNT: Final = 2
+
+
 class Guarantee(NamedTuple):
-    """The parts of the retention that an operator has set, which no shortage overrides."""
+    """The parts of the retention that are not `auto`, which no shortage overrides."""
 
     keeps_period: bool = False
     snapshots: int = 1

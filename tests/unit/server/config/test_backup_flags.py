@@ -13,6 +13,19 @@ def test_the_directory_alone_enables_backups_with_defaults():
     assert (backup.retention_s, backup.verify_interval_s) == (72 * 3600, 0)
 
 
+@pytest.mark.parametrize("flags", [[], ["--backup-dir=b"]])
+def test_typing_the_defaults_changes_nothing(flags):
+    names = ("auto-compaction-retention", "backup-retention", "backup-retention-count")
+    typed = load_config([*flags, *(f"--{name}=auto" for name in names)], {})
+    assert typed == load_config(flags, {})
+
+
+def test_only_a_retention_other_than_auto_is_guaranteed():
+    flags = ["--backup-dir=b", "--backup-retention=72h", "--backup-retention-count=2"]
+    assert load_config(flags[:1], {}).backup.guarantee == (False, 1)
+    assert load_config(flags, {}).backup.guarantee == (True, 2)
+
+
 def test_an_empty_directory_disables_backups_despite_other_backup_flags():
     assert load_config(["--backup-dir=", "--backup-retention=1h"], {}).backup is None
 

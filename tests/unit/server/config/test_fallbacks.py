@@ -44,7 +44,7 @@ def test_log_levels_have_all_their_names(given: str, level: str) -> None:
 @pytest.mark.parametrize(
     ("flags", "retention", "warnings"),
     [
-        ([], "0", 1),
+        ([], "auto", 0),
         (["--auto-compaction-retention=5m"], "300000000000", 1),
         (["--auto-compaction-retention=1000"], "1000", 0),
     ],
