@@ -149,7 +149,7 @@ def test_packages_miss_their_tools_before_anything_is_made(
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(SystemExit, match="1"):
         commands.main(["package"])
-    assert "apt-get install dpkg rpm" in capfd.readouterr().err and not made
+    assert "apt-get install binutils dpkg rpm" in capfd.readouterr().err and not made
 
 
 @pytest.mark.parametrize(
