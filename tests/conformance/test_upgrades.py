@@ -5,15 +5,18 @@
 
 import asyncio
 import json
+import sys
 import urllib.request
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from petcd.cli import etcdctl, petcd_runner
-from testkit.clusters import Cluster, fresh_members
+from petcd.version import PETCD_VERSION
+from testkit.clusters import Cluster, fresh_members, serves
+from testkit.polling import wait_until
 from testkit.servers import Server
 from tests.support.members.member_content import ask, describe
 from tests.support.members.stored_data import lasting, stored_names, unpack
@@ -79,3 +82,57 @@ def test_a_cluster_of_0_6_0_loses_no_write_in_an_upgrade_with_a_full_stop(
             assert created["createdIndex"] == told["revision"] + number
         hashes = asyncio.run(cluster.hashes(told["revision"] + len(members)))
         assert len({each.hash for each in hashes.values()}) == 1
+
+
+# This checkout, reporting another release.
+AS_0_6_0 = """
+import runpy, petcd.version
+petcd.version.PETCD_VERSION = "0.6.0"
+runpy.run_module("petcd.cli.etcd", run_name="__main__")
+"""
+ADVICE = f"petcd {PETCD_VERSION} works only with petcd 0.7.0 or later; stop all members"
+
+
+def log_of(member: Server) -> str:
+    return (member.folder / "log").read_text()
+
+
+def test_a_member_says_that_its_peers_are_too_old_and_runs_after_their_upgrade() -> None:
+    old, *upgraded = members = fresh_members(["petcd"] * 3)
+    with closing(Cluster(members)) as cluster:
+        asyncio.run(cluster.start())
+        old.stop()
+        old.program = [sys.executable, "-c", AS_0_6_0]
+        old.spawn()
+        # A minority is left out, and the others serve.
+        wait_until(lambda: all("runs petcd 0.6.0" in log_of(m) for m in upgraded))
+        wait_until(lambda: asyncio.run(serves(upgraded[0])))
+        ctl(upgraded[0], "put", "key", "value")
+        endpoint = f"--endpoints=127.0.0.1:{upgraded[0].port}"
+        wait_until(lambda: "peer_too_old" in run(petcd_runner, "doctor", endpoint, "-wjson").out)
+        assert not asyncio.run(serves(old))
+
+        old.stop()
+        old.program = []
+        asyncio.run(old.start())
+        assert ctl(old, "get", "key") == "key\nvalue\n"
+
+
+def test_a_member_exits_if_its_quorum_is_too_old_and_does_not_join_such_a_cluster() -> None:
+    old, new = members = fresh_members(["petcd"] * 2)
+    old.program = [sys.executable, "-c", AS_0_6_0]
+    with ExitStack() as stack:
+        stack.enter_context(closing(Cluster(members)))
+        old.spawn()
+        assert new.spawn().wait(60) == 1
+        assert f"runs petcd 0.6.0; {ADVICE}" in log_of(new)
+
+        alone = stack.enter_context(closing(Server("petcd", name="alone")))
+        alone.program = old.program
+        asyncio.run(alone.start())
+        joiner = stack.enter_context(
+            closing(Server("petcd", f"--join=http://127.0.0.1:{alone.port}"))
+        )
+        assert joiner.spawn().wait(60) == 1
+        assert f"cannot join a cluster that runs petcd 0.6.0; {ADVICE}" in log_of(joiner)
+        assert len(ctl(alone, "member", "list").splitlines()) == 1

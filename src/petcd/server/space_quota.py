@@ -11,7 +11,7 @@ may be the one that is partitioned, and its alarm would stop a healthy cluster w
 ends. The peer's state is then unknown, which neither raises nor clears an alarm. A learner ignores
 missing responses: its exit costs no quorum, and it keeps its leader ID during a partition.
 
-etcd and petcd before 0.5.0 cannot report, and count as having room once they have started, which
+etcd members cannot report, and count as having room once they have started, which
 publishes their client URLs. No report affects how an entry is applied. A report that is too high
 lets the member use up its reserve and exit. A report that is too low raises an alarm, which
 clears after the next report.
@@ -23,8 +23,7 @@ if a responding quorum has room, and the data is below the configured quota that
 The member's own quota is then not exceeded, because its disk lowers the quota no further. A member
 that reaches fewer voters than the leader does may disagree, and raises the alarm again. A member
 that does not respond gets no more data than if it had stopped just before its alarm, which etcd
-permits too. The leader never clears the alarm of an etcd member, or of a responding petcd 0.5.0
-member, whose own disk alone lowers its quota.
+permits too. The leader never clears the alarm of an etcd member.
 """
 
 from collections.abc import Iterable
@@ -33,7 +32,6 @@ from math import inf
 from typing import Final, NamedTuple
 
 from petcd.core.cluster import format_id
-from petcd.core.cluster.kinds import HISTORY_LEVEL, level_of
 from petcd.core.member.apply import ALARM
 from petcd.core.member.quota import CLEAR_SHARE
 from petcd.server.durability.reserves import Reserves
@@ -66,7 +64,7 @@ class _Peer(NamedTuple):
 
     Attributes:
         room_bytes: The size of the data that the peer has room for.
-        configured_bytes: The peer's configured quota, or 0 if its disk alone can lower its quota.
+        configured_bytes: The peer's configured quota, or 0 before its first report.
     """
 
     room_bytes: int = NO_LIMIT
@@ -80,8 +78,6 @@ def _peer_of(report: HistoryReport, now_s: float) -> _Peer:
     def limit_of(quota_bytes: int) -> int:
         return quota_bytes if quota_bytes > 0 else NO_LIMIT
 
-    if not report.disk_quota_bytes:  # petcd 0.5.0
-        return _Peer(limit_of(report.quota_bytes), 0, now_s)
     return _Peer(limit_of(report.disk_quota_bytes), limit_of(report.configured_quota_bytes), now_s)
 
 
@@ -141,10 +137,7 @@ class SpaceQuota:
         reporting = [
             each.id
             for each in membership.members()
-            if each.id != self._member.id
-            and (
-                not each.client_urls or level_of(membership.kind_of(each.id) or "") >= HISTORY_LEVEL
-            )
+            if each.id != self._member.id and (not each.client_urls or membership.kind_of(each.id))
         ]
         self._peers = {each: self._peers.get(each, _Peer(is_unknown=True)) for each in reporting}
         for peer_id in reporting:

@@ -60,21 +60,6 @@ def test_the_alarm_stays_while_the_data_exceeds_the_configured_quota(in_memory_c
     assert has_alarm(cluster)
 
 
-def test_the_alarm_of_a_member_that_reports_like_0_5_0_stays(in_memory_cluster, monkeypatch):
-    cluster, lagging = lagging_cluster(in_memory_cluster)
-    retention = type(lagging.engine.retention)
-    report = retention.report
-
-    def old_report(self):
-        found = report(self)
-        found.disk_quota_bytes = 0
-        return found
-
-    monkeypatch.setattr(retention, "report", old_report)
-    cluster.run(3 * ALARM_PAUSE_S)
-    assert has_alarm(cluster)
-
-
 def test_an_alarm_that_is_raised_again_at_once_lasts_for_another_pause(in_memory_cluster):
     cluster, lagging = lagging_cluster(in_memory_cluster)
     cluster.run_until(lambda: not has_alarm(cluster), 2 * ALARM_PAUSE_S)

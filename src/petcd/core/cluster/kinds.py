@@ -3,7 +3,7 @@
 When a member starts, it publishes its attributes through the Raft log. Its kind is recorded from
 that entry:
 
-    "0.1.0+1"   petcd, with its version and feature level; without "+", the level is 0
+    "0.8.0+7"   petcd, with its version and feature level; without "+", the level is 0
     ""          etcd
     (absent)    unknown: the member was added but has not started, and may be petcd or etcd
 
@@ -11,12 +11,12 @@ An etcd member would apply petcd's v2 log entries to its separate v2 store, so i
 diverge from those of the petcd members. v2 writes are therefore rejected while the cluster has an
 etcd member.
 
-A member of unknown kind may turn out to be etcd. A leader with feature level 1 or higher withholds
-v2 entries from such a member (see `petcd.server.peers.v2_entries`). v2 writes are therefore
-allowed while members of unknown kind exist, as long as all other members have level 1 or higher and
-form a quorum. If a quorum is impossible without a member of unknown kind, a v2 entry withheld from
-that member could not be committed and would block all later entries. In that case v2 writes wait
-until the member starts. All other writes wait too, because there is no quorum until then.
+A member of unknown kind may turn out to be etcd, so the leader withholds v2 entries from it (see
+`petcd.server.peers.v2_entries`). v2 writes are therefore allowed while members of unknown kind
+exist, as long as the other members form a quorum. If a quorum is impossible without a member of
+unknown kind, a v2 entry withheld from that member could not be committed and would block all later
+entries. In that case v2 writes wait until the member starts. All other writes wait too, because
+there is no quorum until then.
 """
 
 from collections.abc import Iterable, Mapping
@@ -24,35 +24,15 @@ from typing import Protocol
 
 from petcd.core.cluster.ids import format_id
 
-# The feature level is a number that a petcd member publishes to tell the other members which
-# behavior it implements:
-#
-# * Level 1: while the member is the leader, it does not send log entries of the v2 API to members
-#   that have not started yet, because those members might run etcd. It also stores a v2 metadata
-#   record for each revision in which the v2 API created directories.
-# * Level 2: in addition, the member checks the requesting user's permissions when it applies an
-#   entry.
-# * Level 3: in addition, the member can act as etcd 3.6 and 3.7, applies downgrade entries,
-#   publishes its attributes again when another member requests them, and treats user names that
-#   start with the byte 0xff like other names.
-# * Level 4: in addition, the member serves the peer requests of automatic cluster operations (see
-#   `petcd.server.autopilot`). It applies log entries exactly as level 3 does.
-# * Level 5: in addition, the member probes its links for the leader, takes the learner limit from
-#   the entry that adds a learner, and records whether a removal was automatic.
-# * Level 6: in addition, the member stamps its entries, and accepts only the results of its own
-#   entries (see `petcd.server.cycle.request_ids`). It also serves batches of lease renewals, and
-#   publishes its directory ID.
-# * Level 7: in addition, the member reports its retention, quota and backups to its peers (see
-#   `petcd.server.retention`). It also records which members an operator has retired, and lets the
-#   leader name its v2 POSTs (see `petcd.core.member.v2.in_order`).
+# Every member that can run in this cluster has level 7 (`server.hosting.older_peers`), and
+# petcd 0.7.0 turns features off unless its peers publish that level. Lower levels remain in stored
+# logs, whose entries must apply as they did when they were written.
 LEVEL = 7
-AUTOPILOT_LEVEL = 4
+# From this level on, an entry that adds a learner has its limit, and a removal has its cause.
 RECONCILER_LEVEL = 5
-RENEWAL_BATCH_LEVEL = 6
+# From this level on, a member publishes its directory ID.
 DIRECTORY_ID_LEVEL = 6
 HISTORY_LEVEL = 7
-RETIREMENT_LEVEL = 7
-IN_ORDER_LEVEL = 7
 
 OPEN, WAITING, REFUSED = range(3)
 
@@ -110,6 +90,6 @@ def v2_writes(members: Iterable[Known], kinds: Mapping[int, str]) -> int:
             known_voters += not member.is_learner
         else:
             unknown += 1
-    if "" in known_kinds or (unknown and any(level_of(kind) < 1 for kind in known_kinds)):
+    if "" in known_kinds:
         return REFUSED
     return OPEN if not unknown or known_voters > voters // 2 else WAITING

@@ -174,7 +174,7 @@ class Membership:
         """Create an empty member list.
 
         `learners_max` is the limit that this member writes into its proposals. It also applies to
-        entries without a limit, which are proposed while a member has a feature level below 5.
+        entries without a limit, which are proposed while a member runs etcd.
         """
         self._backend = backend
         self.cluster_id = cluster_id
@@ -187,9 +187,7 @@ class Membership:
         # Whether every member is known to run petcd. This matters to the v2 API, because etcd
         # members store v2 data separately from v3 data and petcd members do not.
         self.is_all_petcd = True
-        # Whether every member is known to apply all log entries as this member does.
-        self.is_all_current = True
-        # Like `is_all_current`, but ignores members that have never started.
+        # Whether every member that has started has published a kind that limits learner entries.
         self.is_upgraded = True
         # Whether any member is known to run etcd rather than petcd, judging by the attributes that
         # it published when it started.
@@ -197,7 +195,7 @@ class Membership:
         # Whether a member that has started runs etcd. Unlike `has_etcd`, this includes members
         # whose attributes came with a database from etcd.
         self.has_started_etcd = False
-        # Whether a member runs a petcd release with a feature level below 3.
+        # Whether a member has published a feature level below 3, as in the replay of an old log.
         self.has_older_petcd = False
         self.v2_writes = OPEN  # OPEN, WAITING or REFUSED; see `kinds.v2_writes`
         # Incremented on every change of the member list, so that callers can detect changes.
@@ -286,8 +284,11 @@ class Membership:
         snapshot.
         """
         self.is_all_petcd = all(self._kinds.get(i) for i in self._members)
-        self.is_upgraded = self.supports(RECONCILER_LEVEL)
-        self.is_all_current = self.is_all_petcd and self.is_upgraded
+        self.is_upgraded = all(
+            level_of(self._kinds.get(member.id, "")) >= RECONCILER_LEVEL
+            for member in self._members.values()
+            if member.client_urls or member.id in self._kinds
+        )
         self.has_etcd = any(self._kinds.get(i) == "" for i in self._members)
         self.has_started_etcd = self.has_etcd or any(
             member.client_urls and member.id not in self._kinds for member in self._members.values()

@@ -27,7 +27,7 @@ REPLACE = "replace-member"
 REMOVE = "remove-dead-member"
 EXPIRE = "expire-join"
 
-OFF = "automatic cluster operations are off because some members run etcd or an older petcd"
+OFF = "automatic cluster operations are off because some members run etcd"
 # A join is abandoned after this many election timeouts without a response from the learner.
 ABANDONED_TIMEOUTS = 300
 # At most this many joining learners are exempt from the learner limit, since each gets every entry.

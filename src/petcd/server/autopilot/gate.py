@@ -1,12 +1,11 @@
-"""Keeps the features that need petcd's own peer requests off while a member lacks them.
+"""Keeps the features that need petcd's own peer requests off while a member runs etcd.
 
 A member that was added but has not started does not close the gate: it takes no part in the cluster
-yet, and the gate closes as soon as it publishes that it runs etcd or an older petcd. Callers must
-therefore still handle a member that does not respond, or that responds with status 404.
+yet, and the gate closes as soon as it publishes that it runs etcd. Callers must therefore still
+handle a member that does not respond, or that responds with status 404.
 """
 
 from petcd.core.cluster import Membership, format_id
-from petcd.core.cluster.kinds import AUTOPILOT_LEVEL, level_of
 from petcd.core.cluster.reconciling import OFF
 from petcd.server.observability.log import LogLines
 
@@ -30,7 +29,7 @@ class Gate:
 
     @property
     def blockers(self) -> tuple[int, ...]:
-        """The IDs of the members that run etcd or an older petcd, in ascending order."""
+        """The IDs of the members that run etcd, in ascending order."""
         membership = self._membership
         if membership.changes != self._changes:
             self._changes = membership.changes
@@ -39,7 +38,7 @@ class Gate:
                 for member in membership.members()
                 if member.id != membership.local_id
                 and (member.client_urls or membership.kind_of(member.id) is not None)
-                and level_of(membership.kind_of(member.id) or "") < AUTOPILOT_LEVEL
+                and not membership.kind_of(member.id)
             )
         return self._blockers
 

@@ -1,6 +1,6 @@
 """The bodies of `POST /petcd/leadership`, with which the leader asks a voter whether it could lead.
 
-Only members with feature level 4 or higher serve the request (see `petcd.core.cluster.kinds`).
+Only petcd members serve the request.
 """
 
 from petcd.wire.codec import BOOL, OPTIONAL, PACKED, UINT64, Message, field

@@ -127,10 +127,8 @@ class StopDelay:
         }
         states = {}
         for peer, call in calls.items():
-            status, text = await call
-            if status == 404:  # petcd 0.3.0, during an upgrade
-                states[peer] = State.SERVING
-            elif state := {_encode(peer, each): each for each in State}.get(text):
+            _, text = await call
+            if state := {_encode(peer, each): each for each in State}.get(text):
                 states[peer] = state
         return states
 

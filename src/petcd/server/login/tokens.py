@@ -12,7 +12,6 @@ from petcd.core.auth import Identity
 from petcd.core.auth.errors import InvalidToken, LoginFailed
 from petcd.core.auth.simple_tokens import etcd_form
 from petcd.core.auth.store import Login
-from petcd.core.cluster.kinds import level_of
 from petcd.core.member import Member
 from petcd.server.process.loop_and_clocks import Environment
 from petcd.server.start.versions import has_older_members
@@ -21,8 +20,6 @@ _PAIRS: Final = [one + other for one in string.ascii_letters for other in string
 # A simple token has this many pairs of random letters. 24 letters from an alphabet of 52 give 136
 # bits. etcd uses 16 letters, about 91 bits.
 PAIRS: Final = 12
-# The first feature level that accepts both forms of a simple token.
-_BOTH_FORMS_LEVEL: Final = 5
 
 
 class Tokens(Protocol):
@@ -79,16 +76,11 @@ class SimpleTokenProvider:
         return "".join(pairs)
 
     def issue(self, user: str, login: Login) -> str:
-        """Return the token of the login's Raft entry, in the form that the other members accept.
-
-        etcd 3.5 or later and earlier petcd releases have no form in common. petcd's form wins then.
-        """
+        """Return the token of the login's Raft entry, in the form that the other members accept."""
         membership = self._membership
         if not membership.has_started_etcd or has_older_members(membership.version):
             return login.token
-        kinds = (membership.kind_of(each.id) for each in membership.members())
-        has_older_petcd = any(kind and level_of(kind) < _BOTH_FORMS_LEVEL for kind in kinds)
-        return login.token if has_older_petcd else etcd_form(login.token)
+        return etcd_form(login.token)
 
     def identity(self, token: str) -> Identity:
         """Return an `Identity` with the token's user and the current auth revision.

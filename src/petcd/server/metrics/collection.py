@@ -64,7 +64,7 @@ def _automatic_operations(engine: Engine) -> list[Family]:
     return [
         gauge(
             "petcd_automatic_operations_enabled",
-            "1 if automatic cluster operations are on, 0 if a member runs etcd or an older petcd.",
+            "1 if automatic cluster operations are on, 0 if a member runs etcd.",
             int(engine.context.gate.is_open),
         ),
         gauge(

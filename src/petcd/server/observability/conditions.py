@@ -203,6 +203,9 @@ CONDITIONS: dict[str, Condition] = {
     "prober cannot open a new connection": _LINK._replace(
         code="link_rejects_connections", advice="Check the firewall rules, DNS and the peer's log."
     ),
+    "ignoring a member whose petcd is too old": Condition(
+        "peer_too_old", "Upgrade petcd on that member.", lasts_s=15, peer="remote_peer_id"
+    ),
     "request sent was ignored by remote peer": Condition(
         "peer_rejects_requests",
         "Check that the process at the peer URL is a member of this cluster, and read its log.",

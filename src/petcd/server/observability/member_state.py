@@ -17,7 +17,7 @@ from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.ids import parse_id
 from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.quorum_check import voters_of
-from petcd.core.cluster.startup import REMOVALS, Candidate, Standing, shares_url, standing_of
+from petcd.core.cluster.startup import Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
 from petcd.core.member.forced_recovery import has_writes, last_write
 from petcd.storage.anchors import real_paths
@@ -180,7 +180,6 @@ def _about_requester(
         "provisional": is_provisional,
         "last_write": last_write(member),
         "has_writes": has_writes(member),
-        "shares_timeline": standing in REMOVALS and not is_provisional,  # makes petcd 0.4.0 stop
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": own_match if replica is None else replica.match,
         "voters": [format_id(voter.id) for voter in voters_of(membership.members())],

@@ -1,7 +1,7 @@
 """Fetches `GET /petcd/state` from other members, for the decisions of `core.cluster.startup`.
 
-etcd and petcd before 0.3.0 respond with 404, and only once they serve clients. Their response
-therefore proves that a cluster exists, but says nothing about the requester's identity.
+etcd responds with 404, and only once it serves clients. Its response therefore proves
+that a cluster exists, but says nothing about the requester's identity.
 """
 
 import asyncio
@@ -79,9 +79,7 @@ async def _fetch(client: HttpClient, url: str, target: str, timeout_s: float) ->
 
 
 def _report(body: Any) -> Report:
-    # With petcd 0.4.0, a shared timeline rules out a forced recovery.
-    is_provisional = body.get("provisional", False if body.get("shares_timeline") else None)
-    # petcd 0.5.0 omits "has_writes", but [0, 0] is the start of a complete log.
+    is_provisional = body.get("provisional")
     return Report(
         is_empty=body["empty"] is True,
         is_ready=body["state"] == Phase.READY,
@@ -98,7 +96,7 @@ def _report(body: Any) -> Report:
         last_term=int(body.get("last_term", 0)),
         is_provisional=None if is_provisional is None else bool(is_provisional),
         last_write=tuple(map(int, body.get("last_write", ()))),
-        has_writes=body.get("has_writes", body.get("last_write") != [0, 0]) is not False,
+        has_writes=body.get("has_writes") is not False,
         process_id=str(body.get("process_id", "")),
         voters=frozenset(parse_id(str(each)) for each in body.get("voters", ())),
     )

@@ -17,13 +17,12 @@ from functools import partial
 from typing import Final
 
 from petcd.base import steps
-from petcd.core.cluster.kinds import RENEWAL_BATCH_LEVEL, level_of
 from petcd.core.member import Member
 from petcd.server.peers.network import PeerCalls
 
 RENEW_PATH = "/leases"
 BATCH = b"\x00\x00batch"
-# A leader of any release rejects a larger batch.
+# The leader rejects a larger batch.
 BATCH_PARTS_MAX: Final = 128
 # Half of the connections to a peer, so that other requests still find a connection.
 IN_FLIGHT_MAX = 64
@@ -44,8 +43,8 @@ class RenewalBatches:
 
     def ask(self, leader_id: int, body: bytes, timeout_s: float, done: Respond) -> None:
         """Like `PeerCalls.ask`, for one renewal."""
-        level = level_of(self._member.membership.kind_of(leader_id) or "")
-        if self._in_flight[leader_id] >= IN_FLIGHT_MAX and level >= RENEWAL_BATCH_LEVEL:
+        is_petcd = self._member.membership.kind_of(leader_id)
+        if self._in_flight[leader_id] >= IN_FLIGHT_MAX and is_petcd:
             self._waiting[leader_id].append((body, done))
         else:
             self._send(leader_id, body, timeout_s, done)

@@ -5,8 +5,7 @@
     X-Petcd-Entry   response: "INDEX:SHA-256" of a committed entry up to that index, or "none"
     response body   bbolt file | SHA-256 | the donor's Raft term (8 bytes)
 
-petcd 0.3.0 and earlier ignore these headers. Such a donor responds only as a confirmed leader, and
-sends no term. `state_for_repair` is the donor's side.
+`state_for_repair` is the donor's side.
 """
 
 import asyncio
@@ -44,7 +43,7 @@ class Copy(NamedTuple):
 
     Attributes:
         path: The snapshot file, which ends with its SHA-256.
-        term: The donor's Raft term after it had written the file, or 0 if the donor sent no term.
+        term: The donor's Raft term after it had written the file.
         entry: The `fingerprint` of one of the donor's committed entries, or b"".
     """
 
@@ -89,7 +88,7 @@ class StateDownloads:
             headers = [*self._identity.headers(), nonce, (COMMIT, b"%d" % self._commit)]
             entry = (await self._receive(url, headers, file)).header(ENTRY)
             if entry is None:
-                return Copy(path, donor_id)
+                raise Unreachable(f"the petcd at {url} is too old to send its database")
             end = file.seek(-TERM_BYTES, os.SEEK_END)
             term = int.from_bytes(file.read(), "big")
             file.truncate(end)
@@ -150,7 +149,7 @@ class _FileSink:
     def end(self) -> None:
         if self._error_body is not None:
             text = self._error_body.decode("latin-1").strip()
-            self.failed(Unreachable(_EXPLAINED.get(text, text)))
+            self.failed(Unreachable(text))
         elif not self.done.done():
             assert self.response is not None
             self.done.set_result(self.response)
@@ -158,9 +157,3 @@ class _FileSink:
     def failed(self, error: Exception) -> None:
         if not self.done.done():
             self.done.set_exception(error)
-
-
-_EXPLAINED: Final = {
-    "not the leader": "petcd 0.3.0 and earlier send their database only as the leader; "
-    "if the cluster has no leader, upgrade that member"
-}

@@ -13,15 +13,14 @@ member before the first v2 entry. To Raft this looks like message loss, so Raft 
 entries. A member that turns out to be etcd receives the v2 writes in a snapshot instead (see the
 `wal_truncation` module).
 
-A committed entry that carries a learner limit above 1 is withheld in the same way from etcd and
-from petcd before feature level 5. Their own `--max-learners` could make them reject the entry.
+A committed entry that carries a learner limit above 1 is withheld in the same way from etcd,
+whose own `--max-learners` could make it reject the entry.
 """
 
 from collections.abc import Iterator
 from contextlib import suppress
 
 from petcd.core.cluster import Membership
-from petcd.core.cluster.kinds import RECONCILER_LEVEL, level_of
 from petcd.core.cluster.membership import LEARNERS_MAX, annotation
 from petcd.core.cluster.versions import Minor, major_minor
 from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET, V2
@@ -69,12 +68,10 @@ class Withholding:
         """
         kind = self._membership.kind_of(message.to)
         kind = kind or self._introduced.get(message.to, kind)
-        if kind and level_of(kind) >= RECONCILER_LEVEL:
+        if kind:
             return message
         for number, entry in enumerate(message.entries):
-            if (not kind and is_v2(entry)) or (
-                entry.index <= message.commit and _has_raised_limit(entry)
-            ):
+            if is_v2(entry) or (entry.index <= message.commit and _has_raised_limit(entry)):
                 if kind is not None:
                     self.last_index = max(self.last_index, entry.index)
                 message.entries = message.entries[:number]

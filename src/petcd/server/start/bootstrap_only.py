@@ -92,7 +92,7 @@ async def _check_no_cluster(config: ServerConfig, data_dir: DataDir, peers: Http
         responses = await fetch_reports(client, config.join.urls, config.request_timeout_s)
     obstacle = bootstrap_obstacle(config.bootstrap_expect, responses)
     if not obstacle:
-        # Before 0.3.0, a member that waits for its quorum listens only on its peer port.
+        # A member that waits for its quorum may respond only on its peer port.
         absent = [url for url, each in responses.items() if isinstance(each, Silence)]
         urls = _peer_urls_at(absent, config.initial_advertise_peer_urls)
         obstacle = bootstrap_obstacle(0, await fetch_reports(peers, urls, config.request_timeout_s))

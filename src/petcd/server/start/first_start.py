@@ -54,6 +54,7 @@ from petcd.server.start.versions import (
 from petcd.storage.datadir import DataDir
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import NameLookups
+from petcd.version import FULL_STOP_ADVICE, is_too_old
 from petcd.wire.internal import Metadata
 
 # Per-peer timeout for checking whether an initial member has run before. etcd's value.
@@ -236,6 +237,8 @@ async def match_members(
 def check_versions(found: dict[int, Versions | None]) -> None:
     """Raise ConfigError if the peers report an incompatible version, or none reports a version."""
     known = [versions for versions in found.values() if versions is not None]
+    if older := [versions.petcd for versions in known if is_too_old(versions.petcd)]:
+        raise ConfigError(f"cannot join a cluster that runs petcd {older[0]}; {FULL_STOP_ADVICE}")
     decided = [versions.cluster for versions in known if versions.cluster != "not_decided"]
     if not decided:
         raise ConfigError(

@@ -21,7 +21,6 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from petcd.core.cluster.ids import format_id
-from petcd.core.cluster.kinds import RECONCILER_LEVEL
 from petcd.core.cluster.startup import (
     Action,
     Decision,
@@ -93,7 +92,7 @@ class IdentityReview:
 
         Only a leader that reports acknowledgements lets the next start detect the rollback.
         """
-        may_rejoin = self._joins and self._member.membership.supports(RECONCILER_LEVEL)
+        may_rejoin = self._joins and not self._member.membership.has_started_etcd
         if isinstance(error, AcknowledgedEntriesLost) and may_rejoin:
             self._die(MustRejoin(str(error)))
         else:

@@ -134,7 +134,7 @@ class Link(Protocol):
         ...
 
     async def has_reconciler(self, cluster_id: int, members: Sequence[MemberInfo]) -> bool:
-        """Whether the voters among `members` have feature level 5 or more, as far as known."""
+        """Whether the voters among `members` all run petcd, as far as known."""
         ...
 
 
@@ -227,7 +227,7 @@ class Joining:
         others = [m for m in members if m is not old]
         learners = [m.name or format_id(m.id) for m in others if m.is_learner]
         is_full = len(learners) >= self._learners_max
-        # etcd and older petcd members would write each rejected request to the Raft log.
+        # etcd members would write each rejected request to the Raft log.
         if is_full and not await self._link.has_reconciler(record.cluster_id, others):
             raise _NotYet(
                 f"--max-learners is {self._learners_max}, so the learner {', '.join(learners)} "
@@ -246,7 +246,7 @@ class Joining:
             if old is not None and error.message == _URLS_IN_USE:
                 raise _NotYet(
                     f"the cluster still lists this member's old ID {format_id(old.id)}; if any "
-                    "member runs etcd or an older petcd, run `etcdctl member remove` for that ID"
+                    "member runs etcd, run `etcdctl member remove` for that ID"
                 ) from None
             raise
         if response.header is None or response.member is None:

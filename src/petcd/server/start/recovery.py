@@ -16,7 +16,7 @@ Holding can be undone, so a sign may be outdated. Abandoning lasts, and needs on
 
 * A member of the old cluster completes a linearizable read that this member has just requested.
 * A leader keeps sending heartbeats in one term for longer than it could lead without a quorum. This
-  is only for etcd, petcd before 0.5.0, and members to which this member cannot connect. It assumes
+  is only for etcd, and for members to which this member cannot connect. It assumes
   that the members have similar election timeouts.
 
 The Raft log stores whether a recovery is accepted, and `member/force` whether it is abandoned.
@@ -69,7 +69,6 @@ class _Peer:
     """What the requests of one member of the old cluster have shown."""
 
     latest: Caller
-    called_s: float
     has_committed: bool = False  # Its commit index has advanced, and no report rules out a write.
     # The term of its latest heartbeats without a gap, and the times of the first and the last.
     term: int = 0
@@ -127,7 +126,7 @@ class Recovery:
     def called(self, caller: Caller) -> None:
         """Hold back writes if a request is from a new member or a new leader, or shows a commit."""
         now_s, is_sign = self._now_s(), caller.member_id not in self._peers
-        peer = self._peers.get(caller.member_id) or _Peer(caller, now_s)
+        peer = self._peers.get(caller.member_id) or _Peer(caller)
         if len(self._peers) < CALLERS_MAX:
             self._peers[caller.member_id] = peer
         if caller.committed_index > peer.latest.committed_index:
@@ -136,7 +135,7 @@ class Recovery:
             if caller.leader_term != peer.term or not self._is_recent(peer.led_s):
                 peer.term, peer.leads_since_s, is_sign = caller.leader_term, now_s, True
             peer.led_s = now_s
-        peer.latest, peer.called_s = caller, now_s
+        peer.latest = caller
         if is_sign and _NEXT[self._state]:
             self._enter(State.HELD)
             self._has_new_sign = True
@@ -195,13 +194,10 @@ class Recovery:
                 peer.has_committed = False
             # A learner never campaigns, so it reports its last leader forever.
             is_voter = report and (peer_id in report.voters or not report.voters)
-            is_older = peer.latest.claim and not peer.latest.committed_index  # petcd before 0.5.0
             if peer.has_committed:
                 signs.append(f"{urls} has committed entries that may be newer writes")
             elif self._is_recent(peer.led_s) or (report and is_voter and _is_led(report)):
                 signs.append(f"{urls} still has a leader")
-            elif is_older and not report and self._is_recent(peer.called_s):
-                signs.append(f"{urls} connects to this member, but does not respond")
         return "; ".join(signs)
 
     def _hold(self, sign: str) -> None:

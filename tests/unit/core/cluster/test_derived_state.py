@@ -12,7 +12,7 @@ from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.cluster.versions import Downgrade, load_storage_version, version_in_effect
 from petcd.storage.memory import MemoryBackend
 
-CURRENT = {"is_all_petcd", "is_upgraded", "is_all_current"}
+CURRENT = {"is_all_petcd", "is_upgraded"}
 
 
 def pair(backend=None):

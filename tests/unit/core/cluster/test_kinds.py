@@ -41,7 +41,7 @@ def members(kinds, learners=()):
         ([NOW, UNHEARD], (2,), OPEN),
         ([NOW, NOW, UNHEARD], (), OPEN),
         ([NOW, NOW, UNHEARD, UNHEARD], (), WAITING),
-        ([NOW, EARLIER, UNHEARD], (), REFUSED),
+        ([NOW, EARLIER, UNHEARD], (), OPEN),
         ([NOW, ETCD, UNHEARD], (), REFUSED),
     ],
 )

@@ -234,11 +234,10 @@ def test_without_pre_vote_the_followers_wait_for_the_timeout(in_memory_cluster):
     assert_waits_for_the_timeout(settled(in_memory_cluster("a", "b", "c", pre_vote=False)))
 
 
-@pytest.mark.parametrize("kind", ["", "0.1.0+3"], ids=["etcd", "older petcd"])
-def test_a_leader_that_lacks_the_feature_is_replaced_only_after_the_timeout(trio, kind):
+def test_an_etcd_leader_is_replaced_only_after_the_timeout(trio):
     leader = trio[trio.leader()]
     for node in trio.nodes.values():
-        node.member.membership.publish(leader.id, leader.name, ["http://leader:2379"], kind)
+        node.member.membership.publish(leader.id, leader.name, ["http://leader:2379"], "")
     assert_waits_for_the_timeout(trio)
 
 

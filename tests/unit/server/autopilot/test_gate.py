@@ -31,8 +31,8 @@ def cluster(*kinds):
     [
         ((CURRENT, CURRENT, CURRENT), ()),
         ((CURRENT, CURRENT, None), ()),
-        ((RELEASED, CURRENT, CURRENT), ()),  # this member's record is from before its upgrade
-        ((CURRENT, RELEASED, ETCD), (2, 3)),
+        ((ETCD, CURRENT, CURRENT), ()),  # this member's record is from before its take-over
+        ((CURRENT, RELEASED, ETCD), (3,)),  # a record from before a full stop
     ],
 )
 def test_only_started_members_that_lack_the_feature_close_the_gate(kinds, blockers):

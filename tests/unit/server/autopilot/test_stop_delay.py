@@ -96,12 +96,6 @@ def test_a_failed_request_is_not_taken_for_a_stopped_cluster(trio, response, is_
     assert len(running(trio)) == 3
 
 
-def test_a_member_of_the_previous_release_counts_as_serving(trio):
-    replace_responses(trio, "a", 404)
-    terminate(trio, "c")
-    trio.run_until(lambda: running(trio) == {"a", "b"})
-
-
 def test_a_member_without_a_quorum_stops(trio):
     trio.net.cut("c")
     terminate(trio, "c")

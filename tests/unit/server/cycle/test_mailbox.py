@@ -16,7 +16,6 @@ US, PEER, GONE = 1, 2, 3
 
 class FakeMembership:
     is_all_petcd = True
-    is_all_current = True
 
     def __init__(self):
         self.removed = {GONE}

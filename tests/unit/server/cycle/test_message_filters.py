@@ -95,11 +95,11 @@ def test_each_network_event_requests_a_cycle_and_is_reported_once(rig):
     rig.snapshot_sender.ended.assert_called_once_with(2, True)
 
 
-@pytest.mark.parametrize("is_all_current", [False, True])
-def test_only_appends_are_withheld_and_only_in_a_mixed_cluster(rig, is_all_current):
-    rig.member.membership.is_all_current = is_all_current
+@pytest.mark.parametrize("is_all_petcd", [False, True])
+def test_only_appends_are_withheld_and_only_in_a_mixed_cluster(rig, is_all_petcd):
+    rig.member.membership.is_all_petcd = is_all_petcd
     rig.withholding.shortened.return_value = None
-    assert is_sent(rig, Message(MessageType.APP, 2, 1)) == is_all_current
+    assert is_sent(rig, Message(MessageType.APP, 2, 1)) == is_all_petcd
     assert is_sent(rig, Message(MessageType.HEARTBEAT, 2, 1))
 
 

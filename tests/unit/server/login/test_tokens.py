@@ -94,7 +94,7 @@ def test_a_token_is_valid_on_every_member(trio):
 
 @pytest.mark.parametrize(
     ("kinds", "version", "distance"),
-    [([], "3.5.0", 0), ([""], "3.5.0", 1), ([""], "3.4.0", 0), (["", "0.2.0+4"], "3.5.0", 0)],
+    [([], "3.5.0", 0), ([""], "3.5.0", 1), ([""], "3.4.0", 0), (["", "0.7.0+7"], "3.5.0", 1)],
 )
 def test_a_token_has_the_index_that_the_other_members_expect(trio, kinds, version, distance):
     member = trio["a"].member

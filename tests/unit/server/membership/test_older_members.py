@@ -3,7 +3,7 @@
 import pytest
 
 from petcd.core.cluster import kinds
-from petcd.server.membership import publication
+from petcd.server.membership import conf_changes
 from tests.support.members.operations import change
 
 
@@ -24,14 +24,13 @@ def test_a_timeline_in_which_an_older_member_ran_is_not_compared(
     assert member.applier.timeline.claim().startswith("=")
     with monkeypatch.context() as patch:
         patch.setattr(kinds, "LEVEL", 2)
-        patch.setattr(publication, "LEVEL", 2)
         restart(cluster, "c")
     if is_removed:
         change(cluster["a"].engine, "remove", cluster["c"].id)
-        cluster.run_until(lambda: member.membership.is_all_current, 20.0)
+        cluster.run_until(lambda: member.membership.is_upgraded, 20.0)
     else:
         restart(cluster, "c")
-    assert member.membership.is_all_current and not member.applier.timeline.claim()
+    assert member.membership.is_upgraded and not member.applier.timeline.claim()
 
 
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1)])
@@ -45,6 +44,7 @@ def test_a_new_member_does_not_apply_its_learner_limit_to_old_entries(
 
     with monkeypatch.context() as patch:
         patch.setattr(kinds, "LEVEL", 4)
+        patch.setattr(conf_changes, "annotated", lambda body, name, value: body)
         cluster = in_memory_cluster("a", "b", max_learners=before)
         cluster.run(8.0)
         add("s", True), add("t", True)

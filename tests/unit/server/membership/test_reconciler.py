@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from petcd.base.member_names import with_names
-from petcd.core.cluster import TooManyLearners, kinds
+from petcd.core.cluster import TooManyLearners
 from petcd.core.cluster.reconciling import EXEMPT_LEARNERS_MAX
 from petcd.server.autopilot import cluster_view
 from petcd.server.peers.links import LINKS_PATH
@@ -177,11 +177,11 @@ def test_members_with_different_learner_limits_agree(trio):
         assert {len(names(trio[name].engine)) for name in "abcs"} == {size}
 
 
-def test_an_older_member_gets_a_snapshot_in_place_of_an_entry_it_would_reject(trio, monkeypatch):
+def test_an_etcd_member_gets_a_snapshot_in_place_of_an_entry_it_would_reject(trio, monkeypatch):
     join(trio, "s", wants_vote=False)
     join(trio, "d")
     assert promote(trio, "d")
-    monkeypatch.setattr(kinds, "LEVEL", 4)
+    monkeypatch.setattr("petcd.server.membership.publication.kind_of_petcd", lambda version: "")
     monkeypatch.setattr("petcd.core.member.membership_changes.annotation", lambda *_: None)
     outcome_of(trio, leader(trio), "remove", trio["s"].id)
     trio.stop("s")
@@ -215,18 +215,16 @@ def test_a_joiner_is_kept_during_a_slow_transfer(in_memory_cluster, outcome, rem
 
 
 @pytest.mark.parametrize(
-    ("settings", "level", "name", "stays_out"),
+    ("settings", "name", "stays_out"),
     [
-        ({}, kinds.LEVEL, "c", True),
-        ({}, kinds.LEVEL, "other", False),
-        ({}, kinds.RETIREMENT_LEVEL - 1, "c", False),
-        ({"statefulset_credentials_dir": "/pod"}, kinds.LEVEL, "c", False),
+        ({}, "c", True),
+        ({}, "other", False),
+        ({"statefulset_credentials_dir": "/pod"}, "c", False),
     ],
 )
 def test_only_the_same_member_stays_out_after_an_operator_has_removed_it(
-    in_memory_cluster, monkeypatch, settings, level, name, stays_out
+    in_memory_cluster, settings, name, stays_out
 ):
-    monkeypatch.setattr(kinds, "LEVEL", level)
     cluster = in_memory_cluster("a", "b", "c", **settings)
     cluster.run(8.0)
     urls = list(cluster["c"].member.membership.local.peer_urls)

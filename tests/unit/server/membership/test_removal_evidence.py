@@ -26,12 +26,10 @@ def test_a_response_just_before_the_quorum_check_ends_the_silence(cluster):
     cluster.run_until(lambda: leader.member.membership.is_removed(quiet.id))
 
 
-@pytest.mark.parametrize("has_older_members", [False, True])
-def test_a_deposed_leader_does_not_forward_its_queued_removal(
-    cluster, monkeypatch, has_older_members
-):
+@pytest.mark.parametrize("has_etcd", [False, True])
+def test_a_deposed_leader_does_not_forward_its_queued_removal(cluster, monkeypatch, has_etcd):
     leader = cluster[cluster.leader()]
-    monkeypatch.setattr(leader.member.membership, "supports", lambda level: not has_older_members)
+    monkeypatch.setattr(leader.member.membership, "has_started_etcd", has_etcd)
     target, other = (cluster[name] for name in cluster.followers())
     outcomes = []
     removal = leader.engine.management.conf_changes.remove_checked(target.id, lambda: None)

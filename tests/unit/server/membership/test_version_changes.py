@@ -105,9 +105,8 @@ def test_the_flag_on_one_follower_raises_the_version_and_its_removal_does_not_lo
     assert rig.cluster[rig.first].member.membership.server_version.startswith("3.7.")
 
 
-@pytest.mark.parametrize(("version", "kind"), [("3.6.17", ""), ("3.5.33", "0.1.0+2")])
-def test_the_flag_waits_until_every_member_can_run_the_version(rig, version, kind):
-    rig.pose(rig.second, version, kind)
+def test_the_flag_waits_until_every_member_can_run_the_version(rig):
+    rig.pose(rig.second, "3.6.17", "")
     rig.restart(rig.first, "3.7")
     assert rig.settled() == V35
     rig.pose(rig.second, "3.7.4")

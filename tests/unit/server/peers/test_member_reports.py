@@ -23,10 +23,8 @@ def read(body: object):
     ("fields", "is_provisional"),
     [
         ({}, None),
-        ({"shares_timeline": False}, None),
-        ({"shares_timeline": True}, False),
-        ({"shares_timeline": False, "provisional": True}, True),
-        ({"shares_timeline": True, "provisional": False}, False),
+        ({"provisional": True}, True),
+        ({"provisional": False}, False),
     ],
 )
 def test_a_removal_is_in_doubt_unless_the_peer_rules_out_a_forgotten_flag(fields, is_provisional):

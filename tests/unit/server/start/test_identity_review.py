@@ -299,24 +299,6 @@ async def test_a_forced_member_holds_back_writes_while_removed_peers_may_have_a_
 
 
 @pytest.mark.parametrize(
-    ("claim", "has_report", "holds"),
-    [("0.4.0", False, True), ("0.4.0", True, False), ("", False, False)],  # etcd has no claim
-)
-@in_virtual_time
-async def test_an_older_petcd_that_sends_no_report_holds_back_writes_until_it_stops(
-    peers, forced, claim, has_report, holds
-):
-    running = forced()
-    if has_report:
-        peers.reports[url(2)] = report(2, lists_urls=True, voters={1, 2, 3})
-    for _ in range(50):
-        running.review.called(Caller(2, [url(2)], claim))
-        await asyncio.sleep(0.1)
-        assert running.member.holds_proposals == holds
-    assert await running.endings(2.1) == [] and not running.member.holds_proposals
-
-
-@pytest.mark.parametrize(
     ("terms", "endings"),
     [
         ([5] * 20, []),  # A leader without a quorum steps down after two election timeouts.

@@ -18,21 +18,18 @@ Why this is safe:
   deleted imported name, and a continuous backup restores the range only as of its last snapshot.
 * Naming ends. A POST adds one to both the name and the revision, and any other write adds only to
   the revision. Once the revision has caught up, every release names the directory's keys alike.
-* Rollback. petcd 0.4.0 does not support names beyond the revision, whether imported or given here,
-  so such a queue must be drained first. Only such names can keep the order of an imported queue.
 * No divergence. Every release applies a create alike, and no result depends on the stored range. A
   new rule for applying a POST, or an entry that raises the revision, would not be safe even behind
   a feature level, because a member replays its log after a rollback.
-* Mixed clusters. The leader names nothing while any member is older, because that member's POSTs
-  would overtake the named keys, or collide with them.
+* Mixed clusters. The leader names nothing while a member runs etcd, and v2 writes are rejected.
 
 The proposer cannot choose the name: a create has no condition on other keys, and a transaction
 produces neither a `create` event nor a v2 TTL. A name that a client writes with a `set` or through
 v3 counts once the leader has applied that write.
 
-A proposer recognizes its entry by comparing all bytes, so `note_applied` reverses the change. petcd
-0.4.0 cannot do that, and a rollback shows in the member list only later. The leader therefore
-changes only the POSTs that `nameable_post` has marked with `Sorted`, which no write otherwise uses.
+A proposer recognizes its entry by comparing all bytes, so `note_applied` reverses the change. The
+leader changes only the POSTs that `nameable_post` has marked with `Sorted`, which no write
+otherwise uses, so that every member can tell a named POST from a client's create.
 """
 
 import re
@@ -42,7 +39,6 @@ from struct import Struct
 from typing import Final
 
 from petcd.base.buckets import Buckets
-from petcd.core.cluster.kinds import IN_ORDER_LEVEL
 from petcd.core.member.apply import V2, Applier
 from petcd.core.member.meta import META
 from petcd.core.member.v2 import paths
@@ -103,7 +99,7 @@ class InOrderNames:
         The names are valid only at the current end of this leader's log. The caller must append the
         result immediately or discard it, and never forward it.
         """
-        if not self._applier.membership.supports(IN_ORDER_LEVEL):
+        if self._applier.membership.has_started_etcd:
             return payloads
         self._examine_log()
         result: list[bytes] = []

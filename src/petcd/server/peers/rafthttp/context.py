@@ -1,7 +1,7 @@
 """State shared by all peer connections: identity, clock, event callbacks, counters and log."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from petcd.core.cluster import format_id
 from petcd.core.raft.types import Message
@@ -60,6 +60,10 @@ class Context:
     timeouts: Timeouts = DEFAULT_TIMEOUTS
     id_removed: Callable[[str], None] = lambda url: None
     """Called when the peer at this URL has another history, which has removed this member's ID."""
+    stream_opened: Callable[[int], None] = lambda peer_id: None
+    """Called when a peer has opened its message stream."""
+    ignored_ids: set[int] = field(default_factory=set)
+    """The peers with which this member exchanges no Raft messages (`hosting.older_peers`)."""
     removal_is_logged: bool = False
     """Whether this member has already logged its own removal from the cluster. Every peer reports
     the removal on every connection attempt, but it is logged only once."""
@@ -79,7 +83,8 @@ class Context:
                 receiver=format_id(message.to),
             )
             return False
-        self.events.received(message)
+        if not (self.ignored_ids and message.from_ in self.ignored_ids):
+            self.events.received(message)
         return True
 
 

@@ -56,7 +56,7 @@ class TimelineMismatch(PeerError):
 class MemberRemoved(PeerError):
     """A peer reports that this member was removed. See also `core.member.forced_recovery`.
 
-    `is_provisional` is None for etcd and petcd before 0.5.0, which do not report that.
+    `is_provisional` is None for etcd, which does not report that.
     """
 
     def __init__(self, is_provisional: bool | None = None) -> None:

@@ -8,7 +8,7 @@
     X-Raft-To              the intended receiver's member ID (streams only)
     X-Petcd-Restored       the checksum of the restored data; must be equal if both members have one
     X-Petcd-Timeline       must not conflict with the receiver's claim (`core.member.timeline`)
-    X-Petcd-Directories    the rest of that claim, which petcd 0.3.0 ignores
+    X-Petcd-Directories    the rest of that claim
     X-Petcd-Committed      the sender's commit index, in hexadecimal
     X-Petcd-Pages          the format of the page copies that the sender can install (streams only)
 

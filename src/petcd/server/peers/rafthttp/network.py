@@ -60,12 +60,14 @@ class PeerNetwork:
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
         wall: Callable[[], float] = time.time,
         on_id_removed: Callable[[str], None] = lambda url: None,
+        on_stream: Callable[[int], None] = lambda peer_id: None,
     ) -> None:
         """`client` opens the outgoing connections, and `stop` closes it.
 
         `flush_writes` makes the peer port's listener write its buffered Raft messages immediately.
         `on_removed` is called for each report of this member's removal (`Context.removed`).
         `on_id_removed` is called for such a report from another history (`Context.id_removed`).
+        `on_stream` is called with the ID of each peer that opens its message stream.
         `audit_snapshot` receives the peer URL of each snapshot upload, and its error or "".
         """
         self._loop = asyncio.get_running_loop()
@@ -85,6 +87,7 @@ class PeerNetwork:
             audit_snapshot,
             timeouts,
             on_id_removed,
+            on_stream,
         )
         self._peers: dict[int, Peer] = {}
         self._remotes: dict[int, Pipeline] = {}
@@ -96,6 +99,8 @@ class PeerNetwork:
 
     def send(self, messages: Sequence[Message]) -> None:
         """Send Raft messages. Snapshots must use `send_snapshot` instead."""
+        if ignored_ids := self.context.ignored_ids:
+            messages = [message for message in messages if message.to not in ignored_ids]
         touched: dict[int, Peer] = {}
         for message in messages:
             to = message.to

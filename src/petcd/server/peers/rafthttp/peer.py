@@ -100,6 +100,8 @@ class Peer:
         (self._appends if kind is APPEND else self._messages).attach(respond, claim)
         self.prober.suspect()
         self.last_stop = ""
+        if kind is MESSAGE:
+            self._context.stream_opened(self.member_id)
 
     @property
     def streaming(self) -> bool:

@@ -13,7 +13,7 @@ a message). A member that opens a stream must also be a known peer (otherwise 40
 member's ID in the X-Raft-To header (otherwise 412). The status codes, the error texts and the order
 of the checks match etcd.
 
-All other requests may omit the cluster ID, as etcd members and older petcd members do. A request
+All other requests may omit the cluster ID, as etcd members do. A request
 with another cluster's ID or a conflicting timeline is rejected with 412.
 
 `wire.routes` has a row for each route, and other packages register their handlers in `routes`,

@@ -6,8 +6,8 @@ Source: etcd's cluster_util.go.
 
 A different cluster may be listening at a member's URL: an old cluster that still runs, or a new
 cluster on the same hosts. `ClusterMembers` therefore sends this cluster's ID with each request, and
-discards a response that has another cluster's ID. etcd members and older petcd members ignore the
-cluster ID in these requests, and include their own cluster ID only in some responses:
+discards a response that has another cluster's ID. etcd members ignore the cluster ID in
+these requests, and include their own cluster ID only in some responses:
 
 | request | do those members send the cluster ID? | a response without the ID is |
 | --- | --- | --- |
@@ -61,10 +61,11 @@ class RemoteCluster(Frozen):
 
 class Versions(Frozen):
     """A member's server version and cluster version. The cluster version is `not_decided` until the
-    leader has set it."""
+    leader has set it. `petcd` is petcd's own version, or "" for etcd."""
 
     server: str
     cluster: str
+    petcd: str = ""
 
 
 class PeerHash(Frozen):
@@ -223,7 +224,8 @@ def parse_versions(response: Response) -> Versions | None:
     server, cluster = fields.get("etcdserver"), fields.get("etcdcluster")
     if not isinstance(server, str) or not isinstance(cluster, str):
         return None
-    return Versions(server, cluster)
+    petcd = fields.get("petcd")
+    return Versions(server, cluster, petcd if isinstance(petcd, str) else "")
 
 
 def parse_hash(response: Response) -> PeerHash | None:

@@ -76,7 +76,7 @@ def test_versions_are_asked_of_every_member() -> None:
         MemberInfo(3, ("http://d",)),
     ]
     found = asyncio.run(ClusterMembers(peers, 0xCDF8).versions(members))
-    assert found == {1: Versions("3.5.1", "3.5.0"), 2: None, 3: None}
+    assert found == {1: Versions("3.5.1", "3.5.0", petcd="1"), 2: None, 3: None}
 
 
 HASH = b'{"header":{"revision":9},"hash":77,"compact_revision":4}'
